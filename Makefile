@@ -1,4 +1,4 @@
-# What there is to do with this repository. CI calls the same targets; `verify` never writes to a tracked file.
+# Development tasks. CI runs the same targets. `verify` never modifies a tracked file.
 
 .DEFAULT_GOAL := help
 .PHONY: help demo up down test test-all suites chaos failover planted packages sim hunt verify fix gen bench
@@ -6,17 +6,17 @@
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 18
 
-demo: ## Three languages add to the same durable actors; everything is killed; nothing is lost
+demo: ## Run hosts in three languages on the same durable actors, kill every process, and check that no data is lost
 	@tests/scripts/demo.sh
 
 up: ## Start a cluster in containers: three nodes, PostgreSQL, a host in each language
 	@docker/up.sh
 
-down: ## Stop the cluster of `make up` and throw its data, certificates and keys away
+down: ## Stop the cluster of `make up` and delete its data, certificates and keys
 	@docker/compose.sh down --volumes --remove-orphans
 	@rm -rf docker/access docker/env.sh
 
-packages: ## Build what users install into target/packages: PARTS="npm pypi maven deb image", from BINARY=FILE if there is one
+packages: ## Build release packages in target/packages; PARTS="npm pypi maven deb image" selects them, BINARY=FILE uses a prebuilt binary
 	@packaging/build.sh $(if $(BINARY),--binary "$(BINARY)") $(if $(OUT),--out "$(OUT)") $(if $(FAST),--fast) $(PARTS)
 
 test: ## Run the core test suites, or the suites in TIER="NAME ..."; the core needs no root, Docker or database server
@@ -31,7 +31,7 @@ suites: ## List the test suites, and show which heavy suites are due
 chaos: ## Inject faults into a cluster for MINUTES=10 on DATABASE=postgres, mariadb or mysql, and check its guarantees; SEED=N repeats a run
 	@tests/scripts/chaos.sh run --minutes $(or $(MINUTES),10) --database $(or $(DATABASE),postgres) $(if $(SEED),--seed $(SEED))
 
-failover: ## Kill the primary of DATABASE=patroni or galera KILLS=5 times under load; a table of outages
+failover: ## Kill the primary of DATABASE=patroni or galera KILLS=5 times under load, and print a table of outages
 	@tests/scripts/failover.sh $(or $(DATABASE),patroni) --kills $(or $(KILLS),5)
 
 planted: ## Enable known bugs one at a time, and report which suites find each
@@ -52,7 +52,7 @@ bench: ## Measure throughput, latency and memory in a release build: ARGS="--qui
 	cargo build --release --locked --bin callboard --bin callboard-bench
 	$(or $(CARGO_TARGET_DIR),target)/release/callboard-bench run $(ARGS)
 
-sim: ## Simulate clusters under faults: SEEDS=20000 of them, or one with ARGS="--seed N --trace"
+sim: ## Simulate SEEDS=20000 clusters under faults, or a single cluster with ARGS="--seed N --trace"
 	cargo run --locked --bin callboard-sim -- --seeds $(or $(SEEDS),20000) $(ARGS)
 
 hunt: ## Run MINUTES=60 of chaos and SEEDS=200000 simulated clusters, with new seeds each time

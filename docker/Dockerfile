@@ -1,13 +1,13 @@
 # A Callboard node.
 #
 #   docker build -f docker/Dockerfile -t callboard .                       compiles from source
-#   docker build -f docker/Dockerfile -t callboard --build-arg BINARY=given .   takes target/docker/callboard as it is
+#   docker build -f docker/Dockerfile -t callboard --build-arg BINARY=given .   uses the prebuilt target/docker/callboard
 #
-# Every base is an argument, so that a registry of one's own, or an image made locally, can stand in. Needs BuildKit.
+# Every base image is a build argument, so you can use a private registry or a local image. Requires BuildKit.
 ARG BASE=debian:bookworm-slim
 ARG RUST_BASE=rust:1.95-bookworm
 ARG BINARY=source
-# Where the CA bundle comes from: an image that has it, or can install it with apt. BASE by default.
+# The image that provides the CA bundle. It must contain the bundle or be able to install it with apt. Default: BASE.
 ARG CERTIFICATES_BASE=
 
 FROM ${RUST_BASE} AS source
@@ -20,19 +20,19 @@ COPY target/docker/callboard /out/callboard
 
 FROM ${BINARY} AS binary
 
-# Debian's slim images trust no CA, and the node needs them for token issuers, collectors and managed databases.
+# Debian's slim images have no CA certificates. The node needs them for token issuers, collectors and managed databases.
 FROM ${CERTIFICATES_BASE:-$BASE} AS certificates
 RUN test -s /etc/ssl/certs/ca-certificates.crt || \
     (apt-get update && apt-get install --yes --no-install-recommends ca-certificates)
 
 FROM ${BASE}
 COPY --from=certificates /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-# No name in /etc/passwd is needed, and no shell: the number alone owns the data.
+# The image needs no shell and no /etc/passwd entry: a numeric user id owns the data.
 COPY --from=binary /out/callboard /usr/local/bin/callboard
 COPY --chown=65532:65532 docker/data /data
 USER 65532:65532
 VOLUME /data
-# Gateway, health and metrics, other nodes. Published ports stay the host's decision.
+# The gateway, admin (health and metrics) and peer ports. EXPOSE does not publish them.
 EXPOSE 7070 7071 7072
 ENV CALLBOARD__NODE__DATA=/data \
     CALLBOARD__LISTEN__GATEWAY=0.0.0.0:7070 \

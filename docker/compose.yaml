@@ -1,8 +1,8 @@
 # Three nodes, PostgreSQL, and an example host in each of three languages. `make up` and `make down` run it.
 #
-# Settings are those of `callboard config view`, as environment variables. Callers and hosts need TLS and a key. compose.sh draws
-# CALLBOARD_SECRET, which the nodes know each other by, and CALLBOARD_ADMIN_KEY, whose holder may do everything; up.sh has the
-# nodes make CALLBOARD_HOSTS_KEY before it starts the hosts.
+# Settings are passed as environment variables; `callboard config view` lists them. Callers and hosts need TLS and an API
+# key. compose.sh generates CALLBOARD_SECRET, with which nodes authenticate each other, and CALLBOARD_ADMIN_KEY, which has
+# all permissions. up.sh creates CALLBOARD_HOSTS_KEY on the running nodes before it starts the hosts.
 x-image: &image
   build:
     context: ..
@@ -18,7 +18,7 @@ x-node: &node
   <<: *image
   init: true
   restart: unless-stopped
-  # Longer than a node takes to hand over its shards and end its calls.
+  # Long enough for a node to hand over its shards and complete its calls.
   stop_grace_period: 40s
   depends_on:
     postgres:
@@ -29,28 +29,29 @@ x-node: &node
 x-node-environment: &node-environment
   CALLBOARD__LISTEN__TLS_CERT: /certs/server.pem
   CALLBOARD__LISTEN__TLS_KEY: /certs/server.key
-  # What `callboard` in the container, its health check for one, knows the node by, also while the certificate is being renewed.
+  # The CA that the CLI in the container, including the health check, uses to verify the node. It stays valid while the
+  # node's certificate is being renewed.
   CALLBOARD_CA: /certs/ca.pem
-  # Everybody may read health and metrics: they stay in the container, whose health check asks the gateway. metrics.yaml
-  # publishes them.
+  # The admin port has no authentication, so it is reachable only inside the container. The health check uses the gateway.
+  # metrics.yaml publishes the admin port.
   CALLBOARD__LISTEN__ADMIN: 127.0.0.1:7071
   CALLBOARD__ACCESS__REQUIRED: "true"
   CALLBOARD__ACCESS__ADMIN_KEY: ${CALLBOARD_ADMIN_KEY:-}
   CALLBOARD__STORE__URL: postgres://callboard:${POSTGRES_PASSWORD:-callboard}@postgres:5432/callboard
   CALLBOARD__CLUSTER__PEERS: node1:7072,node2:7072,node3:7072
   CALLBOARD__CLUSTER__BOOTSTRAP_EXPECT: "3"
-  CALLBOARD__CLUSTER__SECRET: ${CALLBOARD_SECRET:?draw a secret with make up or set CALLBOARD_SECRET}
+  CALLBOARD__CLUSTER__SECRET: ${CALLBOARD_SECRET:?run make up to generate a secret or set CALLBOARD_SECRET}
 
 x-host: &host
   init: true
   restart: unless-stopped
   stop_grace_period: 30s
   environment:
-    # A host opens a session to every node that these tell it of.
+    # A host discovers the cluster through these addresses and opens a session to every node.
     CALLBOARD_SERVER: https://node1:7070,https://node2:7070,https://node3:7070
     CALLBOARD_CA: /ca.pem
     CALLBOARD_TOKEN: ${CALLBOARD_HOSTS_KEY:-}
-  # The CA's certificate alone: its key and the nodes' are not for hosts. up.sh puts it there.
+  # Mount only the CA certificate, which up.sh copies here. Hosts must not have the CA's or the nodes' private keys.
   volumes: ["./access/ca.pem:/ca.pem:ro"]
   depends_on: [node1, node2, node3]
 
@@ -69,7 +70,7 @@ services:
       timeout: 2s
       retries: 60
 
-  # Makes a CA the first time, and the nodes' certificate each time. The image's user owns the keys; nobody else may read them.
+  # Creates a CA on the first run and renews the nodes' certificate on every run. Only the image's user can read the keys.
   certs:
     <<: *image
     command: ["certs", "/data", "--renew", "--host", "node1,node2,node3"]

@@ -2,8 +2,8 @@
 #
 #   docker build -f docker/hosts.Dockerfile --target python -t callboard-host-python .
 #
-# Each is built from source, or, with TYPESCRIPT=typescript-given and so on, from what lies in target/docker already.
-# Needs BuildKit.
+# Each host is built from source by default. With TYPESCRIPT=typescript-given and so on, it uses the prebuilt files in
+# target/docker. Requires BuildKit.
 ARG NODE_BASE=node:20-bookworm-slim
 ARG PYTHON_BASE=python:3.11-slim-bookworm
 ARG MAVEN_BASE=maven:3-eclipse-temurin-17

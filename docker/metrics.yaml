@@ -1,4 +1,4 @@
-# Publishes health and metrics of the nodes on this machine's loopback: CALLBOARD_COMPOSE=metrics.yaml make up
+# Publishes the nodes' health and metrics ports on loopback. Usage: CALLBOARD_COMPOSE=metrics.yaml make up
 #
 # These ports have no authentication. Containers on the same network can read them too.
 x-open: &open

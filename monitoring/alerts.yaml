@@ -1,7 +1,8 @@
-# Alert rules for Prometheus; docs/monitoring.md says how to load them.
+# Prometheus alert rules. docs/monitoring.md explains how to load them.
 #
-# One cluster is one job whose name begins with "callboard". The label `look_at` says where to begin: `hosts` is your code and
-# its processes, `nodes` is Callboard, `store` is the database or the disk. The annotation `action` says what to type.
+# Each cluster is one job whose name begins with "callboard". The `look_at` label names the component to investigate: `hosts`
+# is your code and its processes, `nodes` is Callboard, and `store` is the database or the disk. The `action` annotation
+# lists the commands to run.
 groups:
   - name: callboard-actors
     rules:
@@ -11,25 +12,25 @@ groups:
         labels: { severity: critical, look_at: hosts }
         annotations:
           summary: No host serves {{ $labels.type }}
-          description: Calls that somebody waits for fail. Accepted calls wait until a host is back.
+          description: Synchronous calls fail. Accepted calls wait until a host connects.
           action: >-
-            `callboard hosts list --all-nodes` shows who is connected; start the host, and read its log. If the type is gone
-            for good: `callboard types remove {{ $labels.type }} --system {{ $labels.system }}`.
+            `callboard hosts list --all-nodes` shows the connected hosts. Start the host and check its log. If the type is
+            retired, run `callboard types remove {{ $labels.type }} --system {{ $labels.system }}`.
 
       - alert: CallboardActorsStuck
         expr: sum by (job, system, type) (callboard_type_actors_stuck) > 0
         for: 5m
         labels: { severity: warning, look_at: hosts }
         annotations:
-          summary: Actors of {{ $labels.type }} do not get on
+          summary: Actors of {{ $labels.type }} are stuck
           description: >-
-            {{ $value }} of them hold calls and have ended none for five seconds. An action hangs, is tried again and again,
-            or has no host. Leave types whose actions are meant to take long out of this rule.
+            {{ $value }} actors have pending calls and have completed none for five seconds. An action is hanging, is being
+            retried repeatedly, or has no host. Exclude types with long-running actions from this rule.
           action: >-
-            `callboard actors list {{ $labels.type }} --stuck --system {{ $labels.system }}` names them.
-            `callboard actors get {{ $labels.type }}/KEY --system {{ $labels.system }}` says what one waits for.
+            `callboard actors list {{ $labels.type }} --stuck --system {{ $labels.system }}` lists the actors.
+            `callboard actors get {{ $labels.type }}/KEY --system {{ $labels.system }}` shows what an actor is waiting for.
 
-      # Errors that an action declares are answers, and are not counted here.
+      # Errors that an action declares are normal replies, and are not counted here.
       - alert: CallboardTurnsFail
         expr: |
           sum by (job, system, type, action) (rate(callboard_turn_failures_total{
@@ -39,25 +40,27 @@ groups:
         for: 5m
         labels: { severity: warning, look_at: hosts }
         annotations:
-          summary: Turns of {{ $labels.type }}/{{ $labels.action }} fail
+          summary: Turns of {{ $labels.type }}/{{ $labels.action }} are failing
           description: >-
-            {{ $value | humanizePercentage }} of them end by an exception that nobody caught, take too long, lose their host,
-            or have a state that cannot be read or stored.
+            {{ $value | humanizePercentage }} of the turns throw an uncaught exception, time out, lose their host, or have a
+            state that cannot be read or stored.
           action: >-
-            `callboard failures {{ $labels.type }} --system {{ $labels.system }}` shows the newest, with stack traces.
+            `callboard failures {{ $labels.type }} --system {{ $labels.system }}` shows the latest failures with stack
+            traces.
 
       - alert: CallboardCallsWait
         expr: histogram_quantile(0.99, sum by (job, system, type, le) (rate(callboard_turn_wait_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: warning, look_at: hosts }
         annotations:
-          summary: Calls of {{ $labels.type }} wait for their turn
+          summary: Calls to {{ $labels.type }} wait too long to start
           description: >-
-            More than one in a hundred waits longer than a second. One actor gets more calls than it can run in a row, or
-            the hosts are too few.
+            More than 1% of calls wait longer than a second. Either one actor receives calls faster than it can run them, or
+            there are too few hosts.
           action: >-
             `callboard top {{ $labels.type }} --system {{ $labels.system }}` shows which action is slow.
-            `callboard actors list {{ $labels.type }} --largest mailbox --system {{ $labels.system }}` shows who is crowded.
+            `callboard actors list {{ $labels.type }} --largest mailbox --system {{ $labels.system }}` shows the actors with
+            the most pending calls.
 
       - alert: CallboardInboxGrows
         expr: |
@@ -66,15 +69,16 @@ groups:
         for: 15m
         labels: { severity: warning, look_at: hosts }
         annotations:
-          summary: Accepted calls of {{ $labels.type }} pile up
+          summary: The backlog of accepted calls to {{ $labels.type }} is growing
           description: >-
-            {{ $value | humanize }} wait in the store, and they come faster than they are run. When a node can list no more
-            of them, it refuses new ones with MAILBOX_FULL.
+            {{ $value | humanize }} calls are waiting in the store, and they arrive faster than they run. When a node reaches
+            its backlog limit, it rejects new calls with MAILBOX_FULL.
           action: >-
-            `callboard top {{ $labels.type }} --system {{ $labels.system }}` shows how fast they are run. Start more hosts,
-            or slow down whoever sends.
+            `callboard top {{ $labels.type }} --system {{ $labels.system }}` shows the rate at which calls run. Start more
+            hosts, or slow down the callers.
 
-      # A counter may appear with its first event, which increase() cannot see: hence `unless ... offset`.
+      # A counter may first appear with a non-zero value, which increase() does not detect. `unless ... offset` covers that
+      # case.
       - alert: CallboardDeadLetters
         expr: |
           count by (job) (
@@ -87,9 +91,10 @@ groups:
         labels: { severity: warning, look_at: hosts }
         annotations:
           summary: There are new dead letters
-          description: Accepted calls or effects were given up in the last 15 minutes.
+          description: Accepted calls or side effects failed permanently in the last 15 minutes.
           action: >-
-            `callboard dead-letters list` says why, for the system that `--system` names. Repair that, and retry them.
+            `callboard dead-letters list` shows the reasons; select the system with `--system`. Fix the cause, then retry the
+            dead letters.
 
       - alert: CallboardStateNearLimit
         expr: |
@@ -112,10 +117,10 @@ groups:
         labels: { severity: warning, look_at: hosts }
         annotations:
           summary: Schedules are late at {{ $labels.instance }}
-          description: An occurrence has been due for {{ $value | humanizeDuration }}, and its call has not ended.
+          description: A scheduled run has been due for {{ $value | humanizeDuration }}, and its call has not completed.
           action: >-
-            `callboard schedule list` shows the schedules and their actors. `callboard actors get TYPE/KEY` says what one
-            waits for.
+            `callboard schedule list` shows the schedules and their actors. `callboard actors get TYPE/KEY` shows what an
+            actor is waiting for.
 
   - name: callboard-nodes
     rules:
@@ -124,21 +129,22 @@ groups:
         for: 2m
         labels: { severity: critical, look_at: nodes }
         annotations:
-          summary: The node {{ $labels.instance }} does not answer
-          description: In a cluster the others take its shards over. A node that is alone takes no calls meanwhile.
+          summary: Node {{ $labels.instance }} is not responding
+          description: In a cluster, the other nodes take over its shards. A single node serves no calls until it is back.
           action: >-
-            `callboard cluster status` says whether the others miss it too. Start it again, and read its log.
+            `callboard cluster status` shows whether the other nodes can reach it. Restart the node and check its log.
 
       - alert: CallboardLeaseLost
         expr: callboard_lease_held == 0
         for: 1m
         labels: { severity: critical, look_at: nodes }
         annotations:
-          summary: The node {{ $labels.instance }} has no lease
-          description: It runs, but no majority confirms it, so it runs no actors.
+          summary: Node {{ $labels.instance }} has no lease
+          description: >-
+            The node is running, but cannot renew its lease with a majority of the voters, so it runs no actors.
           action: >-
-            `callboard cluster status`, asked of this node and of another, shows who sees whom. Check the network between
-            them.
+            Run `callboard cluster status` against this node and another node to see which nodes each can reach. Check the
+            network between them.
 
       - alert: CallboardNoLeader
         expr: max by (job) (callboard_control_is_leader) == 0
@@ -146,20 +152,21 @@ groups:
         labels: { severity: critical, look_at: nodes }
         annotations:
           summary: The cluster has no leader
-          description: None of the nodes that answer leads. Without a leader leases run out, and no call is served.
+          description: >-
+            None of the responding nodes is the leader. Without a leader, leases expire and no calls are served.
           action: >-
-            `callboard cluster status` names the nodes that are missing. Start them until most voters run.
+            `callboard cluster status` lists the missing nodes. Start them until a majority of the voters is running.
 
-      # A node that is alone tolerates no loss either, and is meant to be so.
+      # A single node also tolerates no failures, but that is intended, so the rule excludes it.
       - alert: CallboardNoLossTolerated
         expr: max by (job) (callboard_control_losses_tolerated) == 0 and count by (job) (up) > 1
         for: 10m
         labels: { severity: warning, look_at: nodes }
         annotations:
-          summary: The next loss of a node stops the cluster
-          description: Only a bare majority of the voters runs.
+          summary: One more node failure will stop the cluster
+          description: Only a bare majority of the voters is running.
           action: >-
-            `callboard cluster status` says which node to start, or how to add one.
+            `callboard cluster status` shows which node to start, or how to add one.
 
       - alert: CallboardReplicationLags
         expr: callboard_control_replication_lag_entries > 1000 and on (job, instance) callboard_control_is_leader == 1
@@ -167,7 +174,8 @@ groups:
         labels: { severity: warning, look_at: nodes }
         annotations:
           summary: A voter is behind the leader {{ $labels.instance }}
-          description: It lacks {{ $value | humanize }} entries of the cluster's log. It is down, or its disk or network is slow.
+          description: >-
+            The voter is {{ $value | humanize }} Raft log entries behind. It is down, or its disk or network is slow.
           action: >-
             `callboard cluster status` shows the voters.
 
@@ -176,12 +184,13 @@ groups:
         for: 5m
         labels: { severity: warning, look_at: nodes }
         annotations:
-          summary: The memory of {{ $labels.instance }} fills
+          summary: Memory use on {{ $labels.instance }} is high
           description: >-
-            Its work takes {{ $value | humanizePercentage }} of limits.memory. From 80% on it refuses calls with MAILBOX_FULL.
+            The node uses {{ $value | humanizePercentage }} of limits.memory. At 80%, it starts to reject calls with
+            MAILBOX_FULL.
           action: >-
-            `callboard top` shows which types are busy, `callboard actors list TYPE --largest state` their largest actors.
-            Raise limits.memory, or add a node.
+            `callboard top` shows which types are busy, and `callboard actors list TYPE --largest state` shows their largest
+            actors. Raise limits.memory, or add a node.
 
       - alert: CallboardCertificateExpires
         expr: callboard_tls_certificate_expires_timestamp_seconds - time() < 14 * 86400
@@ -189,28 +198,33 @@ groups:
         labels: { severity: warning, look_at: nodes }
         annotations:
           summary: The certificate of {{ $labels.instance }} is about to expire
-          description: It is good for {{ $value | humanizeDuration }}. After that no caller and no host can connect.
+          description: >-
+            The certificate expires in {{ $value | humanizeDuration }}. After that, callers and hosts cannot connect.
           action: >-
-            `callboard certs DIR --renew`, or put a new one where listen.tls_cert points. The node takes it by itself.
+            Run `callboard certs DIR --renew`, or replace the file that listen.tls_cert names. The node reloads it
+            automatically.
 
       - alert: CallboardPeerCertificateExpires
         expr: callboard_peer_certificate_expires_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: { severity: warning, look_at: nodes }
         annotations:
-          summary: The certificate that {{ $labels.instance }} shows other nodes is about to expire
-          description: It is good for {{ $value | humanizeDuration }}. After that the nodes cannot connect to each other.
+          summary: The peer certificate of {{ $labels.instance }} is about to expire
+          description: >-
+            The certificate expires in {{ $value | humanizeDuration }}. After that, the nodes cannot connect to each other.
           action: >-
-            Put a new one where cluster.tls_cert points; `callboard config view` on the node shows where. The node takes it
-            by itself.
+            Replace the file that cluster.tls_cert names; `callboard config view` on the node shows its path. The node
+            reloads it automatically.
 
       - alert: CallboardTelemetryDropped
         expr: rate(callboard_otlp_dropped_total[5m]) > 0
         for: 10m
         labels: { severity: info, look_at: nodes }
         annotations:
-          summary: The node {{ $labels.instance }} drops {{ $labels.signal }}
-          description: Its OTLP collector is gone, slow, or rejects some of them; the node's log has the reason. Calls are not delayed.
+          summary: Node {{ $labels.instance }} is dropping {{ $labels.signal }}
+          description: >-
+            The OTLP collector is unreachable, is slow, or rejects some of the data. The node's log has the reason. Calls are
+            not delayed.
           action: >-
             `callboard config view` on the node shows otlp.endpoint. Check the collector there, or lower otlp.sample.
 
@@ -221,21 +235,23 @@ groups:
         for: 1m
         labels: { severity: critical, look_at: store }
         annotations:
-          summary: The node {{ $labels.instance }} cannot commit to its store
-          description: Calls of durable actors wait, and then fail with STORE_UNAVAILABLE.
+          summary: Node {{ $labels.instance }} cannot commit to its store
+          description: Calls to durable actors wait, and then fail with STORE_UNAVAILABLE.
           action: >-
-            `callboard health`, asked of this node, and its log say why. Check that the database runs and has room.
+            Run `callboard health` against this node and check its log for the reason. Check that the database is running and
+            has free space.
 
       - alert: CallboardCommitsSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(callboard_commit_seconds_bucket[5m]))) > 0.5
         for: 10m
         labels: { severity: warning, look_at: store }
         annotations:
-          summary: Commits of {{ $labels.instance }} are slow
-          description: More than one in a hundred takes longer than half a second. Every reply of a durable actor waits for one.
+          summary: Commits on {{ $labels.instance }} are slow
+          description: >-
+            More than 1% of commits take longer than half a second. Every reply from a durable actor waits for a commit.
           action: >-
-            `callboard top` shows commit times by type. If all are slow, it is the database or its disk; if one is,
-            `callboard actors list TYPE --largest state`.
+            `callboard top` shows commit times by type. If all types are slow, check the database and its disk. If one type
+            is slow, look for large states with `callboard actors list TYPE --largest state`.
 
       # Half of the 2^32 encryptions that AES-GCM allows per key with random nonces.
       - alert: CallboardEncryptionKeyNeedsRotation

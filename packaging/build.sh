@@ -165,4 +165,4 @@ for part in "${parts[@]}"; do
   echo "$part: $((SECONDS - began)) s"
   (cd "$made" && find . -type f ! -name '*.sha1' -printf '  %8k KB  %P\n' | sort -k 3)
 done
-echo "The packages are in $out; docs/install.md says how to install each."
+echo "The packages are in $out; see docs/install.md for installation instructions."

@@ -1,5 +1,6 @@
 /**
- * Looks at the SDK as it is installed in the current folder. The argument is the repository, whose two manifests must agree.
+ * Checks the SDK that is installed in the current directory. The argument is the path of the repository, whose root and SDK
+ * package.json files must agree.
  */
 const assert = require("node:assert/strict");
 const { existsSync, readdirSync, readFileSync } = require("node:fs");
@@ -16,7 +17,7 @@ assert.ok(maps.some((path) => path.endsWith("dist/index.js.map")));
 assert.ok(maps.some((path) => path.endsWith("dist/cjs/index.js.map")));
 for (const map of maps) {
   for (const source of json(installed, map).sources) {
-    assert.ok(existsSync(resolve(installed, dirname(map), source)), `${map} names ${source}, which is not there`);
+    assert.ok(existsSync(resolve(installed, dirname(map), source)), `${map} names ${source}, which does not exist`);
   }
 }
 

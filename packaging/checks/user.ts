@@ -28,7 +28,7 @@ async function useTheKit(): Promise<void> {
   assert.ok(Object.keys(codegen).length > 1);
   const kit = TestKit.of(counter, "u1");
   assert.deepEqual(await kit.add({ amount: 2 }), { total: 2 });
-  // @ts-expect-error Were the SDK's types not found, everything would be allowed.
+  // @ts-expect-error This is a type error only if the SDK's types were found.
   await assert.rejects(kit.add({ amount: "0" }), { reason: "BAD_AMOUNT" });
   console.log("counted");
 }
