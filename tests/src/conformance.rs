@@ -1,8 +1,8 @@
-//! The SDK conformance suite: a scripted fake server plays scenarios against the conformance program of an SDK.
+//! The SDK conformance suite. A scripted fake server runs scenarios against an SDK's conformance program.
 //!
-//! The contract stands in `tests/conformance.md`. Nothing here uses Callboard's own server, so an SDK and the server cannot
-//! agree on a mistake. A scenario is an async function that gets a [`stage::Stage`] and answers a [`check::Check`]; each
-//! starts its own program and its own fake server, so that none can disturb another.
+//! `tests/conformance.md` specifies the contract. The suite does not use Callboard's own server, so a bug that an SDK
+//! shares with the server cannot hide. A scenario is an async function that takes a [`stage::Stage`] and returns a
+//! [`check::Check`]. Each scenario starts its own program and fake server, so scenarios are independent.
 
 pub mod action_stream;
 pub mod calls;
@@ -47,18 +47,18 @@ use tokio::time::Instant;
 /// One scenario.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// What it is about.
+    /// The topic of the scenario.
     pub group: &'static str,
-    /// What holds if it passes, as a sentence.
+    /// A sentence that states the tested behaviour.
     pub name: &'static str,
-    /// Plays it.
+    /// The function that runs the scenario.
     pub play: fn(Stage) -> Playing,
-    /// True if it says how soon something happens: then nothing else is played meanwhile.
+    /// True if the scenario measures timing, and must therefore run alone.
     pub alone: bool,
 }
 
 impl Scenario {
-    /// What it is about, and what holds.
+    /// Returns the group and the name.
     fn title(&self) -> String {
         format!("{}: {}", self.group, self.name)
     }
@@ -79,7 +79,7 @@ macro_rules! scenarios {
 }
 use scenarios;
 
-/// Every scenario, in the order in which they are played.
+/// Returns all scenarios, in execution order.
 pub fn all() -> Vec<Scenario> {
     [
         handshake::SCENARIOS,
@@ -108,11 +108,11 @@ pub fn all() -> Vec<Scenario> {
     .concat()
 }
 
-/// Plays the scenarios whose group or name contains `only` against `command`, `jobs` at a time, and hands `print` one line
-/// for each as it ends. Those that measure time come last, one by one.
+/// Runs the scenarios whose title contains `only` against `command`, `jobs` at a time. Calls `print` with one line per
+/// finished scenario. Scenarios that measure timing run last, one at a time.
 ///
 /// # Errors
-/// If the command cannot be started, or says no Hello on its first start: then no scenario makes sense.
+/// Fails without running any scenario if the command cannot be started, or sends no Hello on its first start.
 pub async fn run(
     command: &[String],
     only: &str,
@@ -120,7 +120,7 @@ pub async fn run(
     mut print: impl FnMut(&str),
 ) -> Result<Summary, check::Failure> {
     stage::warm_up(command).await?;
-    // Looking whether it is up to date takes some programs longer than starting.
+    // Let the program skip its build check, which can take longer than its startup.
     let built = ["env", "CALLBOARD_CONFORMANCE_BUILT=1"].map(str::to_owned);
     let command = &[&built, command].concat();
     let mut summary = Summary::default();

@@ -1,5 +1,5 @@
-//! A database server that one of `tests/scripts/` runs. This file, `postgres.rs` and `mysql.rs` need nothing but the
-//! standard library and each other, so that other crates can include them. Whatever goes wrong is a panic.
+//! A database server that a script in `tests/scripts/` runs. This file, `postgres.rs` and `mysql.rs` depend only on the
+//! standard library and each other, so that other crates can include them. All failures panic.
 
 use std::{
     io::{BufRead, BufReader},
@@ -8,7 +8,8 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-/// A running server. Ends when it is dropped, or when this process does: the script runs until its input is closed.
+/// A running server. It stops when this value is dropped or this process exits, because the script runs until its input
+/// closes.
 #[derive(Debug)]
 pub struct Daemon {
     script: &'static [&'static str],
@@ -29,26 +30,27 @@ impl Daemon {
         Self { script: words, url: line(), folder: line(), databases: AtomicUsize::new(0), child }
     }
 
-    /// The address of the server's first database.
+    /// Returns the URL of the server's initial database.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// Its host and port.
+    /// Returns the server's host and port.
     #[must_use]
     pub fn host(&self) -> &str {
-        self.url.rsplit(['@', '/']).nth(1).expect("an address names a database")
+        self.url.rsplit(['@', '/']).nth(1).expect("the URL includes a database")
     }
 
-    /// A file in its folder. With TLS there are `ca.pem`, `other-ca.pem`, and `client.pem` and `client.key` for the user
-    /// `certified`; the server's own certificate names 127.0.0.1 only.
+    /// Returns the path of a file in the server's directory. With TLS, the directory contains `ca.pem`, `other-ca.pem`,
+    /// and `client.pem` and `client.key` for the user `certified`. The server's certificate is valid only for
+    /// 127.0.0.1.
     #[must_use]
     pub fn file(&self, name: &str) -> String {
         format!("{}/{name}", self.folder)
     }
 
-    /// Kills the server and everything that belongs to it, as a loss of power would.
+    /// Kills the server and its child processes with SIGKILL.
     pub fn crash(&self) {
         self.order("crash", &[]);
     }
@@ -58,15 +60,15 @@ impl Daemon {
         self.order("halt", &[]);
     }
 
-    /// Starts the server again on the same port and the same data.
+    /// Restarts the server with the same port and data.
     pub fn again(&self) {
         self.order("again", &[]);
     }
 
-    /// Name and address of a database that is not there yet.
+    /// Returns the name and URL for a new database, without creating it.
     pub(super) fn next_database(&self) -> (String, String) {
         let name = format!("test_{}", self.databases.fetch_add(1, Ordering::Relaxed));
-        let (server, _) = self.url.rsplit_once('/').expect("an address names a database");
+        let (server, _) = self.url.rsplit_once('/').expect("the URL includes a database");
         let url = format!("{server}/{name}");
         (name, url)
     }
@@ -78,19 +80,19 @@ impl Daemon {
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // Waiting closes the input first.
+        // `wait` first closes the script's input, which stops the server.
         let _ended = self.child.wait();
     }
 }
 
-/// What a program prints, if it succeeds.
+/// Runs a command and returns its standard output. Panics if the command fails.
 pub(super) fn output(command: &mut Command) -> String {
     let done = command.output().expect("start a program");
     assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
     String::from_utf8_lossy(&done.stdout).trim_end().to_owned()
 }
 
-/// A script of `tests/scripts/` and its first arguments.
+/// Builds a command from the name of a script in `tests/scripts/` and its first arguments.
 pub(super) fn script(words: &[&str]) -> Command {
     let folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let mut places = folders.map(|folder| folder.join("tests/scripts").join(words[0]));

@@ -1,9 +1,12 @@
-//! The story of the second deploy: thousands of actors under load, while the hosts that run them become others. Version 1
-//! makes the actors; version 2 has another name for a member of their state, more members and one action less; both run at
-//! once for a while; version 3 cannot read a single state, and goes again; version 4 has the action that version 2 lacked.
+//! The deployment test: thousands of actors stay under load while their hosts are upgraded.
 //!
-//! The node is a real one, and the hosts are programs of an SDK, one of each version (`hosts/`). Every call has a number,
-//! which its actor writes down; in the end each actor must have every number that was promised to it once, and no other.
+//! 1. Version 1 creates the actors.
+//! 2. Version 2 renames a state field, adds fields and removes an action. It runs alongside version 1 for a while.
+//! 3. Version 3 cannot read any state, and is rolled back.
+//! 4. Version 4 restores the action that version 2 removed.
+//!
+//! The node is real, and the hosts are SDK programs in `hosts/`. Every call has a number, which its actor records. At
+//! the end, each actor must have the number of every acknowledged call exactly once, and no other number.
 
 pub mod book;
 pub mod load;
@@ -17,17 +20,17 @@ pub use crate::Error;
 /// The type of the actors.
 pub const TYPE: &str = "Account";
 
-/// What to tell the story with.
+/// The configuration of a deployment test.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// The `callboard` binary.
     pub node_bin: PathBuf,
-    /// Where data and logs go.
+    /// The directory for data and logs.
     pub folder: PathBuf,
-    /// Actors.
+    /// The number of actors.
     pub actors: u32,
-    /// How long the version that can read no state runs, at least.
+    /// The minimum time for which the broken version 3 runs.
     pub bad: Duration,
-    /// Seed of everything that is drawn.
+    /// The seed for all random choices.
     pub seed: u64,
 }

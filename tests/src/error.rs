@@ -1,34 +1,34 @@
-//! Why a test of whole processes could not be carried out. A broken promise is not an error but a finding.
+//! Errors that prevent a process-level test from running. A violated guarantee is reported as a finding instead.
 
-/// What went wrong.
+/// An error of the test harness.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file, pipe, process or socket failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// Why it failed.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// Neither root nor user namespaces.
+    /// The process is not root and cannot create user namespaces.
     #[error(
-        "this test needs network namespaces: run it as root, or where the kernel lets users have user namespaces \
-         (user.max_user_namespaces above 0, and no policy against them): {0}"
+        "this test needs network namespaces; run it as root, or enable user namespaces (set \
+             user.max_user_namespaces above 0, and check that no security policy blocks them): {0}"
     )]
     NoNamespaces(std::io::Error),
-    /// Anything else, as a sentence.
+    /// Any other failure, with a message.
     #[error("{0}")]
     Failed(String),
 }
 
 impl Error {
-    /// An error that is a sentence.
+    /// Creates an error from a message.
     pub fn failed(sentence: impl Into<String>) -> Self {
         Self::Failed(sentence.into())
     }
 
-    /// For `map_err`: an input or output error with what was tried.
+    /// Returns a `map_err` function that wraps an I/O error with the failed operation.
     pub fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> Self {
         let what = what.into();
         move |source| Self::Io { what, source }

@@ -1,5 +1,5 @@
-//! What the tests of whole processes share: the chaos test with its hosts, clients and faults, the checker that judges
-//! what they saw, and the conformance suite of the SDKs. The tests themselves are in `tests/tests/` and `tests/src/bin/`.
+//! The harness for process-level tests: the chaos test with its hosts, clients and faults, the history checkers, and
+//! the SDK conformance suite. The tests themselves are in `tests/tests/` and `tests/src/bin/`.
 
 pub mod chaos;
 pub mod check;
@@ -18,13 +18,13 @@ pub mod signal;
 
 pub use error::Error;
 
-/// How long tests wait for what must happen. Only a defect takes that long, on however slow and busy a machine.
+/// The timeout for events that must happen. Even on a slow and busy machine, only a bug takes this long.
 pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(600);
 
-/// The monotonic clock, as histories are stamped.
+/// Returns the monotonic time that histories use.
 #[expect(
     clippy::disallowed_methods,
-    reason = "this process only looks on; what it times are other processes"
+    reason = "this process only observes and times other processes"
 )]
 pub(crate) fn now() -> std::time::Instant {
     std::time::Instant::now()

@@ -1,5 +1,5 @@
-//! How clients reach the node: one `InvokeStream` that all of them share, or unary calls. A link outlives its
-//! connections: calls in flight on a connection that breaks fail, and the next ones get a new connection.
+//! A client connection to a node, for unary calls and for one shared `InvokeStream`. A link reconnects automatically.
+//! Calls in flight fail when their connection breaks, and later calls use a new connection.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -25,19 +25,19 @@ use tonic::{
 
 use crate::Error;
 
-/// Calls that may wait to be sent.
+/// The capacity of the queue of unsent calls.
 const JOBS_MAX: usize = 1_024;
 
-/// Calls that are sent in one message.
+/// The maximum number of calls per message.
 const BATCH_MAX: usize = 256;
 
-/// Messages that may wait to be sent.
+/// The capacity of the send buffer, in messages.
 const OUTBOX_MESSAGES: usize = 64;
 
 /// Pause between attempts to connect.
 const RECONNECT: Duration = Duration::from_millis(20);
 
-/// How long an attempt may go without an answer, beyond the deadline that the server keeps.
+/// The client-side timeout of an attempt, which is longer than the deadline that the server enforces.
 const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 struct Job {
@@ -45,7 +45,7 @@ struct Job {
     reply: oneshot::Sender<Result<InvokeResponse, CallError>>,
 }
 
-/// A way to the node. Clones share it.
+/// A connection to a node. Clones share it.
 #[derive(Clone)]
 pub struct Link {
     jobs: mpsc::Sender<Job>,
@@ -53,7 +53,8 @@ pub struct Link {
 }
 
 impl Link {
-    /// A link to a node, whether it listens already or not. Its task ends with the last clone.
+    /// Creates a link to a node, which need not be listening yet. The background task stops when the last clone is
+    /// dropped.
     pub fn new(server: &str) -> Result<Self, Error> {
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
             .map_err(|error| Error::failed(format!("{server}: {error}")))?
@@ -68,20 +69,20 @@ impl Link {
         Ok(Self { jobs, unary })
     }
 
-    /// One attempt over the shared stream.
+    /// Makes one attempt of a call over the shared stream.
     pub async fn stream(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let (reply, answer) = oneshot::channel();
         if self.jobs.send(Job { call, reply }).await.is_err() {
-            return Err(broken("the link has ended"));
+            return Err(broken("the link is closed"));
         }
         match tokio::time::timeout(SILENCE_MAX, answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(broken("the stream broke")),
-            Err(_) => Err(broken("no answer came")),
+            Err(_) => Err(broken("timed out waiting for a reply")),
         }
     }
 
-    /// One attempt as a unary call.
+    /// Makes one attempt of a call as a unary RPC.
     pub async fn unary(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let mut client = GatewayServiceClient::new(self.unary.clone());
         let answer = client.invoke(call);
@@ -95,14 +96,14 @@ impl Link {
         unary_answer(tokio::time::timeout(SILENCE_MAX, answer).await)
     }
 
-    /// The first page of dead letters.
+    /// Returns the first page of dead letters.
     pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, CallError> {
         let mut client = DeadLettersServiceClient::new(self.unary.clone());
         let answer = client.list_dead_letters(ListDeadLettersRequest::default());
         Ok(unary_answer(tokio::time::timeout(SILENCE_MAX, answer).await)?.letters)
     }
 
-    /// Has a dead letter delivered again.
+    /// Retries a dead letter.
     pub async fn retry_dead_letter(&self, id: String) -> Result<(), CallError> {
         let mut client = DeadLettersServiceClient::new(self.unary.clone());
         let answer = client.retry_dead_letter(RetryDeadLetterRequest { id });
@@ -116,20 +117,20 @@ fn unary_answer<T>(
     match answer {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(status::from_status(&status)),
-        Err(_) => Err(broken("no answer came")),
+        Err(_) => Err(broken("timed out waiting for a reply")),
     }
 }
 
-/// An attempt of which nobody knows what became.
+/// Returns an error for an attempt whose outcome is unknown.
 fn broken(what: &str) -> CallError {
     CallError::new(ErrorKind::OutcomeUnknown, what)
 }
 
-/// Opens one stream after the other while there are callers.
+/// Keeps a stream open, reconnecting as needed, until the link is dropped.
 async fn keep_streaming(endpoint: Endpoint, mut waiting: mpsc::Receiver<Job>) {
     while !waiting.is_closed() || !waiting.is_empty() {
         if let Some((outbox, inbox)) = open(&endpoint).await {
-            // Calls in flight are dropped with the stream, which tells their callers.
+            // Dropping the stream drops its calls in flight, which fails them for their callers.
             Stream::new(outbox, inbox).run(&mut waiting).await;
         }
         tokio::time::sleep(RECONNECT).await;
@@ -164,7 +165,7 @@ impl Stream {
         Self { outbox, inbox, next_id: 0, in_flight: HashMap::new() }
     }
 
-    /// Carries calls and replies until the stream breaks or there are no callers left.
+    /// Sends calls and dispatches replies until the stream breaks or the link is dropped.
     async fn run(mut self, waiting: &mut mpsc::Receiver<Job>) {
         let mut batch = Vec::with_capacity(BATCH_MAX);
         loop {
@@ -200,7 +201,7 @@ impl Stream {
                 None => Err(broken("the reply has no outcome")),
             };
             if let Some(caller) = self.in_flight.remove(&reply.stream_id) {
-                // A caller that gave up no longer listens.
+                // Ignore the error, because the caller may have stopped waiting.
                 let _ = caller.send(answer);
             }
         }

@@ -1,7 +1,7 @@
-//! A node in the test's own process, and scripted callers and hosts for it.
+//! An in-process node for tests, with scripted callers and hosts.
 //!
-//! The node is the real one, with SQLite in a temporary folder and ports of its own; only the other side of its streams
-//! is played by the test, so that a test says exactly which frame comes when.
+//! The node is real, with SQLite in a temporary directory and its own ports. The test implements only the other end of
+//! the node's streams, so it controls exactly which frame is sent when.
 
 pub mod caller;
 pub mod flow;
@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint};
 pub use caller::Caller;
 pub use host::{Definition, ScriptedHost};
 
-/// A node and the folder that it lives in.
+/// A node and its temporary data directory.
 #[derive(Debug)]
 pub struct LocalNode {
     node: Option<Node>,
@@ -30,9 +30,9 @@ impl LocalNode {
         Self::start_with(|_| ()).await
     }
 
-    /// Starts a node whose settings are changed first.
+    /// Starts a node after applying `change` to its settings.
     pub async fn start_with(change: impl FnOnce(&mut Config)) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("create a temporary directory");
         let mut config = Config::dev(folder.path(), 0, 0);
         config.node.drain_ms = 5_000;
         change(&mut config);
@@ -40,73 +40,73 @@ impl LocalNode {
         Self { node: Some(node), config, folder }
     }
 
-    /// The node.
+    /// Returns the running node.
     #[must_use]
     pub fn node(&self) -> &Node {
         self.node.as_ref().expect("the node runs")
     }
 
-    /// Where callers and hosts connect.
+    /// Returns the gateway address.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.node().gateway_address()
     }
 
-    /// The data folder.
+    /// Returns the data directory.
     #[must_use]
     pub fn data(&self) -> &Path {
         self.folder.path()
     }
 
-    /// The settings.
+    /// Returns the node's settings.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// A channel to the node.
+    /// Opens a gRPC channel to the node.
     pub async fn channel(&self) -> Channel {
         connect(self.address()).await
     }
 
-    /// A caller with a connection of its own.
+    /// Creates a caller with its own connection.
     pub async fn caller(&self) -> Caller {
         Caller::new(self.channel().await)
     }
 
-    /// A host that offers a type in system `default`, registered and ready.
+    /// Connects a host, and registers one type in the system `default`.
     pub async fn host(&self, definition: Definition) -> ScriptedHost {
         let mut host = ScriptedHost::connect(self.channel().await, 1_000).await;
         host.register("default", vec![definition]).await.expect("registered");
         host
     }
 
-    /// Stops the node in order and starts it again on the same folder.
+    /// Stops the node gracefully, and restarts it with the same data.
     pub async fn restart(&mut self) {
         self.stop().await;
         self.node = Some(Node::start(&self.config).await.expect("the node starts again"));
     }
 
-    /// Stops the node without waiting for its calls, and starts it again on the same folder.
+    /// Stops the node without waiting for its calls, and restarts it with the same data.
     pub async fn stop_hard(&mut self) {
         self.node.take().expect("the node runs").stop_within(std::time::Duration::ZERO).await;
         self.node = Some(Node::start(&self.config).await.expect("the node starts again"));
     }
 
-    /// Starts a node that was stopped again on the same folder, with its settings changed first.
+    /// Restarts a stopped node with the same data, after applying `change` to its settings.
     pub async fn start_again(&mut self, change: impl FnOnce(&mut Config)) {
         change(&mut self.config);
         self.node = Some(Node::start(&self.config).await.expect("the node starts again"));
     }
 
-    /// Stops the node in order. True if every call ended in time.
+    /// Stops the node gracefully. Returns true if all calls completed in time.
     pub async fn stop(&mut self) -> bool {
         let node = self.node.take().expect("the node runs");
         node.stop().await
     }
 }
 
-/// Opens a channel as SDKs do: no Nagle, big windows.
+/// Opens a channel with the SDKs' settings: `TCP_NODELAY` and large HTTP/2 windows.
 pub async fn connect(address: SocketAddr) -> Channel {
     Endpoint::from_shared(format!("http://{address}"))
         .expect("an address is a URI")
@@ -115,5 +115,5 @@ pub async fn connect(address: SocketAddr) -> Channel {
         .initial_stream_window_size(16 * 1024 * 1024)
         .connect()
         .await
-        .expect("the node takes connections")
+        .expect("the node accepts connections")
 }

@@ -1,7 +1,7 @@
-//! Several data planes in one process, each with a runtime, a gateway and a listener for peers of its own, over one store
-//! in memory. What the cluster agrees on is played by the test: it says which node owns what, and which node hears of it.
+//! Several data planes in one process, sharing an in-memory store. Each has its own runtime, gateway and peer listener.
+//! The test replaces the control plane: it decides which node owns each shard, and which nodes see the change.
 //!
-//! Peers reach each other through relays, so that a test can break or freeze the connections to a node.
+//! Peers connect through relays, so that a test can break or freeze the connections to a node.
 
 mod directory;
 mod relay;
@@ -47,7 +47,7 @@ use schedules::ScriptedSchedules;
 const SECRET: &str = "the secret of the nodes in these tests";
 const CLUSTER: &str = "mesh";
 
-/// Nodes 1 to n.
+/// A cluster of data planes, numbered from 1.
 #[derive(Debug)]
 pub struct Mesh {
     store: Shared,
@@ -76,7 +76,7 @@ struct MeshNode {
     thread: Option<JoinHandle<()>>,
 }
 
-/// The two ports of a node that is about to run.
+/// The bound listeners and the peer identity of a node that is about to start.
 struct Ports {
     gateway: (accept::Acceptor, Vec<accept::Incoming>),
     peers: (accept::Acceptor, Vec<accept::Incoming>),
@@ -84,7 +84,7 @@ struct Ports {
 }
 
 impl Mesh {
-    /// Starts nodes that know each other. Shards of new types are dealt out in turn.
+    /// Starts `count` nodes. The shards of new types are assigned round-robin.
     pub async fn start(count: u64) -> Self {
         let store: Arc<dyn StateStore> = Arc::new(MemoryStore::new());
         let script = Arc::new(Script::default());
@@ -122,84 +122,84 @@ impl Mesh {
         &self.nodes[at]
     }
 
-    /// The store that all nodes share.
+    /// Returns the store that all nodes share.
     #[must_use]
     pub fn store(&self) -> Arc<dyn StateStore> {
         Arc::clone(&self.store.0)
     }
 
-    /// What the cluster agrees on.
+    /// Returns the scripted cluster metadata.
     #[must_use]
     pub fn script(&self) -> &Script {
         &self.script
     }
 
-    /// The schedules that the cluster agrees on.
+    /// Returns the scripted schedules.
     #[must_use]
     pub fn schedules(&self) -> &ScriptedSchedules {
         self.script.schedules()
     }
 
-    /// A channel to a node's gateway.
+    /// Opens a channel to a node's gateway.
     pub async fn channel(&self, node: u64) -> Channel {
         connect(self.node(node).gateway).await
     }
 
-    /// A caller at a node's gateway.
+    /// Creates a caller that is connected to a node's gateway.
     pub async fn caller(&self, node: u64) -> Caller {
         Caller::new(self.channel(node).await)
     }
 
-    /// A host at a node, registered and ready.
+    /// Connects a host to a node, and registers one type.
     pub async fn host(&self, node: u64, definition: Definition) -> ScriptedHost {
         let mut host = ScriptedHost::connect(self.channel(node).await, 1_000).await;
         host.register("default", vec![definition]).await.expect("registered");
         host
     }
 
-    /// A host at a node that has registered nothing yet.
+    /// Connects a host to a node without registering any type.
     pub async fn host_unready(&self, node: u64) -> ScriptedHost {
         ScriptedHost::connect(self.channel(node).await, 1_000).await
     }
 
-    /// Where a node listens for peers, without the relay.
+    /// Returns a node's peer address, which bypasses the relay.
     #[must_use]
     pub fn peer_address(&self, node: u64) -> SocketAddr {
         self.node(node).peers
     }
 
-    /// A dialer in the name of a node.
+    /// Returns a dialer that authenticates as the given node.
     #[must_use]
     pub fn dialer(&self, name: u64) -> PeerDialer {
         PeerDialer::new(identity(NodeId(name)))
     }
 
-    /// Breaks every connection from peers to a node. New ones are taken at once.
+    /// Breaks all peer connections to a node. New connections are still accepted.
     pub fn cut(&self, node: u64) {
         self.node(node).relay.cut();
     }
 
-    /// Holds everything that peers send to a node and get from it, until it is thawed.
+    /// Pauses or resumes the traffic, in both directions, on all peer connections to a node.
     pub fn freeze(&self, node: u64, frozen: bool) {
         self.node(node).relay.freeze(frozen);
     }
 
-    /// Bytes that peers have sent to a node.
+    /// Returns the number of bytes that peers have sent to a node.
     #[must_use]
     pub fn bytes_to(&self, node: u64) -> u64 {
         self.node(node).relay.bytes()
     }
 
-    /// A key of a type with 64 shards that lies in a shard of the node now: the `nth` one.
+    /// Returns the `nth` key whose shard the node currently owns. The type must have 64 shards.
     #[must_use]
     pub fn key_on(&self, actor_type: &str, node: u64, nth: usize) -> String {
         let keys = (0..).map(|number| format!("key-{number}"));
         let mut keys = keys
             .filter(|key| self.script.owner(actor_type, shard_of(key, 64)).node == NodeId(node));
-        keys.nth(nth).expect("keys do not end")
+        keys.nth(nth).expect("the key sequence is infinite")
     }
 
-    /// Stops a node in order. True if all its calls ended in time.
+    /// Drains a node. Returns true if all its calls completed in time.
     pub async fn drain(&self, node: u64) -> bool {
         let node = self.node(node);
         node.handle.start_draining();
@@ -224,7 +224,7 @@ fn identity(node: NodeId) -> PeerIdentity {
     identity
 }
 
-/// Runs a node on a thread of its own, with two workers beside each other.
+/// Runs a node with two workers on a dedicated thread.
 fn start_node(
     node: NodeId,
     store: Arc<dyn StateStore>,
@@ -259,13 +259,13 @@ fn start_node(
                 .add_service(HostsServiceServer::new(data.actors.clone()))
                 .add_service(InsightServiceServer::new(data.insight.clone()))
                 .add_service(DeadLettersServiceServer::new(data.dead_letters.clone()))
-                .serve_with_incoming(lanes.pop().expect("one lane"));
+                .serve_with_incoming(lanes.pop().expect("one connection stream"));
             let (peer_acceptor, mut peer_lanes) = ports.peers;
             let peers = configure(Server::builder())
                 .layer(PeerGuard::new(identity.clone()))
                 .add_service(identity.handshake_service())
                 .add_service(data.forward_service())
-                .serve_with_incoming(peer_lanes.pop().expect("one lane"));
+                .serve_with_incoming(peer_lanes.pop().expect("one connection stream"));
             tokio::task::spawn_local(acceptor.run(stop.clone()));
             tokio::task::spawn_local(peer_acceptor.run(stop.clone()));
             tokio::task::spawn_local(gateway);

@@ -1,43 +1,44 @@
-//! A MariaDB or MySQL server for tests: private, with full durability, gone with the process that uses it.
+//! A private MariaDB or MySQL server for tests, with full durability. It stops when the test process exits.
 
 use std::{ops::Deref, sync::LazyLock};
 
 use super::daemon::Daemon;
 
-/// Which of the two.
+/// The kind of server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flavor {
-    /// Debian's.
+    /// MariaDB from Debian's packages.
     MariaDb,
     /// MySQL 8.
     MySql,
 }
 
-/// A running server of `tests/scripts/mysql.sh`.
+/// A running server, managed by `tests/scripts/mysql.sh`.
 #[derive(Debug)]
 pub struct Mysql(Daemon);
 
 impl Mysql {
-    /// The MariaDB that all tests of this binary share: for tests that leave it alone. Each takes a database of its own.
+    /// Returns the MariaDB server that all tests of this binary share. Tests must not stop it, and each uses its own
+    /// database.
     #[must_use]
     pub fn mariadb() -> &'static Self {
         static SHARED: LazyLock<Mysql> = LazyLock::new(|| Mysql::start(Flavor::MariaDb));
         &SHARED
     }
 
-    /// Starts a server of one's own, for tests that stop or kill it.
+    /// Starts a dedicated server, for tests that stop or kill it.
     #[must_use]
     pub fn start(flavor: Flavor) -> Self {
         Self::with(flavor, &[])
     }
 
-    /// The same, offering TLS with the certificates of [`Daemon::file`].
+    /// Starts a dedicated server with TLS. See [`Daemon::file`] for the certificates.
     #[must_use]
     pub fn start_tls(flavor: Flavor) -> Self {
         Self::with(flavor, &["tls"])
     }
 
-    /// Starts a member of a Galera cluster: of a new one, or of that of another member.
+    /// Starts a Galera member that joins the cluster of `beside`, or bootstraps a new cluster.
     #[must_use]
     pub fn galera(beside: Option<&Self>) -> Self {
         Self::with(
@@ -53,7 +54,7 @@ impl Mysql {
         }
     }
 
-    /// The address of a new, empty database.
+    /// Creates an empty database and returns its URL.
     #[must_use]
     pub fn database(&self) -> String {
         let (name, url) = self.next_database();
@@ -61,7 +62,7 @@ impl Mysql {
         url
     }
 
-    /// Runs statements as the administrator and returns what they print, without decoration.
+    /// Runs statements as the administrator, and returns their output without headers.
     pub fn sql(&self, statements: &str) -> String {
         self.order("sql", &[statements])
     }

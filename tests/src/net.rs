@@ -1,8 +1,8 @@
-//! A network of this process's own: every party in a network namespace, and between them a switch that this process
-//! runs, frame by frame. So the switch can lose, delay, cut and reset whatever it is told to, without a firewall or a
-//! queueing discipline of the kernel, and all of it is gone with the process, however that ends.
+//! A private network for fault injection. Each participant has its own network namespace, and this process runs the
+//! switch between them. The switch can drop and delay frames and reset connections without the kernel's firewall or
+//! queueing disciplines. The whole network disappears when this process exits, even after a crash.
 //!
-//! Needs no root where the kernel grants user namespaces. [`enter`] must be called first, before there are threads.
+//! Root is not needed if the kernel allows user namespaces. Call [`enter`] first, before any other thread starts.
 
 pub mod namespace;
 pub mod packet;
@@ -18,24 +18,24 @@ pub use switch::{Counters, Switch};
 pub use crate::Error;
 use crate::now;
 
-/// The network; a party's port number is the last byte of its address.
+/// The network prefix. The last byte of a participant's address is its switch port.
 const NETWORK: [u8; 3] = [10, 203, 0];
 
-/// The address of the party at a port.
+/// Returns the IP address for a switch port.
 #[must_use]
 pub fn address(port: Port) -> Ipv4Addr {
     let [a, b, c] = NETWORK;
     Ipv4Addr::new(a, b, c, port)
 }
 
-/// The port of an address; `None` if it is not of this network.
+/// Returns the switch port for an IP address, or `None` if the address is outside this network.
 #[must_use]
 pub fn port(address: [u8; 4]) -> Option<Port> {
     let [a, b, c, port] = address;
     ([a, b, c] == NETWORK && usize::from(port) < rules::PORTS_MAX).then_some(port)
 }
 
-/// The hardware address of the party at a port.
+/// Returns the MAC address for a switch port.
 #[must_use]
 pub fn hardware(port: Port) -> [u8; 6] {
     [2, 0xcb, 0, 0, 0, port]

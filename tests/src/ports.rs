@@ -1,4 +1,4 @@
-//! Ports on loopback for processes that a test starts.
+//! Reserves loopback ports for the processes that a test starts.
 
 use std::{
     net::{Ipv4Addr, TcpListener, UdpSocket},
@@ -7,26 +7,27 @@ use std::{
 
 use rand::Rng as _;
 
-/// Below the ports that the kernel gives to outgoing connections, so that a client of a node that is down cannot take its
-/// port, or connect to itself on it.
+/// A range below the ephemeral ports. While a node is down, a client therefore cannot take its port or connect to
+/// itself on it.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// Attempts before giving up.
 const ATTEMPTS: usize = 1_000;
 
-/// What keeps other tests from the ports of this process: the UDP ports of the same numbers, which no node uses.
+/// The reservations. Binding the UDP port with the same number, which no node uses, keeps other test processes from
+/// choosing a port.
 static TAKEN: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
 
-/// A port where nobody listens, and which no other caller of this function gets while this process lives.
+/// Returns a free TCP port, and reserves it against other callers until this process exits.
 ///
 /// # Panics
-/// All of them are taken.
+/// Panics if no free port is found.
 #[must_use]
 pub fn free() -> u16 {
     for _ in 0..ATTEMPTS {
         let port = rand::rng().random_range(PORTS);
         let Ok(taken) = UdpSocket::bind((Ipv4Addr::LOCALHOST, port)) else { continue };
         if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            TAKEN.lock().expect("nobody panics while holding it").push(taken);
+            TAKEN.lock().expect("the lock is not poisoned").push(taken);
             return port;
         }
     }

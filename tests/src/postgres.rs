@@ -1,28 +1,28 @@
-//! A PostgreSQL server for tests: private, with full durability, gone with the process that uses it.
+//! A private PostgreSQL server for tests, with full durability. It stops when the test process exits.
 
 use std::{ops::Deref, path::PathBuf, process::Command, sync::LazyLock};
 
 use super::daemon::{Daemon, output, script};
 
-/// A running server of `tests/scripts/postgres.sh`.
+/// A running server, managed by `tests/scripts/postgres.sh`.
 #[derive(Debug)]
 pub struct Postgres(Daemon);
 
 impl Postgres {
-    /// The server that all tests of this binary share: for tests that leave it alone. Each takes a database of its own.
+    /// Returns the server that all tests of this binary share. Tests must not stop it, and each uses its own database.
     #[must_use]
     pub fn shared() -> &'static Self {
         static SHARED: LazyLock<Postgres> = LazyLock::new(Postgres::start);
         &SHARED
     }
 
-    /// Starts a server of one's own, for tests that stop or kill it.
+    /// Starts a dedicated server, for tests that stop or kill it.
     #[must_use]
     pub fn start() -> Self {
         Self(Daemon::run(&["postgres.sh"], &[]))
     }
 
-    /// The same, offering TLS with the certificates of [`Daemon::file`].
+    /// Starts a dedicated server with TLS. See [`Daemon::file`] for the certificates.
     #[must_use]
     pub fn start_tls() -> Self {
         Self(Daemon::run(&["postgres.sh"], &["tls"]))
@@ -40,7 +40,7 @@ impl Postgres {
         Daemon::run(&["pgbouncer.sh"], &[mode, self.host()])
     }
 
-    /// The address of a new, empty database.
+    /// Creates an empty database and returns its URL.
     #[must_use]
     pub fn database(&self) -> String {
         let (name, url) = self.next_database();
@@ -48,7 +48,7 @@ impl Postgres {
         url
     }
 
-    /// Runs statements in the server's first database and returns what they print, without decoration.
+    /// Runs statements in the server's initial database, and returns their output without headers.
     pub fn sql(&self, statements: &str) -> String {
         sql(self.url(), statements)
     }
@@ -62,10 +62,10 @@ impl Deref for Postgres {
     }
 }
 
-/// Runs statements in a database and returns what they print, without decoration.
+/// Runs statements in the database at `url`, and returns their output without headers.
 ///
 /// # Panics
-/// If a statement fails.
+/// Panics if a statement fails.
 pub fn sql(url: &str, statements: &str) -> String {
     static PROGRAMS: LazyLock<PathBuf> =
         LazyLock::new(|| output(script(&["postgres.sh"]).arg("programs")).into());

@@ -13,8 +13,8 @@ INTRODUCTION = """
 
 Each node serves its metrics at `/metrics` on the `listen.admin` port, in the text format of
 Prometheus. Many metrics appear only after their first event. Names that end in `_total` are
-counters; the `# TYPE` lines distinguish gauges from histograms. [Monitoring](../monitoring.md) lists
-the metrics to watch.
+counters; the `# TYPE` lines distinguish gauges from histograms. [Monitoring](../monitoring.md)
+lists the metrics to watch.
 """
 
 

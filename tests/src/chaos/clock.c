@@ -1,5 +1,5 @@
-/* A wall clock that can be set: preloaded into a node, it adds to the kernel's wall clock what a file says, in
- * nanoseconds. Monotonic clocks are left alone. The file is shared, so that the clock jumps when the file is written. */
+/* A library that is preloaded into a node to offset its wall clock. Monotonic clocks are not affected. The offset, in
+ * nanoseconds, is read from a shared file mapping, so writing the file makes the clock jump immediately. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdint.h>

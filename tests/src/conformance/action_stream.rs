@@ -1,4 +1,4 @@
-//! The fake gateway's calls over `StreamAction`, as scenarios hold them.
+//! The fake gateway's side of `StreamAction` calls.
 
 use std::collections::HashMap;
 
@@ -15,7 +15,7 @@ use super::{
     stage::START,
 };
 
-/// Entries of metadata, as the protocol has them.
+/// Converts pairs into a metadata map.
 pub fn entries(pairs: &[(&str, &str)]) -> HashMap<String, String> {
     pairs.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
@@ -30,7 +30,7 @@ pub struct IncomingStream {
 
 impl IncomingStream {
     async fn item(&self, item: Result<Item, Status>) {
-        // A reader that left misses nothing.
+        // Ignore the error, because the client may have cancelled the stream.
         let _ = self.send.send(item.map(|item| StreamActionResponse { item: Some(item) })).await;
     }
 
@@ -41,7 +41,7 @@ impl IncomingStream {
         self.item(Ok(Item::Message(message))).await;
     }
 
-    /// Says that the turn has committed.
+    /// Ends the stream with the item that reports a committed turn.
     pub async fn end(self, metadata: &[(&str, &str)]) {
         let end = InvokeResponse { metadata: entries(metadata), ..Default::default() };
         self.item(Ok(Item::End(end))).await;
@@ -52,10 +52,10 @@ impl IncomingStream {
         self.item(Err(status)).await;
     }
 
-    /// Waits until the reader has left.
+    /// Waits until the client cancels the stream.
     ///
     /// # Errors
-    /// If it does not in time.
+    /// Fails on timeout.
     pub async fn left(&self) -> Check {
         let late = |_| Failure("the reader did not cancel its stream".to_owned());
         timeout(START, self.send.closed()).await.map_err(late)

@@ -1,4 +1,4 @@
-//! Turns that take long, and actors that go: signs of life, what a host says of a timeout, deletion.
+//! Scenarios for long turns and actor deletion: heartbeats, logging of timeouts, and self-deletion.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,9 +21,9 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["alive":
     "an actor can have itself deleted, and still replies" => deleted,
 ];
 
-/// The turns of the next TurnsAlive, or the next result.
+/// Waits for the next TurnsAlive frame or result. Returns its turn ids, and true if it is a result.
 async fn sign(session: &mut Session) -> Result<(Vec<u64>, bool), Failure> {
-    let what = "a result or a sign of life";
+    let what = "a result or a heartbeat";
     session
         .take(what, |frame| match frame {
             host_frame::Frame::Alive(alive) => Some((alive.turn_ids.clone(), false)),
@@ -48,14 +48,14 @@ async fn heartbeat(stage: Stage) -> Check {
         signs += 1;
     }
     let most = 1 + start.elapsed().as_secs();
-    let text = format!("{signs} signs of life in {:?}: 2 to {most} are right", start.elapsed());
+    let text = format!("{signs} heartbeats in {:?}; expected 2 to {most}", start.elapsed());
     ensure((2..=most).contains(&signs), text)
 }
 
 async fn waiting(stage: Stage) -> Check {
     const TIMEOUT: Duration = Duration::from_secs(3);
-    // So many that they take longer than that one after the other, on as many threads as a host has for small machines; in
-    // a runtime with one thread they share it, and each is through in time.
+    // Enough turns that queueing for a small host's thread pool exceeds the timeout. In a single-threaded runtime the
+    // turns interleave instead, and each finishes in time.
     const TURNS: u64 = 60;
     let mut host = stage.host().await?;
     let (hello, _) = host.session.handshake().await?;
@@ -72,10 +72,10 @@ async fn waiting(stage: Stage) -> Check {
     while !since.is_empty() {
         let (turns, ended) = sign(session).await?;
         for id in turns {
-            // As a node does: a sign of life after the end of a turn is passed over.
+            // Like a node, ignore a heartbeat for a turn that has completed.
             let Some(start) = since.get_mut(&id) else { continue };
             let silent = start.elapsed();
-            ensure(silent < TIMEOUT, format!("turn {id} of {count} was silent for {silent:?}"))?;
+            ensure(silent < TIMEOUT, format!("turn {id} of {count} sent no heartbeat for {silent:?}"))?;
             *start = Instant::now();
             if ended {
                 since.remove(&id);
@@ -97,7 +97,7 @@ async fn too_long(stage: Stage) -> Check {
     let result = session.result(1).await?;
     let over =
         is_cancelled(&result) || super::session::error(&result)?.reason == "DEADLINE_EXCEEDED";
-    ensure(over, format!("the outcome of a turn over its time: {:?}", result.outcome))
+    ensure(over, format!("unexpected outcome of a timed-out turn: {:?}", result.outcome))
 }
 
 async fn deleted(stage: Stage) -> Check {

@@ -1,4 +1,4 @@
-//! Many turns at once: few messages, every result, and no order where none is promised.
+//! Scenarios with many concurrent turns. Results must be batched and complete, and are ordered only per actor.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ fn runs() -> Vec<TurnRun> {
         .collect()
 }
 
-/// Takes the results of everything in `runs()` and checks them.
+/// Receives and checks the results of all turns in `runs()`.
 async fn collect(session: &mut Session) -> Check {
     let mut done: BTreeMap<u64, u64> = BTreeMap::new();
     for _ in 0..ACTORS * TURNS_OF_ACTOR {
@@ -52,7 +52,7 @@ async fn thousand(stage: Stage) -> Check {
     let mut host = stage.host().await?;
     let (hello, _) = host.session.handshake().await?;
     let session = &mut host.session;
-    // The first turn of a process is slow in every runtime; it is not what is measured.
+    // Warm up, because the first turn of a process is slow in every runtime.
     session.works(5000).await?;
     let before = session.messages;
     let wave = (u64::from(hello.credits) / TURNS_OF_ACTOR).clamp(1, ACTORS) as usize;
@@ -61,7 +61,7 @@ async fn thousand(stage: Stage) -> Check {
         session.send(all.into_iter().map(node_frame::Frame::Run)).await;
         collect(session).await?;
     } else {
-        // The node keeps within the host's credits.
+        // Like a node, stay within the host's credits.
         for wave in all.chunks(wave) {
             session.send(wave.iter().cloned().map(node_frame::Frame::Run)).await;
             for turn in wave.iter().flat_map(|run| &run.turns) {
@@ -70,7 +70,7 @@ async fn thousand(stage: Stage) -> Check {
         }
     }
     let messages = session.messages - before;
-    let text = format!("{messages} messages for 1,000 results; at most {MESSAGES_MAX} are right");
+    let text = format!("{messages} messages for 1,000 results; expected at most {MESSAGES_MAX}");
     ensure(messages <= MESSAGES_MAX, text)
 }
 

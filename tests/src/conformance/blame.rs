@@ -1,4 +1,4 @@
-//! Who is to blame for an error: the action's answer, its mistake, or a call that this host could not run.
+//! Scenarios for error attribution: a declared error, a crash in the action, or a turn that the host could not run.
 
 use callboard_proto::types::v1::{ActorId, CallError, Retry};
 use serde_json::json;
@@ -30,7 +30,7 @@ async fn crashed(stage: Stage) -> Check {
     let fail = turn(2, "fail", &json!({"reason": "NO", "message": "no"}));
     let result = session.play("k", None, fail).await?;
     let expected = (true, false, Retry::Never);
-    same("from_actor, crashed and retry of an answer", facts(error(&result)?), expected)
+    same("from_actor, crashed and retry of a declared error", facts(error(&result)?), expected)
 }
 
 async fn again(stage: Stage) -> Check {

@@ -1,4 +1,4 @@
-//! A client program and the fake gateway that it calls, as scenarios hold them.
+//! A client program under test, paired with the fake gateway that it calls.
 
 use std::time::Duration;
 
@@ -31,24 +31,24 @@ impl Client {
     /// Starts a server and a client program.
     ///
     /// # Errors
-    /// If either cannot be started.
+    /// Fails if either cannot be started.
     pub async fn start(stage: &Stage) -> Result<Self, Failure> {
         let server = stage.server().await?;
         let program = stage.program(Role::Client, &server)?;
         Ok(Client { server, program, next_id: 1 })
     }
 
-    /// An `add` command without options, with an id of its own.
+    /// Builds an `add` command with a new id and no options.
     pub fn command(&mut self, transport: Transport) -> Value {
         let id = self.next_id;
         self.next_id += 1;
         add_command(id, transport)
     }
 
-    /// Gives the program a command with the fields of `more` added, and answers its id.
+    /// Sends the program an `add` command with the extra fields in `more`. Returns the command's id.
     ///
     /// # Errors
-    /// If the program takes no commands.
+    /// Fails if the command cannot be written to the program.
     pub async fn invoke(&mut self, transport: Transport, more: Value) -> Result<u64, Failure> {
         let mut command = self.command(transport);
         if let (Value::Object(command), Value::Object(more)) = (&mut command, more) {
@@ -59,21 +59,21 @@ impl Client {
         Ok(id)
     }
 
-    /// What the gateway sees next.
+    /// Waits for the next event at the gateway.
     ///
     /// # Errors
-    /// If nothing comes in time.
+    /// Fails on timeout.
     pub async fn event(&mut self) -> Result<Event, Failure> {
         match timeout(START, self.server.events.recv()).await {
             Ok(Some(event)) => Ok(event),
-            _ => Err(Failure(format!("nothing came to the gateway within {START:?}"))),
+            _ => Err(Failure(format!("the gateway received nothing within {START:?}"))),
         }
     }
 
-    /// The next call; cancellations before it are passed over.
+    /// Waits for the next call, skipping other events.
     ///
     /// # Errors
-    /// If none comes in time.
+    /// Fails on timeout.
     pub async fn call(&mut self) -> Result<IncomingCall, Failure> {
         loop {
             if let Event::Call(call) = self.event().await? {
@@ -82,10 +82,10 @@ impl Client {
         }
     }
 
-    /// The next publication; anything else before it is passed over.
+    /// Waits for the next publish request, skipping other events.
     ///
     /// # Errors
-    /// If none comes in time.
+    /// Fails on timeout.
     pub async fn publication(&mut self) -> Result<IncomingPublication, Failure> {
         loop {
             if let Event::Publication(publication) = self.event().await? {
@@ -94,10 +94,10 @@ impl Client {
         }
     }
 
-    /// The next stream of a subscription; anything else before it is passed over.
+    /// Waits for the next subscription stream, skipping other events.
     ///
     /// # Errors
-    /// If none comes in time.
+    /// Fails on timeout.
     pub async fn subscription(&mut self) -> Result<IncomingSubscription, Failure> {
         loop {
             if let Event::Subscription(subscription) = self.event().await? {
@@ -106,10 +106,10 @@ impl Client {
         }
     }
 
-    /// The next call of a control method and its request.
+    /// Waits for the next control call, and decodes its request.
     ///
     /// # Errors
-    /// If none comes in time, or another method's.
+    /// Fails on timeout, or if the call is not for `method`.
     pub async fn control<M: Message + Default>(
         &mut self,
         method: &str,
@@ -121,10 +121,10 @@ impl Client {
         }
     }
 
-    /// Gives the program a command of this kind with these fields, and answers its id.
+    /// Sends the program the command `op` with the given fields. Returns the command's id.
     ///
     /// # Errors
-    /// If the program takes no commands.
+    /// Fails if the command cannot be written to the program.
     pub async fn tell(&mut self, op: &str, fields: Value) -> Result<u64, Failure> {
         let id = self.next_id;
         self.next_id += 1;
@@ -136,10 +136,10 @@ impl Client {
         Ok(id)
     }
 
-    /// The result of the command with this id, which must be the next result.
+    /// Waits for the next result, which must belong to the command `id`.
     ///
     /// # Errors
-    /// If another result comes, or none.
+    /// Fails on timeout, or if the result belongs to another command.
     pub async fn outcome(&mut self, id: u64) -> Result<Value, Failure> {
         let result = self.program.result().await?;
         let right = result["id"].as_u64() == Some(id);
@@ -147,22 +147,22 @@ impl Client {
         Ok(result)
     }
 
-    /// The reply of the command with this id.
+    /// Waits for the command `id` to succeed, and returns its reply.
     ///
     /// # Errors
-    /// If it failed.
+    /// Fails if the command failed.
     pub async fn ok(&mut self, id: u64) -> Result<Value, Failure> {
         let result = self.outcome(id).await?;
         match result.get("ok") {
             Some(reply) if result.get("error").is_none() => Ok(reply.clone()),
-            _ => Err(Failure(format!("command {id} should have gone well: {result}"))),
+            _ => Err(Failure(format!("command {id} should have succeeded: {result}"))),
         }
     }
 
-    /// The error of the command with this id.
+    /// Waits for the command `id` to fail, and returns its error.
     ///
     /// # Errors
-    /// If it went well.
+    /// Fails if the command succeeded.
     pub async fn failed(&mut self, id: u64) -> Result<Value, Failure> {
         let result = self.outcome(id).await?;
         match result.get("error") {
@@ -171,22 +171,22 @@ impl Client {
         }
     }
 
-    /// Fails if another call comes before the program, its commands ended, is gone.
+    /// Closes the program's input, and checks that the program exits without making another call.
     ///
     /// # Errors
-    /// If a call comes or the program does not end with exit code 0.
+    /// Fails if a call arrives, or if the program does not exit with code 0.
     pub async fn no_more_calls(&mut self) -> Result<(), Failure> {
         self.program.no_more_commands();
         let status = self.program.ended(START).await?;
-        ensure(status.success(), format!("the client program ended with {status}"))?;
+        ensure(status.success(), format!("the client program exited with {status}"))?;
         match timeout(Duration::from_millis(50), self.call()).await {
-            Ok(Ok(call)) => Err(Failure(format!("a call too many: {:?}", call.request))),
+            Ok(Ok(call)) => Err(Failure(format!("unexpected extra call: {:?}", call.request))),
             _ => Ok(()),
         }
     }
 }
 
-/// An `add` command without options.
+/// Builds an `add` command without options.
 pub fn add_command(id: u64, transport: Transport) -> Value {
     json!({
         "op": "invoke", "id": id, "type": "Counter", "key": "k", "action": "add",
@@ -194,7 +194,7 @@ pub fn add_command(id: u64, transport: Transport) -> Value {
     })
 }
 
-/// An error as the server makes it.
+/// Builds an error as the server would report it.
 pub fn server_error(reason: &str, code: i32, retry: Retry) -> CallError {
     CallError {
         code,

@@ -1,4 +1,4 @@
-//! The fake gateway's publications and subscriptions, as scenarios hold them.
+//! The fake gateway's side of publish requests and subscriptions.
 
 use callboard_proto::{
     gateway::v1::{
@@ -20,13 +20,13 @@ use super::{
     stage::START,
 };
 
-/// When everything that scenarios say on channels was said, in Unix milliseconds.
+/// The publication time of all channel messages in scenarios, in Unix milliseconds.
 pub const PUBLISHED_AT_MS: i64 = 1_700_000_000_000;
 
-/// One publication, or one attempt of it.
+/// One attempt of a publish request.
 #[derive(Debug)]
 pub struct IncomingPublication {
-    /// When it came.
+    /// The arrival time.
     pub at: Instant,
     /// The request.
     pub request: PublishRequest,
@@ -34,19 +34,19 @@ pub struct IncomingPublication {
 }
 
 impl IncomingPublication {
-    /// Says that so many types listen.
+    /// Responds with success, reporting `types` subscribed actor types.
     pub fn said(self, types: u32) {
         let request_id = self.request.request_id.clone();
-        // A publisher that gave up misses nothing.
+        // Ignore the error, because the publisher may have stopped waiting.
         let _ = self.answer.send(Ok(PublishResponse { request_id, types }));
     }
 
-    /// Answers with an error.
+    /// Responds with an error.
     pub fn error(self, error: &CallError) {
         let _ = self.answer.send(Err(gateway::status(error)));
     }
 
-    /// Breaks the call.
+    /// Fails the request as a lost connection would.
     pub fn break_connection(self) {
         let _ = self.answer.send(Err(Status::unavailable("the connection broke")));
     }
@@ -62,28 +62,28 @@ pub struct IncomingSubscription {
 
 impl IncomingSubscription {
     async fn item(&self, item: Item) {
-        // A subscriber that left misses nothing.
+        // Ignore the error, because the subscriber may have disconnected.
         let _ = self.send.send(Ok(SubscribeResponse { item: Some(item) })).await;
     }
 
-    /// Says that the subscription holds.
+    /// Confirms the subscription.
     pub async fn subscribed(&self, resume_token: &str) {
         let resume_token = resume_token.to_owned();
         self.item(Item::Subscribed(Subscribed { resume_token })).await;
     }
 
-    /// Sends a message with this id, which is its token as well.
+    /// Sends a JSON message whose id is also its resume token.
     pub async fn message(&self, channel: &str, id: &str, message: &Value) {
         let body = Some(Body::Payload(json(message)));
         self.item(Item::Message(said(channel, id, body))).await;
     }
 
-    /// Sends a whole message.
+    /// Sends a prebuilt message.
     pub async fn whole(&self, message: ChannelMessage) {
         self.item(Item::Message(message)).await;
     }
 
-    /// Says that messages were lost.
+    /// Reports that messages were missed.
     pub async fn missed(&self, messages: u64) {
         self.item(Item::Missed(Missed { messages })).await;
     }
@@ -93,22 +93,22 @@ impl IncomingSubscription {
         let _ = self.send.send(Err(gateway::status(error))).await;
     }
 
-    /// Ends the stream as a lost connection does.
+    /// Ends the stream as a lost connection would.
     pub async fn break_connection(self) {
         let _ = self.send.send(Err(Status::unavailable("the connection broke"))).await;
     }
 
-    /// Waits until the subscriber has left.
+    /// Waits until the subscriber closes the stream.
     ///
     /// # Errors
-    /// If it does not in time.
+    /// Fails on timeout.
     pub async fn left(&self) -> Result<(), Failure> {
         let late = |_| Failure("the subscriber did not close its stream".to_owned());
         timeout(START, self.send.closed()).await.map_err(late)
     }
 }
 
-/// A message with this id, which is its token as well.
+/// Builds a channel message whose id is also its resume token.
 pub fn said(channel: &str, id: &str, body: Option<Body>) -> ChannelMessage {
     ChannelMessage {
         channel: channel.to_owned(),

@@ -1,15 +1,15 @@
-//! What a scenario answers, and the small assertions that scenarios are made of.
+//! The result type of scenarios, and assertion helpers.
 
 use std::fmt;
 
 use callboard_proto::types::v1::Payload;
 use serde_json::Value;
 
-/// Why a scenario failed: what was expected and what came.
+/// The reason why a scenario failed, usually with the expected and the actual value.
 #[derive(Debug)]
 pub struct Failure(pub String);
 
-/// What a scenario answers.
+/// The result of a scenario.
 pub type Check = Result<(), Failure>;
 
 impl fmt::Display for Failure {
@@ -21,24 +21,24 @@ impl fmt::Display for Failure {
 impl std::error::Error for Failure {}
 
 impl Failure {
-    /// A failure of the suite's own doing or of the machine, such as a port that cannot be bound.
+    /// Creates a failure from an underlying error, such as a port that cannot be bound.
     pub fn of(what: &str, error: impl fmt::Display) -> Self {
         Failure(format!("{what}: {error}"))
     }
 }
 
-/// Fails with the message unless `holds`.
+/// Checks a condition.
 ///
 /// # Errors
-/// The message.
+/// Fails with `message` unless `holds` is true.
 pub fn ensure(holds: bool, message: impl Into<String>) -> Check {
     if holds { Ok(()) } else { Err(Failure(message.into())) }
 }
 
-/// Fails unless both are equal.
+/// Checks that two values are equal.
 ///
 /// # Errors
-/// What was compared, and both values.
+/// Fails with `what` and both values if they differ.
 #[expect(clippy::needless_pass_by_value, reason = "literals are compared in every other line")]
 pub fn same<A: PartialEq<E> + fmt::Debug, E: fmt::Debug>(
     what: &str,
@@ -51,7 +51,7 @@ pub fn same<A: PartialEq<E> + fmt::Debug, E: fmt::Debug>(
     Err(Failure(format!("{what}: expected {expected:?}, got {actual:?}")))
 }
 
-/// A JSON payload.
+/// Encodes a JSON value as a payload.
 pub fn json(value: &Value) -> Payload {
     Payload {
         content_type: "application/json".to_owned(),
@@ -60,10 +60,10 @@ pub fn json(value: &Value) -> Payload {
     }
 }
 
-/// What a JSON payload says.
+/// Parses a JSON payload.
 ///
 /// # Errors
-/// If it is missing, has another content type or does not parse.
+/// Fails if the payload is missing, has another content type, or is not valid JSON.
 pub fn read_json(what: &str, payload: Option<&Payload>) -> Result<Value, Failure> {
     let payload = payload.ok_or_else(|| Failure(format!("{what}: there is no payload")))?;
     same(&format!("{what}: content type"), payload.content_type.as_str(), "application/json")?;

@@ -1,4 +1,5 @@
-//! What a client sends for one call, and what it makes of the answer. Every scenario holds for both transports.
+//! Scenarios for a single call: the request that a client sends, and how it handles the reply. They cover both
+//! transports.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -36,7 +37,7 @@ const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];
 fn argument(call: &IncomingCall) -> Result<Value, Failure> {
     match &call.request.argument {
         Some(Argument::Payload(payload)) => read_json("the argument", Some(payload)),
-        other => Err(Failure(format!("the argument is no payload: {other:?}"))),
+        other => Err(Failure(format!("the argument is not a payload: {other:?}"))),
     }
 }
 
@@ -100,9 +101,9 @@ async fn request_ids(stage: Stage) -> Check {
         let call = client.call().await?;
         let text = call.request.request_id.clone();
         let uuid = Uuid::parse_str(&text)
-            .map_err(|error| Failure::of(&format!("request id {text:?} is no UUID"), error))?;
+            .map_err(|error| Failure::of(&format!("request id {text:?} is not a UUID"), error))?;
         same("the UUID's version", uuid.get_version_num(), 7)?;
-        ensure(seen.insert(text.clone()), format!("request id {text} came twice"))?;
+        ensure(seen.insert(text.clone()), format!("request id {text} was used twice"))?;
         call.reply(&json!(1)).await;
         client.ok(id).await?;
 
@@ -163,7 +164,7 @@ async fn any_order(stage: Stage) -> Check {
 async fn deadline(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
-        // Connections are made; what is measured is the deadline.
+        // Establish the connection first, so that only the deadline is measured.
         let id = client.invoke(transport, json!({})).await?;
         client.call().await?.reply(&json!(1)).await;
         client.ok(id).await?;
@@ -233,7 +234,7 @@ async fn batching(stage: Stage) -> Check {
     }
     let messages: BTreeSet<u64> = calls.iter().map(|call| call.message).collect();
     let count = messages.len();
-    ensure(count <= MESSAGES_MAX, format!("{count} messages for {CALLS} calls of one moment"))?;
+    ensure(count <= MESSAGES_MAX, format!("{count} messages for {CALLS} simultaneous calls"))?;
     for call in calls {
         let value = argument(&call)?;
         call.reply(&value).await;
@@ -251,7 +252,7 @@ async fn ends(stage: Stage) -> Check {
         let id = client.invoke(transport, json!({})).await?;
         let call = client.call().await?;
         if transport == Transport::Unary {
-            // The last call is still open when the input ends.
+            // Close the program's input while the last call is still pending.
             client.program.no_more_commands();
         }
         call.reply(&json!(1)).await;

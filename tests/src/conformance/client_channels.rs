@@ -1,4 +1,4 @@
-//! What a client says on channels and hears of them, and the calls that it makes for later.
+//! Client scenarios for publishing, subscribing and delayed calls.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ fn is_v7(id: &str) -> Check {
 fn said_message(publication: &IncomingPublication) -> Result<Value, Failure> {
     match &publication.request.message {
         Some(Message::Payload(payload)) => read_json("the message", Some(payload)),
-        other => Err(Failure(format!("the message is no payload: {other:?}"))),
+        other => Err(Failure(format!("the message is not a payload: {other:?}"))),
     }
 }
 
@@ -165,7 +165,7 @@ async fn send(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-/// The next line of a subscription, which must be this message.
+/// Checks that the program's next output line is the given message of subscription `id`.
 async fn hears(client: &mut Client, id: u64, channel: &str, message: &str) -> Check {
     let line = client.outcome(id).await?;
     let heard = &line["message"];
@@ -206,7 +206,7 @@ async fn heard(stage: Stage) -> Check {
     same("a message that was JSON", last["message"]["message"].clone(), json!({"n": [1.5, null]}))
 }
 
-/// A message that was published as JSON: `{"n": [1.5, null]}`.
+/// Builds a message that was published as JSON: `{"n": [1.5, null]}`.
 fn as_json(channel: &str, id: &str) -> ChannelMessage {
     use prost_types::{ListValue, Struct, Value, value::Kind};
     let value = |kind| Value { kind: Some(kind) };
@@ -221,7 +221,7 @@ async fn digits(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let id = client.tell("subscribe", json!({"channels": ["a"]})).await?;
     let stream = client.subscription().await?;
-    ensure(stream.request.as_json_text, "it does not ask for JSON as text")?;
+    ensure(stream.request.as_json_text, "the subscription does not request JSON as text")?;
     stream.subscribed("t0").await;
     let text = format!(r#"{{"cents":{WHOLE},"rate":0.5}}"#);
     stream.whole(said("a", "m1", Some(Body::JsonText(text)))).await;
@@ -249,14 +249,14 @@ async fn resumed(stage: Stage) -> Check {
     let stream = client.subscription().await?;
     same("channels", stream.request.channels.clone(), vec!["a".to_owned()])?;
     same("the token of the newest message", stream.request.resume_token.as_str(), "m2")?;
-    // The server ends streams properly too, when it stops.
+    // A server that shuts down ends the stream without an error.
     drop(stream);
     let stream = client.subscription().await?;
     same("the token after a stream without items", stream.request.resume_token.as_str(), "m2")?;
     stream.subscribed("t2").await;
     stream.missed(1).await;
     stream.message("a", "m4", &json!(4)).await;
-    same("what was missed", client.outcome(id).await?, json!({"id": id, "missed": 1}))?;
+    same("the missed messages", client.outcome(id).await?, json!({"id": id, "missed": 1}))?;
     hears(&mut client, id, "a", "m4").await
 }
 
@@ -270,11 +270,11 @@ async fn moved(stage: Stage) -> Check {
     let mut expected = String::new();
     for round in 0..4 {
         let [one, two] = &mut servers;
-        // A server that was killed tells nothing any longer.
+        // A killed server yields no events, so its branch is disabled.
         let (at, event) = tokio::select! {
             Some(event) = one.events.recv() => (0, event),
             Some(event) = two.events.recv() => (1, event),
-            () = tokio::time::sleep(START) => return Err(Failure("nobody subscribed".to_owned())),
+            () = tokio::time::sleep(START) => return Err(Failure("the client did not subscribe".to_owned())),
         };
         let Event::Subscription(stream) = event else {
             return Err(Failure(format!("expected a subscription, got {event:?}")));
@@ -318,7 +318,7 @@ async fn cancelled(stage: Stage) -> Check {
     let failure = client.failed(id).await?;
     same("reason", failure["reason"].as_str(), Some("CANCELLED"))?;
     stream.left().await?;
-    // A new stream would be a subscription that nobody wants any longer.
+    // The client must not reopen a cancelled subscription.
     let again = tokio::time::timeout(Duration::from_millis(300), client.subscription()).await;
     ensure(again.is_err(), "the cancelled subscription was opened again")?;
     client.no_more_calls().await

@@ -1,4 +1,5 @@
-//! A client that knows several nodes: what one of them cannot answer is sent to another under the same request id.
+//! Failover scenarios. A client with several nodes retries on another node, with the same request id, when one node
+//! cannot serve a call.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -26,12 +27,12 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover":
     "calls stay with the node that answers" => stays,
 ];
 
-/// How long a client may wait for a silent node; half of it is left of the default timeout then.
+/// How long a client may wait for an unresponsive node. This leaves a third of the default timeout for the retry.
 const SILENCE: Duration = Duration::from_secs(20);
 
 const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];
 
-/// A client program and the two nodes that it knows.
+/// A client program and its two nodes.
 struct Failover {
     servers: [FakeServer; 2],
     program: Program,
@@ -57,7 +58,7 @@ impl Failover {
         Ok(id)
     }
 
-    /// The next call at one of the nodes.
+    /// Waits for the next call at the given node.
     async fn call_at(&mut self, node: usize) -> Result<IncomingCall, Failure> {
         self.call_within(node, START).await
     }
@@ -71,17 +72,17 @@ impl Failover {
             match timeout(patience, self.servers[node].events.recv()).await {
                 Ok(Some(Event::Call(call))) => return Ok(*call),
                 Ok(Some(Event::Cancelled(_))) => {}
-                _ => return Err(Failure(format!("no call came to node {node} in time"))),
+                _ => return Err(Failure(format!("node {node} received no call in time"))),
             }
         }
     }
 
-    /// The next call at either node, and which.
+    /// Waits for the next call at either node. Returns the node's index and the call.
     async fn call(&mut self) -> Result<(usize, IncomingCall), Failure> {
         let [one, two] = &mut self.servers;
         let either = async {
             loop {
-                // A node that is gone has no more events, which must not hide those of the other.
+                // A killed node's channel is closed, which must not hide the other node's events.
                 let (node, event) = tokio::select! {
                     Some(event) = one.events.recv() => (0, event),
                     Some(event) = two.events.recv() => (1, event),
@@ -91,20 +92,20 @@ impl Failover {
                 }
             }
         };
-        timeout(START, either).await.map_err(|_| Failure("no call came to either node".to_owned()))
+        timeout(START, either).await.map_err(|_| Failure("neither node received a call".to_owned()))
     }
 
     async fn ok(&mut self, id: u64) -> Result<Value, Failure> {
         let result = self.program.result().await?;
         let right = result["id"].as_u64() == Some(id) && result.get("error").is_none();
-        ensure(right, format!("command {id} should have gone well: {result}"))?;
+        ensure(right, format!("command {id} should have succeeded: {result}"))?;
         Ok(result["ok"].clone())
     }
 
     async fn end(mut self) -> Check {
         self.program.no_more_commands();
         let status = self.program.ended(START).await?;
-        ensure(status.success(), format!("the client program ended with {status}"))
+        ensure(status.success(), format!("the client program exited with {status}"))
     }
 }
 
@@ -160,7 +161,7 @@ async fn crashed(stage: Stage) -> Check {
             ids.insert(client.invoke(transport).await?);
         }
         let (node, call) = client.call().await?;
-        // A call that is dropped is answered, and the client would fail over before the kill.
+        // Hold the calls. Dropping one would fail it, and the client would fail over before the kill.
         let mut held = vec![call];
         while held.len() < CALLS {
             held.push(client.call_at(node).await?);
@@ -223,7 +224,7 @@ async fn silent(stage: Stage) -> Check {
     ids.insert(client.invoke(Transport::Unary).await?);
     let (other, mut unary) = client.call().await?;
     if other != node {
-        // Each transport has a client of its own, which began at the other node.
+        // Each transport has its own client, and the unary client started at the other node. Make it fail over.
         unary.error(server_error("SHUTTING_DOWN", 14, Retry::Safe)).await;
         unary = client.call_at(node).await?;
     }
@@ -255,7 +256,7 @@ async fn stays(stage: Stage) -> Check {
             let id = client.invoke(transport).await?;
             let call = client.call_at(1 - node).await?;
             call.error(server_error(reason, 14, Retry::SameId)).await;
-            // Another node would answer the same, so there is no reason to leave this one.
+            // Another node would return the same error, so the client must stay with this node.
             client.call_at(1 - node).await?.reply(&json!(reason)).await;
             same("the reply", client.ok(id).await?, json!(reason))?;
         }

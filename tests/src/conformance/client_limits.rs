@@ -1,4 +1,5 @@
-//! What a client says of calls that are too large, that ended late, and of numbers that a double cannot hold.
+//! Client scenarios for oversized calls, errors that arrive just after the deadline, and integers that a double cannot
+//! represent.
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ async fn too_large(stage: Stage) -> Check {
         same("retry", failure["retry"].as_str(), Some("NEVER"))?;
         let id = client.invoke(transport, json!({"pad": 3 << 20})).await?;
         client.call().await?.reply(&json!("fits")).await;
-        same("the reply to a large one that fits", client.ok(id).await?, json!("fits"))?;
+        same("the reply to a large call within the limit", client.ok(id).await?, json!("fits"))?;
     }
     client.no_more_calls().await
 }
@@ -40,11 +41,12 @@ async fn too_large(stage: Stage) -> Check {
 async fn last_word(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
-        // The first call of a program is slow in every runtime; it is not what is measured.
+        // Warm up, because the first call of a program is slow in every runtime.
         let id = client.invoke(transport, json!({})).await?;
         client.call().await?.reply(&json!(1)).await;
         client.ok(id).await?;
-        // A program that stalls says less in one call; one that keeps a margin for itself, in all.
+        // Take the maximum of several calls. A stall lowers the timeout of one call, but a safety margin would lower
+        // all of them.
         let mut said = 0;
         for _ in 0..5 {
             let id = client.invoke(transport, json!({"timeout_ms": 10_000})).await?;
@@ -57,7 +59,7 @@ async fn last_word(stage: Stage) -> Check {
         let id = client.invoke(transport, json!({"timeout_ms": 1_000})).await?;
         let call = client.call().await?;
         let left = u64::from(call.request.timeout_ms);
-        // The node answers when the caller's time is over: that is the subject here.
+        // Reply just after the caller's deadline, which is the case under test.
         tokio::time::sleep_until(call.at + Duration::from_millis(left + 10)).await;
         call.error(server_error("NO_HOST", 14, Retry::Safe)).await;
         let failure = client.failed(id).await?;

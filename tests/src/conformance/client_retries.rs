@@ -1,5 +1,4 @@
-//! When a client sends a call again, and when it must not. Every scenario but those about streams holds for both
-//! transports.
+//! Scenarios for when a client must and must not retry a call. They cover both transports.
 
 use std::time::Duration;
 
@@ -31,7 +30,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client retries":
 
 const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];
 
-/// What must be the same in every attempt of one call.
+/// Returns the fields that must be identical in every attempt of a call.
 fn identity(call: &IncomingCall) -> (String, i64) {
     (call.request.request_id.clone(), call.request.created_at_ms)
 }
@@ -73,7 +72,7 @@ async fn never(stage: Stage) -> Check {
     for transport in BOTH {
         for retry in [Retry::Never, Retry::Unspecified] {
             let id = client.invoke(transport, json!({})).await?;
-            // The code is one that others would retry: only `retry` counts.
+            // Other gRPC clients would retry this code, but only the `retry` field may decide.
             client.call().await?.error(server_error("SCRIPTED", 8, retry)).await;
             let failure = client.failed(id).await?;
             same("reason", failure["reason"].as_str(), Some("SCRIPTED"))?;
@@ -95,7 +94,7 @@ async fn retry_after(stage: Stage) -> Check {
         let call = client.call().await?;
         let waited = call.at.duration_since(start);
         let least = AFTER - Duration::from_millis(5);
-        ensure(waited >= least, format!("sent again after {waited:?}"))?;
+        ensure(waited >= least, format!("retried after {waited:?}"))?;
         let age = call.request.age_ms.map(Duration::from_millis);
         ensure(age >= Some(least), format!("age_ms is {age:?} after {waited:?}"))?;
         call.reply(&json!(1)).await;
@@ -115,7 +114,7 @@ async fn backs_off(stage: Stage) -> Check {
             if elapsed > Duration::from_secs(2) {
                 break;
             }
-            // Without any back-off thousands would fit into two seconds.
+            // Without backoff, thousands of attempts would fit into two seconds.
             ensure(attempt < 200, format!("{attempt} attempts in {elapsed:?}"))?;
             call.error(server_error("NO_HOST", 14, Retry::Safe)).await;
             call = client.call().await?;
@@ -131,7 +130,7 @@ async fn deadline(stage: Stage) -> Check {
     for transport in BOTH {
         // The first call also waits for the program to start, which takes seconds on a busy machine.
         let id = client.invoke(transport, json!({})).await?;
-        // The last attempt of the round before may have crossed its result.
+        // Skip a late attempt from the previous round.
         let first = loop {
             let call = client.call().await?;
             if call.transport == transport {
@@ -159,14 +158,14 @@ async fn deadline(stage: Stage) -> Check {
         same("the command", failure["id"].as_u64(), Some(id))?;
         let reason = failure["error"]["reason"].as_str().unwrap_or_default();
         let honest = ["NO_HOST", "DEADLINE_EXCEEDED"].contains(&reason);
-        ensure(honest, format!("the result of a call that never went well: {failure}"))?;
+        ensure(honest, format!("unexpected result of a call whose attempts all failed: {failure}"))?;
         let waited = start.elapsed();
         ensure(waited < Duration::from_secs(5), format!("ended after {waited:?}"))?;
     }
-    // The last attempt may have crossed the result on its way, so calls that are still waiting here mean nothing.
+    // The last attempt may arrive after the result was printed, so do not check for extra calls.
     client.program.no_more_commands();
     let status = client.program.ended(START).await?;
-    ensure(status.success(), format!("the client program ended with {status}"))
+    ensure(status.success(), format!("the client program exited with {status}"))
 }
 
 async fn beyond_deadline(stage: Stage) -> Check {

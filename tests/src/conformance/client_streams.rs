@@ -1,4 +1,4 @@
-//! How a client reads streaming actions, and reply metadata.
+//! Client scenarios for streaming actions and reply metadata.
 
 use callboard_proto::{
     gateway::v1::InvokeResponse,
@@ -36,7 +36,7 @@ async fn attempt(client: &mut Client) -> Result<IncomingStream, Failure> {
     }
 }
 
-/// The next line of a command has this member.
+/// Checks that the next output line of command `id` consists of the given field and value.
 async fn prints(client: &mut Client, id: u64, member: &str, value: Value) -> Check {
     same("the next line", client.outcome(id).await?, json!({"id": id, member: value}))
 }
@@ -93,7 +93,7 @@ async fn retries(stage: Stage) -> Check {
         stream = attempt(&mut client).await?;
         same("the request id", &stream.request.request_id, &request_id)?;
     }
-    // All at once: an error does not overtake the messages before it.
+    // Send the messages and the error together, to check that the error does not overtake them.
     for n in 1..=40 {
         stream.message(&json!(n), &[]).await;
     }
@@ -103,7 +103,7 @@ async fn retries(stage: Stage) -> Check {
     }
     same("reason", client.failed(id).await?["reason"].as_str(), Some("MAILBOX_FULL"))?;
 
-    // Without its end nobody knows whether the turn has committed.
+    // Without the end item, the client cannot know whether the turn committed.
     let (id, stream) = open(&mut client, json!({})).await?;
     stream.message(&json!(1), &[]).await;
     drop(stream);
@@ -127,7 +127,7 @@ async fn metadata(stage: Stage) -> Check {
         prints(&mut client, id, "reply_metadata", json!(attached)).await?;
         client.ok(id).await?;
     }
-    // A status has no room for them.
+    // Test only the stream transport, because a gRPC status cannot carry reply metadata.
     let id = client.invoke(Transport::Stream, json!({})).await?;
     client.call().await?.error(refusal).await;
     let error = client.failed(id).await?;

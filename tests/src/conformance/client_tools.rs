@@ -1,4 +1,4 @@
-//! What a client asks of the control services: schedules, tools for single actors, dead letters.
+//! Client scenarios for the control services: schedules, single-actor operations and dead letters.
 
 use callboard_proto::{
     control::v1::{
@@ -45,7 +45,7 @@ fn counter(key: &str) -> ActorId {
     ActorId { system: "default".to_owned(), r#type: "Counter".to_owned(), key: key.to_owned() }
 }
 
-/// Compares an actor of the default system, which may be left out.
+/// Checks that `actor` is the Counter with this key in the default system, whose name may be empty.
 fn is_counter(actor: Option<&ActorId>, key: &str) -> Check {
     let actor = actor.cloned().unwrap_or_default();
     ensure(["", "default"].contains(&actor.system.as_str()), format!("{actor:?}"))?;
@@ -63,7 +63,7 @@ fn with(mut value: Value, more: Value) -> Value {
     value
 }
 
-/// A spec in the words of commands.
+/// Builds a schedule spec in the JSON format of commands.
 fn spec_of(more: Value) -> Value {
     with(json!({"type": "Counter", "key": "k", "action": "add"}), more)
 }
@@ -72,7 +72,7 @@ fn made(schedule: Schedule) -> CreateScheduleResponse {
     CreateScheduleResponse { schedule: Some(schedule), ..CreateScheduleResponse::default() }
 }
 
-/// A schedule as the server tells it, with a cron spec.
+/// Builds a cron schedule as the server would return it.
 fn schedule(name: &str) -> Schedule {
     Schedule {
         system: "default".to_owned(),
@@ -95,7 +95,7 @@ fn schedule(name: &str) -> Schedule {
     }
 }
 
-/// The same in the words of results.
+/// Returns the JSON that the program must print for `schedule(name)`.
 fn told(name: &str) -> Value {
     json!({
         "name": name, "type": "Counter", "key": "k", "action": "add", "argument": {"amount": 2},
@@ -124,7 +124,7 @@ async fn spec(stage: Stage) -> Check {
     is_counter(spec.target.as_ref(), "k")?;
     same("action", spec.action.as_str(), "add")?;
     let Some(Argument::Payload(argument)) = &spec.argument else {
-        return Err(Failure(format!("the argument is no payload: {:?}", spec.argument)));
+        return Err(Failure(format!("the argument is not a payload: {:?}", spec.argument)));
     };
     same("argument", read_json("the argument", Some(argument))?, json!({"amount": 2}))?;
     same("metadata", spec.metadata.get("why").map(String::as_str), Some("daily"))?;
@@ -185,8 +185,8 @@ async fn nameless(stage: Stage) -> Check {
     let id = client.tell("create_schedule", json!({"spec": spec})).await?;
     let method = "SchedulesService/CreateSchedule";
     let (first, call) = client.control::<CreateScheduleRequest>(method).await?;
-    ensure(!first.name.is_empty(), "the SDK made up no name")?;
-    ensure(!first.request_id.is_empty(), "the SDK made up no request id")?;
+    ensure(!first.name.is_empty(), "the SDK generated no name")?;
+    ensure(!first.request_id.is_empty(), "the SDK generated no request id")?;
     call.break_connection();
     let (second, call) = client.control::<CreateScheduleRequest>(method).await?;
     same("the name of the second attempt", &second.name, &first.name)?;
@@ -240,7 +240,7 @@ async fn managed(stage: Stage) -> Check {
     let (request, call) =
         client.control::<DeleteScheduleRequest>("SchedulesService/DeleteSchedule").await?;
     same("name", request.name.as_str(), "s")?;
-    ensure(!request.request_id.is_empty(), "the SDK made up no request id")?;
+    ensure(!request.request_id.is_empty(), "the SDK generated no request id")?;
     call.reply(&DeleteScheduleResponse {});
     same("the result of the deletion", client.ok(id).await?, Value::Null)?;
     client.no_more_calls().await
@@ -251,7 +251,7 @@ async fn trigger(stage: Stage) -> Check {
     let method = "SchedulesService/TriggerSchedule";
     let id = client.tell("trigger_schedule", json!({"name": "s"})).await?;
     let (first, call) = client.control::<TriggerScheduleRequest>(method).await?;
-    ensure(!first.request_id.is_empty(), "the SDK made up no request id")?;
+    ensure(!first.request_id.is_empty(), "the SDK generated no request id")?;
     call.break_connection();
     let (second, call) = client.control::<TriggerScheduleRequest>(method).await?;
     same("name", second.name.as_str(), "s")?;
@@ -442,7 +442,7 @@ async fn letters(stage: Stage) -> Check {
         call.reply(&ListDeadLettersResponse { letters, next_page_token: next.to_owned() });
     }
     let all = json!([told_letter("a"), told_letter("b"), told_letter("c")]);
-    same("the letters", client.ok(id).await?, all)?;
+    same("the dead letters", client.ok(id).await?, all)?;
 
     let id = client.tell("retry_dead_letter", json!({"letter": "a"})).await?;
     let (request, call) =

@@ -1,4 +1,5 @@
-//! A host and several nodes: a session to each, opened and closed as the cluster changes, none disturbing another.
+//! Scenarios for a host with several nodes. The host keeps an independent session to each node, and follows topology
+//! changes.
 
 use callboard_proto::{
     host::v1::{Drained, Draining, Hello, Topology, host_frame, node_frame},
@@ -40,7 +41,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts nodes and a host that is told of the first, which names all of them.
+    /// Starts `count` nodes and a host. The host is configured with the first node, and discovers the others from its
+    /// Welcome.
     async fn start(stage: &Stage, count: usize) -> Result<Self, Failure> {
         let mut servers = Vec::new();
         for _ in 0..count {
@@ -61,7 +63,7 @@ impl Cluster {
         Ok(Cluster { servers, sessions, program, hello })
     }
 
-    /// Every session runs turns.
+    /// Checks that every session runs turns.
     async fn works(&mut self, turn_id: u64) -> Check {
         for session in &mut self.sessions {
             session.works(turn_id).await?;
@@ -69,7 +71,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The next session to a node, after its handshake.
+    /// Waits for the next session to a node, and completes its handshake.
     async fn session_of(&mut self, index: usize) -> Result<(Session, Hello), Failure> {
         let nodes = addresses(&self.servers);
         let mut session = self.servers[index].session(START).await?;
@@ -193,12 +195,12 @@ async fn older_topology(stage: Stage) -> Check {
     cluster.tell(0, 9, nodes.clone()).await;
     cluster.works(1).await?;
     cluster.tell(1, 8, nodes[..1].to_vec()).await;
-    // What comes after Topology on the same session shows that the host has read it.
+    // A Pong on the same session proves that the host has processed the Topology frame.
     cluster.sessions[1].ping().await?;
     cluster.works(2).await?;
     for session in &cluster.sessions {
         let left = session.left_over();
-        ensure(left.is_empty(), format!("an older view moved the host: {left:?}"))?;
+        ensure(left.is_empty(), format!("the host reacted to an outdated topology: {left:?}"))?;
     }
     Ok(())
 }
@@ -231,13 +233,13 @@ async fn drain_all(stage: Stage) -> Check {
     }
     for session in &mut cluster.sessions {
         session.ping().await?;
-        ensure(cluster.program.is_running()?, "the program ended while a turn was running")?;
+        ensure(cluster.program.is_running()?, "the program exited while a turn was running")?;
         let_finish(session, 1).await?;
         same("the end of the session", session.ended().await?, End::HalfClosed)?;
         session.half_close();
     }
     let status = cluster.program.ended(EXIT).await?;
-    ensure(status.success(), format!("the program ended with {status}"))
+    ensure(status.success(), format!("the program exited with {status}"))
 }
 
 async fn two_names(stage: Stage) -> Check {
@@ -259,7 +261,7 @@ async fn two_names(stage: Stage) -> Check {
     kept.ended().await?;
     kept.half_close();
     let status = program.ended(EXIT).await?;
-    ensure(status.success(), format!("the program ended with {status}"))
+    ensure(status.success(), format!("the program exited with {status}"))
 }
 
 async fn unreachable(stage: Stage) -> Check {
@@ -287,7 +289,7 @@ async fn unreachable(stage: Stage) -> Check {
     same("the end of the session", session.ended().await?, End::HalfClosed)?;
     session.half_close();
     let status = program.ended(EXIT).await?;
-    ensure(status.success(), format!("the program ended with {status}"))
+    ensure(status.success(), format!("the program exited with {status}"))
 }
 
 async fn credits(stage: Stage) -> Check {
@@ -311,7 +313,7 @@ async fn credits(stage: Stage) -> Check {
 
 async fn independent(stage: Stage) -> Check {
     let mut cluster = Cluster::start(&stage, 2).await?;
-    // A node that was cut off may still wait for a turn of an actor that another node serves already.
+    // An isolated node may still wait for a turn of an actor that another node has taken over.
     start_waiting(&mut cluster.sessions[0], "works-2", 1).await?;
     cluster.sessions[1].works(2).await?;
     let_finish(&mut cluster.sessions[0], 1).await

@@ -1,4 +1,4 @@
-//! What the node says beside turns: Ping, CancelTurn; and who may run beside whom.
+//! Scenarios for the control frames Ping and CancelTurn, and for turn concurrency.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ async fn ping_while_busy(stage: Stage) -> Check {
         session.ping().await?;
         slowest = slowest.max(sent.elapsed());
         count += 1;
-        // Pace, not synchronisation: a node pings now and then, not without pause.
+        // This sleep only limits the ping rate. It is not used for synchronisation.
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     same("the reply", reply(&session.result(2).await?)?, json!({}))?;
@@ -109,7 +109,7 @@ async fn cancel_late(stage: Stage) -> Check {
     session.ping().await?;
     while session.has_result(1) {
         let again = session.result(1).await?;
-        same("what is answered again", reply(&again)?, json!({"total": 1}))?;
+        same("the repeated reply", reply(&again)?, json!({"total": 1}))?;
     }
     Ok(())
 }
@@ -119,10 +119,10 @@ async fn cancel_unknown(stage: Stage) -> Check {
     let session = &mut host.session;
     session.send([cancel_turn(77), cancel_turn(0), cancel_turn(u64::MAX)]).await;
     session.works(1).await?;
-    ensure(session.left_over().is_empty(), format!("unasked: {:?}", session.left_over()))
+    ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
 
-/// An argument of `call` that calls `read` of another actor.
+/// Returns an argument that makes the action `call` invoke `read` on another actor.
 fn call_argument() -> Value {
     json!({"type": "Other", "key": "o", "action": "read", "argument": {}})
 }
@@ -142,7 +142,7 @@ async fn concurrent(stage: Stage) -> Check {
     for _ in 1..=20 {
         session.call().await?;
     }
-    // All twenty wait inside their turns; a twenty-first actor is served all the same.
+    // While twenty turns wait for their calls, the host must still serve another actor.
     session.works(21).await?;
     for id in (1..=20).rev() {
         answer_call(session, id, 0).await;
@@ -181,5 +181,5 @@ async fn duplicate(stage: Stage) -> Check {
     let result = session.play("k", Some(&json!({"total": 1})), next).await?;
     same("the turn after the duplicates", reply(&result)?, json!({"total": 2}))?;
     session.ping().await?;
-    ensure(session.left_over().is_empty(), format!("answered again: {:?}", session.left_over()))
+    ensure(session.left_over().is_empty(), format!("duplicate results: {:?}", session.left_over()))
 }

@@ -1,4 +1,4 @@
-//! The fake gateway: hands every call to the scenario, whichever transport it came over.
+//! The fake gateway, which passes every request to the scenario as an event.
 
 use std::{
     pin::Pin,
@@ -35,7 +35,7 @@ use super::{
 
 const REPLIES_MAX: usize = 4096;
 
-/// How a call came in.
+/// The RPC that carried a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
     /// `InvokeStream`.
@@ -45,7 +45,7 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Its name in commands.
+    /// Returns the transport's name in commands.
     pub fn name(self) -> &'static str {
         match self {
             Transport::Stream => "stream",
@@ -54,33 +54,33 @@ impl Transport {
     }
 }
 
-/// What the gateway sees.
+/// An event at the fake gateway.
 #[derive(Debug)]
 pub enum Event {
-    /// A call came.
+    /// A call arrived.
     Call(Box<IncomingCall>),
-    /// The caller of [`IncomingCall::id`] no longer waits.
+    /// The caller cancelled the call with this [`IncomingCall::id`].
     Cancelled(u64),
-    /// A publication came.
+    /// A publish request arrived.
     Publication(Box<IncomingPublication>),
-    /// A stream of a subscription was opened.
+    /// A subscription stream was opened.
     Subscription(Box<IncomingSubscription>),
-    /// A call came over `StreamAction`.
+    /// A call arrived over `StreamAction`.
     Stream(Box<IncomingStream>),
     /// A control method was called.
     Control(Box<ControlCall>),
 }
 
-/// One call, or one attempt of it.
+/// One attempt of a call.
 #[derive(Debug)]
 pub struct IncomingCall {
-    /// Names it among everything that this fake server ever saw.
+    /// An id that is unique within this fake server.
     pub id: u64,
-    /// Which message it came in; counts the messages of all streams.
+    /// The number of the message that carried the call, counted across all streams.
     pub message: u64,
-    /// How it came.
+    /// The transport that carried the call.
     pub transport: Transport,
-    /// When it came.
+    /// The arrival time.
     pub at: Instant,
     /// The request.
     pub request: InvokeRequest,
@@ -94,7 +94,7 @@ enum Answer {
 }
 
 impl IncomingCall {
-    /// Answers with a JSON reply.
+    /// Responds with a JSON reply.
     pub async fn reply(self, value: &Value) {
         let request_id = self.request.request_id.clone();
         use callboard_proto::gateway::v1::invoke_response::Reply;
@@ -110,7 +110,7 @@ impl IncomingCall {
         .await;
     }
 
-    /// Answers "no value".
+    /// Responds with success and no value.
     pub async fn no_value(self) {
         let request_id = self.request.request_id.clone();
         let response = InvokeResponse {
@@ -124,7 +124,7 @@ impl IncomingCall {
         self.respond(Ok(response)).await;
     }
 
-    /// Answers that the call was accepted, to be made by a schedule unless that is empty.
+    /// Responds that the call was accepted. A non-empty `schedule` names the schedule that will make the call.
     pub async fn accept(self, schedule: &str) {
         let response = InvokeResponse {
             request_id: self.request.request_id.clone(),
@@ -135,22 +135,22 @@ impl IncomingCall {
         self.respond(Ok(response)).await;
     }
 
-    /// Answers with an error, as a CallError or as a status with the same facts.
+    /// Responds with an error: a `CallError` on a stream, or the equivalent status on a unary call.
     pub async fn error(self, error: CallError) {
         self.respond(Err(error)).await;
     }
 
-    /// Breaks what the call came over: the whole stream, or the one unary call.
+    /// Simulates a lost connection by failing the whole stream, or the one unary call.
     pub async fn break_connection(self) {
         let status = Status::unavailable("the connection broke");
         match self.answer {
-            // Whoever hung up first, the connection is broken.
+            // Ignore send errors, which mean that the client has already disconnected.
             Answer::Stream { send, .. } => drop(send.send(Err(status)).await),
             Answer::Unary(send) => drop(send.send(Err(status))),
         }
     }
 
-    /// Answers with exactly this.
+    /// Responds with the given outcome.
     pub async fn respond(self, outcome: Result<InvokeResponse, CallError>) {
         match self.answer {
             Answer::Stream { stream_id, send } => {
@@ -159,7 +159,7 @@ impl IncomingCall {
                     Err(error) => stream_reply::Outcome::Error(error),
                 });
                 let replies = vec![StreamReply { stream_id, outcome }];
-                // A caller that gave up misses nothing.
+                // Ignore the error, because the caller may have stopped waiting.
                 let _ = send.send(Ok(InvokeStreamResponse { replies })).await;
             }
             Answer::Unary(send) => {
@@ -169,7 +169,7 @@ impl IncomingCall {
     }
 }
 
-/// The status that carries the facts of an error on unary methods.
+/// Converts an error to the gRPC status that unary methods return.
 pub fn status(error: &CallError) -> Status {
     let mut metadata = error.metadata.clone();
     metadata.insert("retry".to_owned(), error.retry().as_str_name().to_owned());
@@ -184,7 +184,7 @@ pub fn status(error: &CallError) -> Status {
     Status::with_error_details(Code::from_i32(error.code), &error.message, details)
 }
 
-/// The service.
+/// The fake implementation of `GatewayService`.
 #[derive(Debug, Clone)]
 pub(super) struct FakeGateway {
     events: mpsc::Sender<Event>,
@@ -218,7 +218,7 @@ impl FakeGateway {
                     request,
                     answer,
                 };
-                // The scenario is over when nobody takes events.
+                // The send fails only after the scenario has finished.
                 let _ = self.events.send(Event::Call(Box::new(call))).await;
             }
             for stream_id in batch.cancels {
@@ -234,7 +234,7 @@ fn over() -> Status {
     Status::unavailable("the scenario is over")
 }
 
-/// Tells that a unary caller hung up, unless the call was answered first.
+/// A guard that reports a cancellation if a unary call is dropped before it has a response.
 struct HangUp {
     id: u64,
     events: Option<mpsc::Sender<Event>>,

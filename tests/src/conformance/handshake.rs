@@ -1,4 +1,4 @@
-//! How a session begins: Hello, Welcome, Register, Registered, and how refusals end it.
+//! Scenarios for the session handshake (Hello, Welcome, Register, Registered) and its rejection.
 
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ use super::{
     stage::Stage,
 };
 
-/// How long a refused program may take to end.
+/// The time within which a rejected program must exit.
 const REFUSED: Duration = Duration::from_secs(10);
 
-/// What a host program registers.
+/// The actor types that a host program registers.
 const TYPES: [&str; 5] =
     ["Conformance", "ConformanceMoved", "ConformancePool", "ConformanceStream", "ConformanceTyped"];
 
-/// What the conformance type offers, in the order of the names, and whether it only reads.
+/// The actions of the type Conformance, sorted by name, each with its read-only flag.
 pub(super) const ACTIONS: [(&str, bool); 18] = [
     ("add", false),
     ("block", false),
@@ -77,7 +77,7 @@ async fn hello(stage: Stage) -> Check {
     let register = session.register().await?;
     session.registered(register.register_id, None).await;
     session.works(1).await?;
-    ensure(session.left_over().is_empty(), format!("unasked: {:?}", session.left_over()))
+    ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
 
 async fn instance_ids(stage: Stage) -> Check {
@@ -94,7 +94,7 @@ async fn register(stage: Stage) -> Check {
     ensure(["", "default"].contains(&register.system.as_str()), "the system is not the default")?;
     let types: Vec<&str> = register.types.iter().map(|t| t.name.as_str()).collect();
     let strange: Vec<_> = types.iter().filter(|name| !TYPES.contains(name)).collect();
-    same("types that nobody asked for", strange, Vec::<&&str>::new())?;
+    same("unexpected types", strange, Vec::<&&str>::new())?;
     let definition = settings::definition(&register, "Conformance")?;
     let kinds = [Kind::Unspecified, Kind::Unnamed];
     ensure(kinds.contains(&definition.kind()), format!("kind {:?}", definition.kind()))?;
@@ -126,7 +126,7 @@ async fn protocol_refused(stage: Stage) -> Check {
     host.session.send_message(Err(gateway::status(&error))).await;
     host.session.half_close();
     let status = host.program.ended(REFUSED).await?;
-    ensure(!status.success(), "the program ended with 0 although it was refused")?;
+    ensure(!status.success(), "the program exited with code 0 although it was rejected")?;
     stage.log().says("PROTOCOL_VERSION").await?;
     stage.log().says("upgrade the SDK").await
 }
@@ -145,7 +145,7 @@ async fn types_refused(stage: Stage) -> Check {
     };
     host.session.registered(register.register_id, Some(error)).await;
     let status = host.program.ended(REFUSED).await?;
-    ensure(!status.success(), "the program ended with 0 although its types were refused")?;
+    ensure(!status.success(), "the program exited with code 0 although its types were rejected")?;
     stage.log().says("INCOMPATIBLE_TYPE").await?;
     stage.log().says("registered as NAMED").await
 }
@@ -153,7 +153,7 @@ async fn types_refused(stage: Stage) -> Check {
 async fn unknown_frames(stage: Stage) -> Check {
     let host = stage.ready().await?;
     let mut session = host.session;
-    // Field 99 of NodeFrame, then field 98 of ConnectResponse: what a later minor version may add.
+    // Unknown fields, as a later minor version might add: field 99 of NodeFrame, then field 98 of ConnectResponse.
     let unknown: &[u8] = &[0x0a, 0x04, 0x9a, 0x06, 0x01, 0x78, 0x92, 0x06, 0x01, 0x79];
     session.send_message(Ok(Outgoing::Raw(unknown.into()))).await;
     let empty = ConnectResponse { frames: vec![NodeFrame { frame: None }] };
@@ -168,7 +168,7 @@ async fn unknown_frames(stage: Stage) -> Check {
 async fn slow_welcome(stage: Stage) -> Check {
     let mut host = stage.host().await?;
     host.session.hello().await?;
-    // The delay is the subject here: a node may be busy for a second.
+    // Delay the Welcome, as a busy node might.
     tokio::time::sleep(Duration::from_secs(1)).await;
     same("frames before Welcome", host.session.left_over().len(), 0)?;
     host.session.welcome().await;

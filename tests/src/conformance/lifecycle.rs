@@ -1,4 +1,4 @@
-//! The life of a host process: reconnects, drains, signals, and whatever a broken node may send.
+//! Scenarios for the lifecycle of a host process: reconnects, draining, signals, and invalid input from a node.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::{
     stage::{START, Stage},
 };
 
-/// How long a program that was told to end may take once nothing holds it.
+/// The time within which a signalled program must exit after its work is done.
 pub(super) const EXIT: Duration = Duration::from_secs(10);
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["lifecycle":
@@ -42,7 +42,7 @@ fn call_argument() -> Value {
     json!({"type": "Other", "key": "o", "action": "read", "argument": {}})
 }
 
-/// Runs a turn that waits for a call, which [`let_finish`] answers.
+/// Starts a turn that blocks on a nested call until [`let_finish`] replies to that call.
 pub(super) async fn start_waiting(session: &mut Session, key: &str, turn_id: u64) -> Check {
     session.run(run(key, None, [turn(turn_id, "call", &call_argument())])).await;
     session.call().await.map(drop)
@@ -77,7 +77,7 @@ async fn broken_stream(stage: Stage) -> Check {
         session.works(id).await?;
         host.session = session;
     }
-    // A stream that ends without an error is as broken as any other.
+    // The host must also reconnect after a stream that ends without an error.
     host.session.half_close();
     same("instance_id", host.reconnected().await?, hello.instance_id)?;
     host.session.works(9).await
@@ -100,7 +100,7 @@ async fn turns_of_broken_session(stage: Stage) -> Check {
     host.session.run(run("waiting", None, [turn(2, "wait", &json!({}))])).await;
     host.session.send_message(Err(Status::unavailable("gone"))).await;
     host.reconnected().await?;
-    // The same actors, as another host might leave them, under new turn ids and under old ones.
+    // Use the same actors with different states, as if another host had run them, and both old and new turn ids.
     for (id, key) in [(1, "k"), (2, "waiting"), (3, "k"), (4, "waiting")] {
         let add = turn(id, "add", &json!({"amount": 1}));
         let result = host.session.play(key, Some(&json!({"total": id})), add).await?;
@@ -114,9 +114,9 @@ async fn late_server(stage: Stage) -> Check {
     let mut server = stage.server().await?;
     server.kill();
     let mut program = stage.program(super::program::Role::Host, &server)?;
-    // Long enough for several attempts to fail, which is the subject.
+    // Wait long enough for several connection attempts to fail.
     tokio::time::sleep(Duration::from_secs(2)).await;
-    ensure(program.is_running()?, "the program gave up because no server was there")?;
+    ensure(program.is_running()?, "the program exited because no server was available")?;
     server.restart().await?;
     let mut session = server.session(START).await?;
     session.handshake().await?;
@@ -144,21 +144,21 @@ async fn drain(stage: Stage) -> Check {
     start_waiting(&mut host.session, "k", 1).await?;
     host.program.signal("TERM").await?;
     wait_for_drain(&mut host.session).await?;
-    // The node had sent this before it read Drain.
+    // Simulate a turn that the node sent before it received Drain.
     host.session.works(2).await?;
     host.session.send([node_frame::Frame::Drained(Default::default())]).await;
     host.session.ping().await?;
-    ensure(host.program.is_running()?, "the program ended while a turn was running")?;
+    ensure(host.program.is_running()?, "the program exited while a turn was running")?;
     let_finish(&mut host.session, 1).await?;
     same("the end of the session", host.session.ended().await?, End::HalfClosed)?;
     host.session.half_close();
     let status = host.program.ended(EXIT).await?;
-    ensure(status.success(), format!("the program ended with {status}"))
+    ensure(status.success(), format!("the program exited with {status}"))
 }
 
 async fn drain_idle(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
-    // By its Pong the host has read Registered; a signal before that is another story.
+    // The Pong proves that the host has processed Registered. A signal before that is handled differently.
     host.session.ping().await?;
     host.program.signal("TERM").await?;
     wait_for_drain(&mut host.session).await?;
@@ -168,7 +168,7 @@ async fn drain_idle(stage: Stage) -> Check {
     same("the end of the session", host.session.ended().await?, End::HalfClosed)?;
     host.session.half_close();
     let status = host.program.ended(EXIT).await?;
-    ensure(status.success(), format!("the program ended with {status}"))
+    ensure(status.success(), format!("the program exited with {status}"))
 }
 
 async fn second_signal(stage: Stage) -> Check {
@@ -201,13 +201,13 @@ async fn nonsense(stage: Stage) -> Check {
     ];
     for (id, frame) in (1..).zip(frames) {
         host.session.send([frame.clone()]).await;
-        // A host may take a node at its word that broke the protocol, and connect anew.
+        // A host may treat the frame as a protocol violation and reconnect.
         if host.session.works(id).await.is_err() {
             let back = host.reconnected().await;
             back.map_err(|failure| Failure(format!("after {frame:?}: {failure}")))?;
             host.session.works(100 + id).await?;
         }
-        ensure(host.program.is_running()?, format!("{frame:?} ended the program"))?;
+        ensure(host.program.is_running()?, format!("{frame:?} made the program exit"))?;
     }
     Ok(())
 }
@@ -237,11 +237,12 @@ async fn garbage(stage: Stage) -> Check {
     let (hello, _) = host.session.handshake().await?;
     let bytes: &[u8] = &[0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f, 0x01];
     host.session.send_message(Ok(Outgoing::Raw(bytes.into()))).await;
-    // The stream is beyond repair; some runtimes notice at once, others only tell the call.
+    // The stream is now unusable. Whether the runtime closes the connection or only fails the RPC, the host must
+    // reconnect.
     let again = host
         .reconnected()
         .await
-        .map_err(|failure| Failure(format!("after bytes that are no message: {failure}")))?;
+        .map_err(|failure| Failure(format!("after an undecodable message: {failure}")))?;
     same("instance_id", again, hello.instance_id)?;
     host.session.works(1).await
 }

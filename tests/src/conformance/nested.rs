@@ -1,4 +1,4 @@
-//! Calls that an action makes inside its turn.
+//! Scenarios for calls that an action makes during its turn.
 
 use callboard_proto::{
     host::v1::{CancelTurn, TurnCallResult, node_frame, turn_call_result},

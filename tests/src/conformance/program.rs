@@ -1,4 +1,4 @@
-//! The SDK's conformance program as a process: started, signalled, read from, and surely ended.
+//! Runs an SDK's conformance program as a child process: starts it, signals it, reads its output, and kills it on drop.
 
 use std::{
     process::{ExitStatus, Stdio},
@@ -17,18 +17,18 @@ use tokio::{
 
 use super::check::{Check, Failure};
 
-/// The version of every host program, by its environment.
+/// The host version that is passed to every host program in its environment.
 pub const HOST_VERSION: &str = "v-conformance";
-/// How long a result of a client program may take beyond what the scenario expects.
+/// The timeout for a result line from a client program.
 const RESULT_PATIENCE: Duration = Duration::from_secs(60);
 /// How many lines of the program's standard error a failure shows.
 const LOG_LINES: usize = 12;
-/// How long the last lines on standard error may take once the program has ended.
+/// How long to keep reading standard error after the program has exited.
 const LAST_WORDS: Duration = Duration::from_secs(1);
-/// How long a line on standard error may take.
+/// The timeout for an expected line on standard error.
 const LOG_PATIENCE: Duration = Duration::from_secs(60);
 
-/// What the program printed on standard error.
+/// The captured standard error of a program.
 #[derive(Debug, Clone, Default)]
 pub struct Log(Arc<Printed>);
 
@@ -47,7 +47,7 @@ impl Log {
     /// Waits until a line contains `text`.
     ///
     /// # Errors
-    /// If none does in time.
+    /// Fails on timeout.
     pub async fn says(&self, text: &str) -> Check {
         self.says_all(&[text]).await
     }
@@ -55,13 +55,13 @@ impl Log {
     /// Waits until one line contains all of `texts`.
     ///
     /// # Errors
-    /// If none does in time.
+    /// Fails on timeout.
     pub async fn says_all(&self, texts: &[&str]) -> Check {
         let said = async {
             loop {
                 let more = self.0.more.notified();
                 tokio::pin!(more);
-                // Registered before looking, so that a line between looking and waiting is not missed.
+                // Register for the notification before checking, so that a line that arrives in between is not missed.
                 more.as_mut().enable();
                 if self.contains(texts) {
                     return;
@@ -69,7 +69,7 @@ impl Log {
                 more.await;
             }
         };
-        let failure = || Failure(format!("no line on standard error says {texts:?}"));
+        let failure = || Failure(format!("no line on standard error contains {texts:?}"));
         timeout(LOG_PATIENCE, said).await.map_err(|_| failure())
     }
 
@@ -78,7 +78,7 @@ impl Log {
         lines.iter().any(|line| texts.iter().all(|text| line.contains(text)))
     }
 
-    /// Its end, indented below a failure; empty if nothing was printed.
+    /// Returns the last lines, indented for a failure message. Empty if nothing was printed.
     pub fn tail(&self) -> String {
         let lines = self.0.lines.lock().unwrap_or_else(PoisonError::into_inner);
         let from = lines.len().saturating_sub(LOG_LINES);
@@ -86,21 +86,21 @@ impl Log {
     }
 }
 
-/// Which of its two programs the SDK shall be.
+/// The role that the conformance program runs in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Registers the type Conformance.
     Host,
-    /// Makes the calls that its standard input names.
+    /// Makes the calls that it reads from standard input.
     Client,
 }
 
-/// Which nodes a host program shall connect to.
+/// The nodes that a host program connects to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Whatever the SDK does if nobody says: all nodes of the cluster.
+    /// The SDK's default: all nodes of the cluster.
     Default,
-    /// Only the node that it is told of.
+    /// Only the configured node.
     Sidecar,
 }
 
@@ -118,7 +118,7 @@ impl Program {
     /// Starts `command` against the servers at `addresses`, separated by commas.
     ///
     /// # Errors
-    /// If the command cannot be started.
+    /// Fails if the command cannot be started.
     pub fn start(
         command: &[String],
         role: Role,
@@ -151,7 +151,7 @@ impl Program {
             tokio::spawn(read_lines(stdout, move |line| {
                 let send = send.clone();
                 async move {
-                    // Nobody listens any more once the scenario is over.
+                    // The send fails only after the scenario has finished.
                     let _ = send.send(line).await;
                 }
             }));
@@ -169,9 +169,9 @@ impl Program {
     /// Sends a signal by name, such as `TERM`.
     ///
     /// # Errors
-    /// If the program is gone already.
+    /// Fails if the program has already exited.
     pub async fn signal(&self, name: &str) -> Result<(), Failure> {
-        let id = self.child.id().ok_or_else(|| Failure("the program has ended".to_owned()))?;
+        let id = self.child.id().ok_or_else(|| Failure("the program has exited".to_owned()))?;
         let command = format!("kill -{name} {id}");
         let status = Command::new("sh").args(["-c", &command]).status().await;
         match status {
@@ -180,34 +180,35 @@ impl Program {
         }
     }
 
-    /// Waits until the program has ended.
+    /// Waits for the program to exit.
     ///
     /// # Errors
-    /// If it has not within `patience`.
+    /// Fails on timeout.
     pub async fn ended(&mut self, patience: Duration) -> Result<ExitStatus, Failure> {
         let Ok(status) = timeout(patience, self.child.wait()).await else {
-            return Err(Failure(format!("the program did not end within {patience:?}")));
+            return Err(Failure(format!("the program did not exit within {patience:?}")));
         };
         if let Some(stderr) = self.stderr.take() {
-            // What it said last is often the reason; a child of its own may keep the pipe open for ever.
+            // The last lines often explain the exit. Limit the wait, because a child of the program may keep the pipe
+            // open.
             let _ = timeout(LAST_WORDS, stderr).await;
         }
         status.map_err(|error| Failure::of("waiting for the program", error))
     }
 
-    /// True if the program still runs.
+    /// Returns true if the program is still running.
     ///
     /// # Errors
-    /// If the system does not tell.
+    /// Fails if the exit status cannot be queried.
     pub fn is_running(&mut self) -> Result<bool, Failure> {
         let status = self.child.try_wait().map_err(|error| Failure::of("the program", error))?;
         Ok(status.is_none())
     }
 
-    /// Gives a client program commands, all in one write.
+    /// Sends commands to a client program in a single write.
     ///
     /// # Errors
-    /// If its standard input is closed.
+    /// Fails if the program's standard input is closed.
     pub async fn commands(&mut self, commands: &[Value]) -> Result<(), Failure> {
         let text: String = commands.iter().map(|command| format!("{command}\n")).collect();
         let closed = || Failure("the program's standard input is closed".to_owned());
@@ -216,15 +217,15 @@ impl Program {
         stdin.flush().await.map_err(|_| closed())
     }
 
-    /// Closes standard input: no more commands come.
+    /// Closes the program's standard input, to signal that no more commands follow.
     pub fn no_more_commands(&mut self) {
         self.stdin = None;
     }
 
-    /// The next line that a client program prints, as JSON.
+    /// Reads the next output line of a client program as JSON.
     ///
     /// # Errors
-    /// If none comes in time, or it is not JSON.
+    /// Fails on timeout, or if the line is not JSON.
     pub async fn result(&mut self) -> Result<Value, Failure> {
         match timeout(RESULT_PATIENCE, self.lines.recv()).await {
             Ok(Some(line)) => serde_json::from_str(&line)
@@ -238,7 +239,7 @@ impl Program {
 impl Drop for Program {
     fn drop(&mut self) {
         if let Some(group) = self.group {
-            // A shell that did not exec leaves a child behind; the group has both.
+            // Kill the whole group, because a wrapper shell that did not exec has a child process.
             let _ = std::process::Command::new("sh")
                 .args(["-c", &format!("kill -KILL -{group} 2>/dev/null")])
                 .status();

@@ -1,4 +1,4 @@
-//! The fake server: a real gRPC server on a free loopback port, with nothing behind it but the scenario.
+//! The fake server: a real gRPC server on a free loopback port, whose behaviour the scenario controls.
 
 use std::{
     convert::Infallible,
@@ -35,36 +35,36 @@ use super::{
     tools::{FakeActors, FakeDeadLetters, FakeSchedules},
 };
 
-/// How many sessions or events may wait for the scenario.
+/// The capacity of the queues of sessions and events.
 const WAITING_MAX: usize = 4096;
 
-/// A server message: frames, or bytes as they are.
+/// A message from the server: valid frames or raw bytes.
 #[derive(Debug)]
 pub enum Outgoing {
-    /// A proper message.
+    /// A valid message.
     Frames(ConnectResponse),
-    /// Whatever the scenario wants to see the SDK survive.
+    /// Arbitrary bytes, for testing that the SDK survives invalid input.
     Raw(Bytes),
 }
 
-/// A running fake server. Killed, connections and all, when dropped.
+/// A running fake server. Dropping it closes the port and all connections.
 #[derive(Debug)]
 pub struct FakeServer {
-    // Connections live in a runtime of their own, so that killing the server closes their sockets without ceremony.
+    // Connections run in a separate runtime, so that killing the server closes their sockets abruptly.
     runtime: Option<Runtime>,
     address: SocketAddr,
     sessions: mpsc::Receiver<Session>,
-    /// Dropped to let a frozen server go on, which it needs to end.
+    /// Dropping this sender unfreezes the server, which is required before it can shut down.
     frozen: Option<std::sync::mpsc::Sender<()>>,
-    /// What the gateway half sees.
+    /// The events from the gateway and the control services.
     pub events: mpsc::Receiver<Event>,
 }
 
 impl FakeServer {
-    /// Starts on `address`; port 0 takes a free one.
+    /// Starts a server on `address`. Port 0 selects a free port.
     ///
     /// # Errors
-    /// If the port cannot be bound.
+    /// Fails if the port cannot be bound.
     pub async fn start(address: SocketAddr) -> Result<Self, Failure> {
         let (send_session, sessions) = mpsc::channel(WAITING_MAX);
         let (send_event, events) = mpsc::channel(WAITING_MAX);
@@ -92,22 +92,23 @@ impl FakeServer {
             .await
             .map_err(io::Error::other)
             .and_then(|bound| bound);
-        // From here on the runtime ends in the background: it must not be dropped inside another one.
+        // Build the server before checking `bound`. Its `Drop` shuts the runtime down in the background, because a
+        // runtime must not be dropped inside another.
         let mut server =
             FakeServer { runtime: Some(runtime), address, sessions, frozen: None, events };
         server.address = bound.map_err(|error| Failure::of("a port for the fake server", error))?;
         Ok(server)
     }
 
-    /// Where it listens.
+    /// Returns the listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The next host session.
+    /// Waits for the next host session.
     ///
     /// # Errors
-    /// If no host connects within `patience`.
+    /// Fails if no host connects in time.
     pub async fn session(&mut self, patience: Duration) -> Result<Session, Failure> {
         match timeout(patience, self.sessions.recv()).await {
             Ok(Some(session)) => Ok(session),
@@ -115,25 +116,25 @@ impl FakeServer {
         }
     }
 
-    /// True if a host opened a session that the scenario has not taken.
+    /// Returns true if a host opened a session that the scenario has not taken yet.
     pub fn has_session(&self) -> bool {
         !self.sessions.is_empty()
     }
 
-    /// Stops doing anything while all connections stay open, as a process does that is stopped by a signal.
+    /// Stops all processing but keeps the connections open, like a process after SIGSTOP.
     pub fn freeze(&mut self) {
         let (frozen, thaw) = std::sync::mpsc::channel::<()>();
         if let Some(runtime) = &self.runtime {
-            // The runtime has one thread, so blocking that stops everything, answers to HTTP/2 pings included.
+            // The runtime has one thread, so blocking it stops everything, including HTTP/2 ping responses.
             runtime.spawn(async move {
-                // An error is the sender being dropped, which ends the pause.
+                // This returns an error when the sender is dropped, which unfreezes the server.
                 let _ = thaw.recv();
             });
         }
         self.frozen = Some(frozen);
     }
 
-    /// Closes the port and every connection at once, as a crash does.
+    /// Closes the port and all connections immediately, like a crash.
     pub fn kill(&mut self) {
         self.frozen = None;
         if let Some(runtime) = self.runtime.take() {
@@ -141,10 +142,10 @@ impl FakeServer {
         }
     }
 
-    /// Starts again on the same port after [`FakeServer::kill`].
+    /// Restarts the server on the same port, killing it first if needed.
     ///
     /// # Errors
-    /// If the port cannot be bound.
+    /// Fails if the port cannot be bound.
     pub async fn restart(&mut self) -> Result<(), Failure> {
         self.kill();
         // The old runtime closes the listener in the background.
@@ -165,7 +166,7 @@ impl Drop for FakeServer {
     }
 }
 
-/// HostService by hand instead of generated, because only then can it send what the protocol does not allow.
+/// A `HostService` that does not use the generated server, so that it can send messages that violate the protocol.
 #[derive(Clone)]
 struct FakeHostService {
     sessions: mpsc::Sender<Session>,

@@ -1,4 +1,4 @@
-//! The server's end of one host session, as scenarios hold it.
+//! The fake server's side of a host session, and helpers that build turns and inspect results.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -25,7 +25,7 @@ use super::{
     server::Outgoing,
 };
 
-/// How long a frame may take to come.
+/// The timeout for an expected frame.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// The epoch of all runs.
 pub const EPOCH: u64 = 7;
@@ -35,7 +35,7 @@ const READ_ONLY: [&str; 8] =
 /// How the host's half of the stream ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// It was closed properly.
+    /// The host closed it normally.
     HalfClosed,
     /// The connection broke or the stream was reset.
     Broken,
@@ -44,12 +44,12 @@ pub enum End {
 /// One host session.
 #[derive(Debug)]
 pub struct Session {
-    /// Counts the sessions of one fake server from 0.
+    /// The session's index within its fake server, starting at 0.
     pub number: usize,
     inbound: Streaming<ConnectRequest>,
     outbound: Option<mpsc::Sender<Result<Outgoing, Status>>>,
     waiting: VecDeque<host_frame::Frame>,
-    /// How many stream messages have come.
+    /// The number of stream messages received so far.
     pub messages: usize,
     end: Option<End>,
     next_ping: u64,
@@ -72,10 +72,10 @@ impl Session {
         }
     }
 
-    /// Takes the first frame that `pick` answers for; others stay for later, in order.
+    /// Removes the first frame for which `pick` returns `Some`. Other frames stay queued in order.
     ///
     /// # Errors
-    /// If none comes in time, naming what came instead.
+    /// Fails if no such frame arrives in time. The error lists the queued frames.
     pub async fn take<T>(
         &mut self,
         what: &str,
@@ -92,15 +92,15 @@ impl Session {
                 seen += 1;
             }
             if !self.receive(deadline).await? {
-                let end = self.end.map_or("it did not come in time".to_owned(), |end| {
+                let end = self.end.map_or("timed out".to_owned(), |end| {
                     format!("the stream ended ({end:?})")
                 });
-                return Err(Failure(format!("{what}: {end}; waiting are {:?}", self.waiting)));
+                return Err(Failure(format!("{what}: {end}; queued frames: {:?}", self.waiting)));
             }
         }
     }
 
-    /// Reads one message. False if the stream ended or the deadline passed.
+    /// Reads one message. Returns false if the stream ended or the deadline passed.
     async fn receive(&mut self, deadline: Instant) -> Result<bool, Failure> {
         if self.end.is_some() {
             return Ok(false);
@@ -113,7 +113,7 @@ impl Session {
                 self.messages += 1;
                 for frame in message.frames {
                     let frame = frame.frame.ok_or_else(|| {
-                        Failure("the host sent a frame that is none of the protocol's".to_owned())
+                        Failure("the host sent a frame of an unknown type".to_owned())
                     })?;
                     self.waiting.push_back(frame);
                 }
@@ -130,39 +130,39 @@ impl Session {
         }
     }
 
-    /// Waits until the host ends its half.
+    /// Waits until the host closes its half of the stream.
     ///
     /// # Errors
-    /// If it does not in time.
+    /// Fails on timeout.
     pub async fn ended(&mut self) -> Result<End, Failure> {
         let deadline = Instant::now() + PATIENCE;
         while self.receive(deadline).await? {}
         self.end.ok_or_else(|| Failure("the host did not end its session in time".to_owned()))
     }
 
-    /// Sends frames in one message. Sending to a host that is gone is not a failure: what follows will be.
+    /// Sends frames in one message. If the host has disconnected, this succeeds and the next read fails.
     pub async fn send(&self, frames: impl IntoIterator<Item = node_frame::Frame>) {
         let frames = frames.into_iter().map(|frame| NodeFrame { frame: Some(frame) }).collect();
         self.send_message(Ok(Outgoing::Frames(ConnectResponse { frames }))).await;
     }
 
-    /// Sends a message as it is, or ends the stream with a status.
+    /// Sends a prebuilt message, or ends the stream with a status.
     pub async fn send_message(&self, message: Result<Outgoing, Status>) {
         if let Some(outbound) = &self.outbound {
-            // The receiver is gone when the host has closed the connection.
+            // The send fails if the host has closed the connection.
             let _ = outbound.send(message).await;
         }
     }
 
-    /// Ends the server's half properly.
+    /// Closes the server's half of the stream normally.
     pub fn half_close(&mut self) {
         self.outbound = None;
     }
 
-    /// The first frame, which must be Hello.
+    /// Waits for the first frame, which must be Hello.
     ///
     /// # Errors
-    /// If it is another frame or none comes.
+    /// Fails on timeout, or if the frame is not Hello.
     pub async fn hello(&mut self) -> Result<Hello, Failure> {
         match self.take("the first frame", |frame| Some(frame.clone())).await? {
             host_frame::Frame::Hello(hello) => Ok(hello),
@@ -170,12 +170,12 @@ impl Session {
         }
     }
 
-    /// Sends Welcome as node 1, which names no nodes.
+    /// Sends Welcome as node 1, with an empty node list.
     pub async fn welcome(&self) {
         self.welcome_as(1, Vec::new()).await;
     }
 
-    /// Sends Welcome as this node of a cluster with these nodes.
+    /// Sends Welcome with the given node id and node list.
     pub async fn welcome_as(&self, node_id: u64, nodes: Vec<NodeAddress>) {
         let welcome = Welcome {
             session_id: 100 + self.number as u64,
@@ -197,7 +197,7 @@ impl Session {
     /// Waits for Register.
     ///
     /// # Errors
-    /// If it does not come.
+    /// Fails on timeout.
     pub async fn register(&mut self) -> Result<Register, Failure> {
         self.take("Register", |frame| match frame {
             host_frame::Frame::Register(register) => Some(register.clone()),
@@ -206,24 +206,24 @@ impl Session {
         .await
     }
 
-    /// Answers a Register.
+    /// Replies to a Register frame.
     pub async fn registered(&self, register_id: u64, error: Option<CallError>) {
         let answer = Registered { register_id, error, view_version: 3 };
         self.send([node_frame::Frame::Registered(answer)]).await;
     }
 
-    /// The whole handshake: afterwards the host takes turns.
+    /// Performs the whole handshake, after which the host accepts turns.
     ///
     /// # Errors
-    /// If any part of it does not come.
+    /// Fails if the host does not send Hello or Register.
     pub async fn handshake(&mut self) -> Result<(Hello, Register), Failure> {
         self.handshake_as(1, Vec::new()).await
     }
 
-    /// The whole handshake as this node of a cluster with these nodes.
+    /// Performs the whole handshake with the given node id and node list.
     ///
     /// # Errors
-    /// If any part of it does not come.
+    /// Fails if the host does not send Hello or Register.
     pub async fn handshake_as(
         &mut self,
         node_id: u64,
@@ -241,10 +241,10 @@ impl Session {
         self.send([node_frame::Frame::Run(run)]).await;
     }
 
-    /// The next result of the turn.
+    /// Waits for the next result of the given turn.
     ///
     /// # Errors
-    /// If it does not come.
+    /// Fails on timeout.
     pub async fn result(&mut self, turn_id: u64) -> Result<TurnResult, Failure> {
         self.take(&format!("the result of turn {turn_id}"), |frame| match frame {
             host_frame::Frame::Result(result) if result.turn_id == turn_id => Some(result.clone()),
@@ -253,10 +253,10 @@ impl Session {
         .await
     }
 
-    /// The next result of any turn.
+    /// Waits for the next result of any turn.
     ///
     /// # Errors
-    /// If none comes.
+    /// Fails on timeout.
     pub async fn any_result(&mut self) -> Result<TurnResult, Failure> {
         self.take("a result", |frame| match frame {
             host_frame::Frame::Result(result) => Some(result.clone()),
@@ -265,10 +265,10 @@ impl Session {
         .await
     }
 
-    /// The next in-turn call.
+    /// Waits for the next call that an action makes during its turn.
     ///
     /// # Errors
-    /// If none comes.
+    /// Fails on timeout.
     pub async fn call(&mut self) -> Result<TurnCall, Failure> {
         self.take("an in-turn call", |frame| match frame {
             host_frame::Frame::Call(call) => Some(call.clone()),
@@ -277,10 +277,10 @@ impl Session {
         .await
     }
 
-    /// Sends a Ping and waits for its Pong. Everything that the host sent before is then here.
+    /// Sends a Ping and waits for its Pong. Afterwards, all frames that the host sent earlier have been received.
     ///
     /// # Errors
-    /// If no Pong with the same nonce comes.
+    /// Fails if no Pong with the same nonce arrives.
     pub async fn ping(&mut self) -> Check {
         let nonce = self.next_ping;
         self.next_ping += 1;
@@ -292,14 +292,14 @@ impl Session {
         .await
     }
 
-    /// Whether a result of the turn has come already.
+    /// Returns true if a result of the turn is queued.
     pub fn has_result(&self, turn_id: u64) -> bool {
         self.waiting.iter().any(
             |frame| matches!(frame, host_frame::Frame::Result(result) if result.turn_id == turn_id),
         )
     }
 
-    /// The frames that nobody took, but for those that a host may send at any time.
+    /// Returns the queued frames, except Credit and Alive frames, which a host may send at any time.
     pub fn left_over(&self) -> Vec<&host_frame::Frame> {
         let any_time = |frame: &&host_frame::Frame| {
             matches!(frame, host_frame::Frame::Credit(_) | host_frame::Frame::Alive(_))
@@ -307,10 +307,10 @@ impl Session {
         self.waiting.iter().filter(|frame| !any_time(frame)).collect()
     }
 
-    /// Runs one turn and answers its result.
+    /// Runs one turn and returns its result.
     ///
     /// # Errors
-    /// If no result comes.
+    /// Fails on timeout.
     pub async fn play(
         &mut self,
         key: &str,
@@ -322,10 +322,10 @@ impl Session {
         self.result(turn_id).await
     }
 
-    /// Shows that the host still works: an `add` of 1 to 41 answers 42.
+    /// Checks that the host still runs turns, by adding 1 to a total of 41.
     ///
     /// # Errors
-    /// If it does not.
+    /// Fails unless the reply is 42.
     pub async fn works(&mut self, turn_id: u64) -> Check {
         let state = serde_json::json!({"total": 41});
         let add = turn(turn_id, "add", &serde_json::json!({"amount": 1}));
@@ -334,12 +334,12 @@ impl Session {
     }
 }
 
-/// The conformance actor with this key.
+/// Returns the id of the Conformance actor with this key.
 pub fn actor(key: &str) -> ActorId {
     ActorId { system: "default".to_owned(), r#type: "Conformance".to_owned(), key: key.to_owned() }
 }
 
-/// A run of turns of the conformance actor with this key.
+/// Builds a run of turns for the Conformance actor with this key.
 pub fn run(key: &str, state: Option<&Value>, turns: impl IntoIterator<Item = Turn>) -> TurnRun {
     TurnRun {
         actor: Some(actor(key)),
@@ -351,7 +351,7 @@ pub fn run(key: &str, state: Option<&Value>, turns: impl IntoIterator<Item = Tur
     }
 }
 
-/// A turn with a JSON argument.
+/// Builds a turn with a JSON argument.
 pub fn turn(turn_id: u64, action: &str, argument: &Value) -> Turn {
     Turn {
         turn_id,
@@ -370,10 +370,10 @@ pub fn turn(turn_id: u64, action: &str, argument: &Value) -> Turn {
     }
 }
 
-/// The reply of a turn that went well, as JSON.
+/// Returns the reply of a successful turn as JSON.
 ///
 /// # Errors
-/// If the turn has another outcome.
+/// Fails if the turn has another outcome.
 pub fn reply(result: &TurnResult) -> Result<Value, Failure> {
     let what = format!("the reply of turn {}", result.turn_id);
     match &result.outcome {
@@ -382,10 +382,10 @@ pub fn reply(result: &TurnResult) -> Result<Value, Failure> {
     }
 }
 
-/// The error of a turn that failed. A failed turn carries neither state nor tags.
+/// Returns the error of a failed turn.
 ///
 /// # Errors
-/// If the turn has another outcome.
+/// Fails if the turn has another outcome, or if its result contains a state or tags.
 pub fn error(result: &TurnResult) -> Result<&CallError, Failure> {
     let what = format!("turn {}", result.turn_id);
     match &result.outcome {
@@ -398,15 +398,15 @@ pub fn error(result: &TurnResult) -> Result<&CallError, Failure> {
     }
 }
 
-/// True if the turn was answered with Cancelled.
+/// Returns true if the turn's outcome is Cancelled.
 pub fn is_cancelled(result: &TurnResult) -> bool {
     matches!(result.outcome, Some(turn_result::Outcome::Cancelled(_)))
 }
 
-/// The state in a result, as JSON; `None` if it is unset.
+/// Returns the state in a result as JSON, or `None` if it is unset.
 ///
 /// # Errors
-/// If it is set and not JSON.
+/// Fails if the state is not JSON.
 pub fn state(result: &TurnResult) -> Result<Option<Value>, Failure> {
     let what = format!("the state of turn {}", result.turn_id);
     result.state.as_ref().map(|state| read_json(&what, Some(state))).transpose()

@@ -1,4 +1,4 @@
-//! What a type asks for beyond the running of calls, and the turns that come of it.
+//! Scenarios for type settings (timers, subscriptions, history and pools), and the turns that they cause.
 
 use callboard_proto::{
     host::v1::Register,
@@ -23,7 +23,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["settings":
     "instances of a pool work without state, many at once" => instances,
 ];
 
-/// The type with this name.
+/// Returns the registered definition of the named type.
 pub(super) fn definition<'a>(
     register: &'a Register,
     name: &str,
@@ -55,8 +55,8 @@ async fn told(stage: Stage) -> Check {
     };
     same("the subscription of news", news, &("news", "news", Deliver::Every))?;
     let named = ["", "receive"].contains(&alerts.1);
-    ensure(named, format!("the action that hears of alerts is {:?}", alerts.1))?;
-    same("who gets alerts", (alerts.0, alerts.2), ("alerts", Deliver::Unspecified))?;
+    ensure(named, format!("the action subscribed to alerts is {:?}", alerts.1))?;
+    same("the delivery mode of alerts", (alerts.0, alerts.2), ("alerts", Deliver::Unspecified))?;
     let history = (definition.history_revisions, definition.history_age_ms);
     same("history", history, (10, 3_600_000))?;
     same("the pool of another kind", (definition.pool_min, definition.pool_max), (0, 0))

@@ -1,4 +1,4 @@
-//! What a scenario is played on: the command, its log, and the start of servers and programs.
+//! The fixture of a scenario, which starts fake servers and programs and captures their log.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -13,15 +13,15 @@ use super::{
     session::Session,
 };
 
-/// A scenario being played.
+/// The future of a running scenario.
 pub type Playing = Pin<Box<dyn Future<Output = Check> + Send>>;
 
-/// How long the very first start may take, because the command may have to build itself.
+/// The timeout of the first start, when the command may have to build the program.
 const FIRST_START: Duration = Duration::from_secs(300);
-/// How long any later start or reconnect may take.
+/// The timeout of any later start or reconnect.
 pub const START: Duration = Duration::from_secs(60);
 
-/// The stage of one scenario.
+/// The fixture of one scenario: the command under test and its log.
 #[derive(Debug)]
 pub struct Stage {
     command: Vec<String>,
@@ -29,10 +29,10 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// A stage for `command`.
+    /// Creates a fixture for `command`.
     ///
     /// # Errors
-    /// If the command is empty.
+    /// Fails if the command is empty.
     pub fn new(command: &[String]) -> Result<Self, Failure> {
         if command.is_empty() {
             return Err(Failure("no command was given".to_owned()));
@@ -40,24 +40,24 @@ impl Stage {
         Ok(Stage { command: command.to_vec(), log: Log::default() })
     }
 
-    /// Where the program's standard error goes.
+    /// Returns the log that captures the program's standard error.
     pub fn log(&self) -> Log {
         self.log.clone()
     }
 
-    /// A fake server on a free port.
+    /// Starts a fake server on a free port.
     ///
     /// # Errors
-    /// If there is none.
+    /// Fails if the port cannot be bound.
     pub async fn server(&self) -> Result<FakeServer, Failure> {
-        // Nobody else may get the port while the server is killed.
+        // Use a reserved port, so that no other test takes it while the server is down.
         FakeServer::start(SocketAddr::from((Ipv4Addr::LOCALHOST, crate::ports::free()))).await
     }
 
     /// Starts the program against a server.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// Fails if the program cannot be started.
     pub fn program(&self, role: Role, server: &FakeServer) -> Result<Program, Failure> {
         self.program_at(role, Mode::Default, &server.address().to_string())
     }
@@ -65,15 +65,15 @@ impl Stage {
     /// Starts the program against the servers at `addresses`, separated by commas.
     ///
     /// # Errors
-    /// If it cannot be started.
+    /// Fails if the program cannot be started.
     pub fn program_at(&self, role: Role, mode: Mode, addresses: &str) -> Result<Program, Failure> {
         Program::start(&self.command, role, mode, addresses, &self.log)
     }
 
-    /// A server, a host program and its session before the handshake.
+    /// Starts a server and a host program, and waits for the host's session. Does not perform the handshake.
     ///
     /// # Errors
-    /// If the host does not connect.
+    /// Fails if the host does not connect.
     pub async fn host(&self) -> Result<Host, Failure> {
         let mut server = self.server().await?;
         let program = self.program(Role::Host, &server)?;
@@ -81,10 +81,10 @@ impl Stage {
         Ok(Host { server, program, session })
     }
 
-    /// The same after the handshake: the host takes turns.
+    /// Starts a server and a host program, and completes the handshake, so that the host accepts turns.
     ///
     /// # Errors
-    /// If the host does not get there.
+    /// Fails if the host does not connect or the handshake fails.
     pub async fn ready(&self) -> Result<Host, Failure> {
         let mut host = self.host().await?;
         host.session.handshake().await?;
@@ -92,22 +92,23 @@ impl Stage {
     }
 }
 
-/// A host program and what it is connected to.
+/// A host program with its server and session.
 #[derive(Debug)]
 pub struct Host {
     /// The server.
     pub server: FakeServer,
     /// The program.
     pub program: Program,
-    /// Its present session.
+    /// The current session.
     pub session: Session,
 }
 
 impl Host {
-    /// Waits for the session after this one and shakes hands; `session` is then the new one.
+    /// Waits for the host to reconnect, completes the handshake, and replaces `session`. Returns the host's instance
+    /// id.
     ///
     /// # Errors
-    /// If the host does not come back.
+    /// Fails if the host does not reconnect.
     pub async fn reconnected(&mut self) -> Result<String, Failure> {
         self.session = self.server.session(START).await?;
         let (hello, _) = self.session.handshake().await?;
@@ -115,10 +116,10 @@ impl Host {
     }
 }
 
-/// Starts the command once and waits for its Hello, however long it builds.
+/// Starts the command once and waits for its Hello, allowing time for a build.
 ///
 /// # Errors
-/// If no Hello comes; then with what the command printed.
+/// Fails if no Hello arrives. The error includes the command's output.
 pub async fn warm_up(command: &[String]) -> Check {
     let stage = Stage::new(command)?;
     let mut server = stage.server().await?;

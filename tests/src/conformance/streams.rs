@@ -1,4 +1,4 @@
-//! Streaming actions and reply metadata on a host: messages, the window, cancellation, time.
+//! Host scenarios for streaming actions and reply metadata: message order, flow control, cancellation and timeouts.
 
 use std::time::Duration;
 
@@ -27,10 +27,10 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["streaming":
 
 const TYPE: &str = "ConformanceStream";
 const WIDE: u32 = 1 << 20;
-/// What a message takes from the window beside its data.
+/// The bytes that each message consumes from the window in addition to its data.
 const MESSAGE_COST: u32 = 64;
 
-/// A run of one turn, of an actor of its own.
+/// Builds a run with one turn, for an actor that no other turn uses.
 fn one(turn_id: u64, action: &str, argument: &Value, window_bytes: u32) -> TurnRun {
     let mut run = run(&format!("k{turn_id}"), None, [turn(turn_id, action, argument)]);
     TYPE.clone_into(&mut run.actor.get_or_insert_default().r#type);
@@ -38,7 +38,7 @@ fn one(turn_id: u64, action: &str, argument: &Value, window_bytes: u32) -> TurnR
     run
 }
 
-/// The next message, which must be this number of this turn.
+/// Waits for the next message, and checks that it is message `n` of the given turn.
 async fn message(session: &mut Session, turn_id: u64, n: u64) -> Result<TurnMessage, Failure> {
     let message = session
         .take("a message", |frame| match frame {
@@ -55,11 +55,11 @@ async fn grant(session: &Session, turn_id: u64, bytes: u32) {
     session.send([node_frame::Frame::Window(TurnWindow { turn_id, bytes })]).await;
 }
 
-/// Fails if something comes while the host runs a whole turn of another actor.
+/// Checks that the host sends no unexpected frame while it runs a turn of another actor.
 async fn silent(session: &mut Session, other_turn: u64) -> Check {
     session.works(other_turn).await?;
     session.ping().await?;
-    ensure(session.left_over().is_empty(), format!("unasked: {:?}", session.left_over()))
+    ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
 
 async fn in_order(stage: Stage) -> Check {
@@ -82,13 +82,13 @@ async fn in_order(stage: Stage) -> Check {
 
     session.run(one(2, "count", &json!({"to": 5}), 0)).await;
     let unread = session.result(2).await?;
-    same("the state where nobody reads", state(&unread)?, Some(json!({"total": 5})))?;
+    same("the state of a turn without a reader", state(&unread)?, Some(json!({"total": 5})))?;
     same("its metadata", unread.reply_metadata, entries(&[("first", "yes"), ("last", "yes")]))?;
     silent(session, 3).await
 }
 
 async fn window(stage: Stage) -> Check {
-    // One digit between quotes.
+    // Each message is one digit in quotes.
     const EACH: u32 = 3 + MESSAGE_COST;
     let mut host = stage.ready().await?;
     let session = &mut host.session;
@@ -143,7 +143,7 @@ async fn held_back(stage: Stage) -> Check {
     run.turns[0].timeout_ms = 3_000;
     session.run(run).await;
     message(session, 1, 1).await?;
-    // The reader's slowness is the subject here.
+    // Simulate a reader that stalls for longer than the turn's timeout.
     tokio::time::sleep(Duration::from_millis(3_500)).await;
     grant(session, 1, WIDE).await;
     message(session, 1, 2).await?;
@@ -155,7 +155,7 @@ async fn metadata(stage: Stage) -> Check {
     for (turn_id, fail) in [(1, false), (2, true)] {
         host.session.run(one(turn_id, "attach", &json!({"fail": fail}), 0)).await;
         let result = host.session.result(turn_id).await?;
-        same("it failed", error(&result).is_ok(), fail)?;
+        same("whether the turn failed", error(&result).is_ok(), fail)?;
         same("the metadata", result.reply_metadata, entries(&[("last", "yes")]))?;
     }
     Ok(())

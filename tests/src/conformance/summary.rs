@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-/// How one scenario ended.
+/// The result of one scenario.
 #[derive(Debug)]
 pub(super) struct Outcome {
     pub(super) title: String,

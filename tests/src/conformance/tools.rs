@@ -1,4 +1,4 @@
-//! The fake control services: every unary method of the services that SDKs use, handed to the scenario as bytes.
+//! The fake control services. They pass each unary request to the scenario as undecoded bytes.
 
 use std::{
     convert::Infallible,
@@ -27,45 +27,45 @@ use super::{
 
 const PREFIX: &str = "/callboard.control.v1.";
 
-/// One call of a control method, or one attempt of it.
+/// One attempt of a call to a control method.
 #[derive(Debug)]
 pub struct ControlCall {
-    /// The method, as `SchedulesService/GetSchedule`.
+    /// The method, such as `SchedulesService/GetSchedule`.
     pub method: String,
-    /// When it came.
+    /// The arrival time.
     pub at: Instant,
     request: Bytes,
     answer: oneshot::Sender<Result<Bytes, Status>>,
 }
 
 impl ControlCall {
-    /// The request, if the call is one of `method`.
+    /// Decodes the request, and checks that the call is for `method`.
     ///
     /// # Errors
-    /// If it is another method's, or does not decode.
+    /// Fails if the call is for another method, or the request cannot be decoded.
     pub fn request<M: Message + Default>(&self, method: &str) -> Result<M, Failure> {
         same("the method", self.method.as_str(), method)?;
         M::decode(self.request.clone()).map_err(|error| Failure::of(method, error))
     }
 
-    /// Answers with a message of the method's type.
+    /// Responds with a message, which must have the method's response type.
     pub fn reply(self, message: &impl Message) {
-        // A caller that gave up misses nothing.
+        // Ignore the error, because the caller may have stopped waiting.
         let _ = self.answer.send(Ok(message.encode_to_vec().into()));
     }
 
-    /// Answers with an error.
+    /// Responds with an error.
     pub fn error(self, error: &CallError) {
         let _ = self.answer.send(Err(gateway::status(error)));
     }
 
-    /// Breaks the call.
+    /// Fails the call as a lost connection would.
     pub fn break_connection(self) {
         let _ = self.answer.send(Err(Status::unavailable("the connection broke")));
     }
 }
 
-/// What all fake control services do.
+/// The implementation that all fake control services share.
 #[derive(Debug, Clone)]
 pub(super) struct FakeControl {
     events: mpsc::Sender<Event>,

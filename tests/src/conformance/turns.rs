@@ -1,4 +1,4 @@
-//! What one turn does: replies, state, errors, tags, context.
+//! Scenarios for a single turn: replies, state, errors, tags and context.
 
 use callboard_proto::{
     host::v1::turn_result,
@@ -186,13 +186,13 @@ async fn reading(stage: Stage) -> Check {
     session.run(run("k", Some(&json!({"total": 7})), turns)).await;
     let read = session.result(1).await?;
     same("the reply", reply(&read)?, json!({"total": 7}))?;
-    same("the state of a reading turn", state(&read)?, None)?;
+    same("the state of a read-only turn", state(&read)?, None)?;
     let result = session.result(2).await?;
     ensure(
         matches!(result.outcome, Some(turn_result::Outcome::Reply(_))),
         format!("mutate_read: {:?}", result.outcome),
     )?;
-    same("the state of a reading turn that mutates", state(&result)?, None)?;
+    same("the state of a read-only turn that mutates", state(&result)?, None)?;
     same("the next turn's total", reply(&session.result(3).await?)?, json!({"total": 8}))
 }
 
@@ -205,7 +205,7 @@ async fn dropped(stage: Stage) -> Check {
     same("the reply", reply(&meddled)?, json!(2))?;
     same("the state", meddled.state, None)?;
     same(
-        "what the next sees",
+        "the state that the next turn sees",
         reply(&host.session.result(2).await?)?,
         json!({"count": 1, "any": [7]}),
     )?;
@@ -261,7 +261,7 @@ async fn tags(stage: Stage) -> Check {
     let second = session.result(2).await?;
     same("the next turn sees", reply(&second)?, json!({"colour": "red", "kept": "yes"}))?;
     same("tags of a turn that only reads", second.tags, None)?;
-    same("tags set to what they were", session.result(3).await?.tags, None)?;
+    same("tags that were set to their current values", session.result(3).await?.tags, None)?;
     let fourth = session.result(4).await?.tags.unwrap_or_default();
     same("after removal", fourth.values.contains_key("kept"), false)?;
     same("the last turn sees", reply(&session.result(5).await?)?, json!({"colour": "red"}))

@@ -1,4 +1,4 @@
-//! The type `ConformanceTyped` as scenarios hold it, and what becomes of its state: initial, unchanged, partly unknown.
+//! Helpers for the type `ConformanceTyped`, and scenarios for initial state, unchanged state and unknown fields.
 
 use callboard_proto::{
     host::v1::{Turn, TurnResult, TurnRun, turn_run},
@@ -15,7 +15,7 @@ use super::{
 
 /// The type's name.
 pub(super) const TYPED: &str = "ConformanceTyped";
-/// What it writes before its state.
+/// The content type of the state that this type writes.
 const CONTENT_TYPE: &str = "application/json; version=2";
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["state":
@@ -25,7 +25,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["state":
     "what a program does not know stays with its element when a list grows shorter" => shorter_list,
 ];
 
-/// A state as text, of this version; 0 for none.
+/// Builds a JSON state payload with the given version. Version 0 omits the version parameter.
 pub(super) fn stored(version: u32, text: &str) -> Payload {
     let parameter = if version == 0 { String::new() } else { format!("; version={version}") };
     Payload {
@@ -35,7 +35,7 @@ pub(super) fn stored(version: u32, text: &str) -> Payload {
     }
 }
 
-/// A run of the typed actor with this key.
+/// Builds a run for the typed actor with this key.
 pub(super) fn typed(
     key: &str,
     state: Option<Payload>,
@@ -48,10 +48,10 @@ pub(super) fn typed(
     }
 }
 
-/// Runs one turn of a typed actor and answers its result.
+/// Runs one turn of a typed actor and returns its result.
 ///
 /// # Errors
-/// If no result comes.
+/// Fails on timeout.
 pub(super) async fn play_typed(
     session: &mut Session,
     state: Option<Payload>,
@@ -62,10 +62,10 @@ pub(super) async fn play_typed(
     session.result(turn_id).await
 }
 
-/// The state that a typed actor's turn wrote, without members that are null, which may as well be missing.
+/// Returns the state that a typed actor's turn wrote, without null fields.
 ///
 /// # Errors
-/// If it is set and not JSON of version 2.
+/// Fails if the state is not JSON of version 2.
 pub(super) fn typed_state(result: &TurnResult) -> Result<Option<Value>, Failure> {
     let Some(payload) = &result.state else { return Ok(None) };
     let what = format!("the state of turn {}", result.turn_id);
@@ -75,7 +75,7 @@ pub(super) fn typed_state(result: &TurnResult) -> Result<Option<Value>, Failure>
     Ok(Some(without_nulls(value)))
 }
 
-/// The value without members that are null, which may as well be missing.
+/// Removes null fields recursively, because an SDK may either write or omit them.
 pub(super) fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(members) => members
@@ -92,7 +92,7 @@ async fn initial(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     let read = session.play("a", None, turn(1, "read", &json!({}))).await?;
-    same("the state of a reading turn", state(&read)?, None)?;
+    same("the state of a read-only turn", state(&read)?, None)?;
     let turns = [turn(2, "none", &json!({})), turn(3, "none", &json!({}))];
     session.run(run("b", None, turns)).await;
     let first = session.result(2).await?;
@@ -106,7 +106,8 @@ async fn initial(stage: Stage) -> Check {
 async fn unchanged(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    // Spaces, escapes, the order of members and of a set, a decimal as the other languages write it: all mean the same.
+    // Whitespace, escapes, field order, set order and number formats differ from the SDK's own output, but the values
+    // are equal.
     let usual = r#"{"whole": 9007199254740993, "real": 1.0e-1, "price": 12345678901234567890.125,
         "at": "2026-12-18T09:30:00.123Z", "day": "2026-12-18", "clock": "09:30:00", "span": "PT1H30M",
         "id": "0193a0c4-0000-7000-8000-000000000001", "bytes": "AP\/+Pg==", "colour": "RED",
@@ -139,18 +140,18 @@ async fn unknown_members(stage: Stage) -> Check {
     session.run(typed("k", Some(stored(2, &expected.to_string())), turns)).await;
     expected["count"] = json!(2);
     same(
-        "after a change beside them",
+        "after a change to a sibling field",
         typed_state(&session.result(1).await?)?,
         Some(&expected).cloned(),
     )?;
     expected["home"]["city"] = json!("b");
     same(
-        "after a change in their object",
+        "after a change in a nested object",
         typed_state(&session.result(2).await?)?,
         Some(&expected).cloned(),
     )?;
     expected["any"] = json!(1);
-    same("after a new member", typed_state(&session.result(3).await?)?, Some(expected))?;
+    same("after adding a field", typed_state(&session.result(3).await?)?, Some(expected))?;
     let total = json!({"total": 1, "new": {"a": 1}});
     let result = session.play("k", Some(&total), turn(4, "add", &json!({"amount": 1}))).await?;
     same("in the small type", state(&result)?, Some(json!({"total": 2, "new": {"a": 1}})))

@@ -1,4 +1,4 @@
-//! Values in JSON: the documented form of what each language has, numbers with all their digits, and what is refused.
+//! Scenarios for JSON values: the documented encoding of common types, exact numbers, and values that must be rejected.
 
 use callboard_proto::{
     host::v1::{TurnCallResult, TurnResult, node_frame, turn_call_result, turn_result},
@@ -22,13 +22,13 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["values":
     "what JSON cannot hold is refused with its path" => refused,
 ];
 
-/// A decimal that no double holds.
+/// A decimal that a double cannot represent.
 const PRICE: &str = "12345678901234567890.125";
-/// Numbers that no double holds.
+/// Numbers that a double cannot represent.
 const NUMBERS: [&str; 4] =
     ["9007199254740993", "-123456789012345678901234567890", "0.1234567890123456789012", PRICE];
 
-/// The usual values, without the decimal, which has two forms.
+/// Returns sample values of the common types, except the decimal, which has two valid encodings.
 fn usual() -> Value {
     json!({
         "whole": 9_007_199_254_740_993_i64,
@@ -47,7 +47,7 @@ fn usual() -> Value {
     })
 }
 
-/// The usual values as text, with this decimal.
+/// Returns the sample values as JSON text, with `price` as the decimal.
 fn usual_text(price: &str) -> String {
     let rest = usual().to_string();
     format!("{{\"price\":{price},{}", &rest[1..])
@@ -64,13 +64,13 @@ fn reply_text(result: &TurnResult) -> Result<String, Failure> {
     }
 }
 
-/// Compares what a program wrote of the usual values; `whole` is all that it wrote them in.
+/// Checks the sample values that a program wrote. `whole` is the raw JSON text that contained them.
 fn same_usual(what: &str, written: Value, whole: &str) -> Check {
     let mut written = without_nulls(written);
     if let Some(marks) = written["marks"].as_array_mut() {
         marks.sort_by_key(ToString::to_string);
     }
-    // A number is looked at as text: the reader of the suite may know only doubles.
+    // Check the number in the raw text, because the suite's JSON parser may round it to a double.
     let price = written.as_object_mut().and_then(|members| members.remove("price"));
     let exact = price == Some(json!(PRICE))
         || (price.is_some_and(|p| p.is_number()) && whole.contains(PRICE));
@@ -100,12 +100,12 @@ async fn read(stage: Stage) -> Check {
         differ.payload = Some(stored(0, &usual));
         let result = play_typed(session, Some(stored(2, &state)), differ).await?;
         let expected = json!({"argument": [], "state": []});
-        same(&format!("what differs, with the decimal {price}"), reply(&result)?, expected)?;
+        same(&format!("the differing fields, with the decimal {price}"), reply(&result)?, expected)?;
     }
     Ok(())
 }
 
-/// Fails unless all numbers are in the text.
+/// Fails unless the text contains all of `NUMBERS`.
 fn has_digits(what: &str, text: &str) -> Check {
     for number in NUMBERS {
         ensure(text.contains(number), format!("{what}: {number} is not in {text}"))?;
@@ -126,11 +126,11 @@ async fn digits(stage: Stage) -> Check {
     let unknown = known.replace("any", "new");
     let turns = [turn(2, "look", &json!({})), turn(3, "edit", &json!({"add": 1}))];
     session.run(typed("k", Some(stored(2, &known)), turns)).await;
-    has_digits("what a reading turn replies", &reply_text(&session.result(2).await?)?)?;
-    has_digits("what stays in the state", &text(session.result(3).await?.state.as_ref()))?;
+    has_digits("the reply of a read-only turn", &reply_text(&session.result(2).await?)?)?;
+    has_digits("the preserved state", &text(session.result(3).await?.state.as_ref()))?;
     let edit = turn(4, "edit", &json!({"add": 1}));
     let result = play_typed(session, Some(stored(2, &unknown)), edit).await?;
-    has_digits("a member that the program does not know", &text(result.state.as_ref()))
+    has_digits("an unknown field", &text(result.state.as_ref()))
 }
 
 async fn digits_of_calls(stage: Stage) -> Check {

@@ -1,4 +1,4 @@
-//! Versions of states: written beside them, raised by `migrate`, refused where they are too high; and what Register says.
+//! Scenarios for state versions: registering and writing them, migrating older states, and rejecting newer ones.
 
 use callboard_proto::{
     host::v1::{TurnResult, TurnRun, turn_result},
@@ -16,7 +16,7 @@ use super::{
     typed::{TYPED, play_typed, stored, typed, typed_state, without_nulls},
 };
 
-/// The type whose state was JSON.
+/// The type whose state changed from JSON to protobuf.
 const MOVED: &str = "ConformanceMoved";
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["versions":
@@ -114,13 +114,14 @@ async fn moved(stage: Stage) -> Check {
     Ok(())
 }
 
-/// States that no program can read: broken, of another kind, refused by `migrate`, and of a version to come.
+/// Returns states that the program must reject: truncated, of another content type, rejected by `migrate`, and of a
+/// future version.
 fn bad_states() -> [(&'static str, Payload); 4] {
     let protobuf = Payload { content_type: "application/protobuf".to_owned(), ..stored(0, "") };
     [
-        ("half a text", stored(2, r#"{"count": "#)),
+        ("truncated JSON", stored(2, r#"{"count": "#)),
         ("protobuf", protobuf),
-        ("what migrate refuses", stored(1, r#"{"total": 1}"#)),
+        ("a state that migrate rejects", stored(1, r#"{"total": 1}"#)),
         ("a later version", stored(3, r#"{"count":1,"home":{"city":""},"lines":[]}"#)),
     ]
 }
@@ -143,14 +144,14 @@ async fn unreadable(stage: Stage) -> Check {
         is_unreadable(what, &session.result(id).await?)?;
         stage.log().says_all(&[TYPED, &key, "edit", "4711"]).await?;
     }
-    // A type without a version reads no state that has one.
+    // A type without a state version must reject a versioned state.
     let mut later = run("k", None, [turn(9, "add", &json!({"amount": 1}))]);
     later.state = typed("k", Some(stored(1, r#"{"total":1}"#)), []).state;
     session.run(later).await;
     is_unreadable("a version where the type has none", &session.result(9).await?)
 }
 
-/// A turn of `$check` as a node sends it.
+/// Runs a `$check` turn as a node would send it.
 async fn checked(
     session: &mut Session,
     id: u64,
@@ -169,8 +170,8 @@ async fn check(stage: Stage) -> Check {
     for (id, state) in (1..).zip(good) {
         let result = checked(session, id, state).await?;
         let nothing = matches!(&result.outcome, Some(turn_result::Outcome::Reply(r)) if r.content_type.is_empty());
-        ensure(nothing, format!("a good state should answer no value: {:?}", result.outcome))?;
-        same("what it wrote", result.state, None)?;
+        ensure(nothing, format!("a valid state should return no value: {:?}", result.outcome))?;
+        same("the written state", result.state, None)?;
     }
     for (id, (what, state)) in (10..).zip(bad_states()) {
         is_unreadable(what, &checked(session, id, state).await?)?;

@@ -1,4 +1,4 @@
-//! What a turn sets going: effects, broadcasts, and who answers in its place.
+//! Scenarios for a turn's side effects: one-way calls, broadcasts, pipes and forwards.
 
 use callboard_proto::{
     host::v1::{Broadcast, Effect, NextCall, TurnResult, Workflow, turn_result, workflow::Next},
@@ -39,19 +39,19 @@ fn with(mut value: Value, more: Value) -> Value {
     value
 }
 
-/// What the turn set going, which must be something.
+/// Returns the result's workflow, and fails if it has none.
 fn workflow(result: &TurnResult) -> Result<&Workflow, Failure> {
     result.workflow.as_ref().ok_or_else(|| Failure("the result has no workflow".to_owned()))
 }
 
-/// Compares an actor with one of the actor's own system, which may be left out.
+/// Checks that `actor` has the type Other and this key, in the default system, whose name may be empty.
 fn is_actor(what: &str, actor: Option<&ActorId>, key: &str) -> Check {
     let actor = actor.cloned().unwrap_or_default();
     ensure(["", "default"].contains(&actor.system.as_str()), format!("{what}: {actor:?}"))?;
     same(what, (actor.r#type.as_str(), actor.key.as_str()), ("Other", key))
 }
 
-/// Compares an effect but for its times.
+/// Checks an effect's target, action, argument and metadata, but not its delay or due time.
 fn is_effect(effect: &Effect, key: &str, amount: i64, metadata: &[(&str, &str)]) -> Check {
     is_actor("the target", effect.target.as_ref(), key)?;
     same("the action", effect.action.as_str(), "add")?;
@@ -173,7 +173,7 @@ async fn reading(stage: Stage) -> Check {
     let read = turn(1, "tell_read", &json!({}));
     let result = host.session.play("k", Some(&json!({"total": 7})), read).await?;
     same("the reply", reply(&result)?, json!({"total": 7}))?;
-    same("the workflow of a reading turn", result.workflow, None)
+    same("the workflow of a read-only turn", result.workflow, None)
 }
 
 async fn pipe(stage: Stage) -> Check {
@@ -182,7 +182,7 @@ async fn pipe(stage: Stage) -> Check {
         json!({"type": "Other", "key": "o/1", "action": "grow", "argument": {"size": [1, 2]}});
     let turn = turn(1, "workflow", &json!({"pipe": pipe}));
     let result = host.session.play("k", Some(&json!({"total": 1})), turn).await?;
-    same("what the next actor gets", reply(&result)?, json!({"size": [1, 2]}))?;
+    same("the next actor's argument", reply(&result)?, json!({"size": [1, 2]}))?;
     same("the state", state(&result)?, Some(json!({"total": 2})))?;
     let workflow = workflow(&result)?;
     ensure(workflow.effects.is_empty(), format!("{:?}", workflow.effects))?;

@@ -1,18 +1,18 @@
-//! The book of calls: whom each went to, and what its caller was told.
+//! The call log, which records each call's target and result.
 
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},
 };
 
-/// What a call's caller was told.
+/// The result of a call, as its caller saw it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fate {
-    /// Nothing yet.
+    /// No final reply has arrived.
     Open,
-    /// That it was done, or surely will be.
+    /// The call was applied, or was accepted for later execution.
     Promised,
-    /// That it was not done, for this reason.
+    /// The call was rejected, for this reason.
     Refused(String),
 }
 
@@ -23,12 +23,12 @@ struct Call {
     fate: Fate,
 }
 
-/// All calls; a call's number is its place.
+/// All calls, indexed by call number.
 #[derive(Debug, Default)]
 pub struct Book(Mutex<Vec<Call>>);
 
 impl Book {
-    /// Writes calls to these actors down, under consecutive numbers of which the first is returned.
+    /// Records one call to each of these actors, with consecutive numbers. Returns the first number.
     pub fn open(&self, actors: &[u32]) -> u64 {
         let mut calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let first = calls.len();
@@ -36,7 +36,7 @@ impl Book {
         first as u64
     }
 
-    /// Writes down what the caller of `count` calls from this number on was told.
+    /// Records the result of `count` consecutive calls, starting at `first`.
     pub fn close(&self, first: u64, count: usize, fate: &Fate) {
         let mut calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let first = usize::try_from(first).unwrap_or(usize::MAX);
@@ -45,7 +45,7 @@ impl Book {
         }
     }
 
-    /// The numbers that each actor must have written down.
+    /// Returns the numbers of the acknowledged calls, by actor.
     pub fn promised(&self) -> BTreeMap<u32, Vec<u64>> {
         let mut promised: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
         let calls = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -57,14 +57,14 @@ impl Book {
         promised
     }
 
-    /// How many calls were refused, by reason; those without an answer are there as well.
+    /// Returns the number of rejected calls by reason, including calls without a reply.
     pub fn refused(&self) -> BTreeMap<String, usize> {
         let mut refused = BTreeMap::new();
         for call in self.0.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             let reason = match &call.fate {
                 Fate::Promised => continue,
                 Fate::Refused(reason) => reason.clone(),
-                Fate::Open => "no answer".to_owned(),
+                Fate::Open => "no reply".to_owned(),
             };
             *refused.entry(reason).or_default() += 1;
         }
@@ -72,7 +72,7 @@ impl Book {
     }
 }
 
-/// What the call with this number adds.
+/// Returns the amount that the call with this number adds.
 #[must_use]
 pub fn amount(number: u64) -> u64 {
     1 + number % 7

@@ -1,4 +1,5 @@
-//! The load: calls that are awaited, accepted, delayed and told, and those of the action that version 2 no longer has.
+//! The workload of the deployment test: synchronous, asynchronous, delayed and one-way calls, and calls to the action
+//! that version 2 removes.
 
 use std::{
     sync::{
@@ -31,55 +32,55 @@ use crate::{
 const ATTEMPT_MS: u32 = 5_000;
 /// Pause before a retry.
 const RETRY: Duration = Duration::from_millis(100);
-/// Pause of a client between two calls: the subject is what becomes of calls, not how many there are.
+/// A client's pause between calls. The test checks correctness, not throughput.
 const PACE: Duration = Duration::from_millis(20);
-/// The longest delay of a delayed call: so long that many fall into another version's time.
+/// The maximum delay of a delayed call. It is long enough that many calls run on a later host version.
 const DELAY_MAX_MS: u64 = 6_000;
-/// Calls of the first wave that are under way at a time.
+/// The number of concurrent calls while the actors are created.
 const WAVE: usize = 64;
-/// Versions of the hosts, and 0.
+/// The length of the array that is indexed by host version, including the unused index 0.
 const VERSIONS: usize = 5;
 
-/// How a client calls.
+/// The kind of calls that a client makes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Waits for the reply.
     Awaited,
     /// Waits until the call is accepted.
     Accepted,
-    /// The same, for later.
+    /// Like `Accepted`, but the call runs after a delay.
     Delayed,
-    /// Has one actor tell another, now or later.
+    /// Makes one actor send a one-way call to another, after a random delay.
     Told,
     /// Calls the action that version 2 does not have.
     Removed,
 }
 
 impl Kind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Kind; 5] =
         [Kind::Awaited, Kind::Accepted, Kind::Delayed, Kind::Told, Kind::Removed];
 }
 
-/// What the clients of one story share.
+/// The state that all clients of a test share.
 pub struct Shared {
-    /// The way to the node.
+    /// The connection to the node.
     pub link: Link,
-    /// All calls.
+    /// The log of all calls.
     pub book: Book,
-    /// Set when no new calls are to be made.
+    /// Set to stop the clients from making new calls.
     pub stopping: AtomicBool,
-    /// Replies by the version of the host that gave them.
+    /// The number of replies from each host version.
     replies: [AtomicU64; VERSIONS],
-    /// Calls that were accepted.
+    /// The number of accepted asynchronous calls.
     pub accepted: AtomicU64,
-    /// Callers who heard that a state cannot be read.
+    /// The number of `STATE_UNREADABLE` errors that callers received.
     pub unreadable: AtomicU64,
     actors: u32,
 }
 
 impl Shared {
-    /// What the clients of a story with so many actors share.
+    /// Creates the shared state for a test with `actors` actors.
     #[must_use]
     pub fn new(link: Link, actors: u32) -> Self {
         Self {
@@ -93,13 +94,13 @@ impl Shared {
         }
     }
 
-    /// How many replies came from hosts of this version.
+    /// Returns the number of replies from hosts of this version.
     pub fn replies(&self, version: usize) -> u64 {
         self.replies.get(version).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
-    /// Calls each actor once, and waits until it has answered: version 3 must find no actor without a state, which it would
-    /// make itself.
+    /// Calls each actor once and waits for the replies. Every actor needs a state before version 3 starts, or that
+    /// version would create one.
     pub async fn first_wave(self: &Arc<Self>) {
         use futures::StreamExt as _;
         let calls = (0..self.actors).map(|actor| async move {
@@ -109,7 +110,7 @@ impl Shared {
         futures::stream::iter(calls).buffer_unordered(WAVE).collect::<()>().await;
     }
 
-    /// Makes calls of one kind until the story ends.
+    /// Makes calls of one kind until the test stops.
     pub async fn client(self: Arc<Self>, kind: Kind, seed: u64) {
         let mut random = StdRng::seed_from_u64(seed);
         while !self.stopping.load(Ordering::Relaxed) {
@@ -124,7 +125,7 @@ impl Shared {
         }
     }
 
-    /// Sends a call until it is answered for good, and writes the answer down.
+    /// Retries a call until it gets a final reply, and records the result.
     async fn settle(&self, number: u64, count: usize, call: InvokeRequest) {
         let end = tokio::time::Instant::now() + crate::PATIENCE;
         while tokio::time::Instant::now() < end {
@@ -160,12 +161,12 @@ impl Shared {
         if error.reason() == "STATE_UNREADABLE" {
             self.unreadable.fetch_add(1, Ordering::Relaxed);
         }
-        // The first host is on its way when the first calls come.
+        // Retry `UNKNOWN_TYPE`, because the first calls arrive before the first host has registered.
         error.retry() == Retry::Never && error.reason() != "UNKNOWN_TYPE"
     }
 }
 
-/// The key of an actor.
+/// Returns the id of the actor with this index.
 #[must_use]
 pub fn id(actor: u32) -> ActorId {
     ActorId { system: String::new(), r#type: TYPE.to_owned(), key: format!("account-{actor}") }

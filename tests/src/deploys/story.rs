@@ -1,4 +1,4 @@
-//! The chapters of the story. Each ends when enough has happened in it, not when time has passed.
+//! The phases of the deployment test. Each phase ends after a number of events, not after a fixed time.
 
 use std::{
     fmt,
@@ -18,38 +18,38 @@ use crate::{
     ports,
 };
 
-/// Replies or accepted calls that make a chapter.
+/// The number of replies or accepted calls that complete a phase.
 const ENOUGH: u64 = 100;
-/// Clients of each kind.
+/// The number of clients of each kind.
 const CLIENTS: u64 = 3;
-/// Pause between two looks at how far a chapter is.
+/// The interval for polling a phase's progress.
 const LOOK: Duration = Duration::from_millis(20);
-/// How long a host may take to finish its turns and go.
+/// The timeout for a host's graceful shutdown.
 const LEAVE_MAX: Duration = Duration::from_secs(60);
 
-/// How the story went.
+/// The results of a deployment test.
 #[derive(Debug)]
 pub struct Summary {
-    /// Calls that were promised.
+    /// The number of acknowledged calls.
     calls: usize,
-    /// Dead letters of the removed action, which were sent again.
+    /// The number of retried dead letters for the removed action.
     letters: usize,
-    /// Calls that were refused, by reason.
+    /// The counts of rejected calls by reason, formatted for display.
     refused: String,
-    /// What must not be, in words.
+    /// Descriptions of the violations.
     pub findings: Vec<String>,
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Summary { calls, letters, refused, findings } = self;
-        write!(f, "{calls} calls, {letters} letters sent again, refused: {refused}; ")?;
+        write!(f, "{calls} calls, {letters} dead letters retried, rejected: {refused}; ")?;
         write!(f, "{} findings", findings.len())?;
         findings.iter().try_for_each(|finding| write!(f, "\n  {finding}"))
     }
 }
 
-/// The node, the hosts by their version, and the load.
+/// The node, the hosts indexed by version, and the workload.
 struct Stage<'a> {
     node: Process,
     address: String,
@@ -58,10 +58,10 @@ struct Stage<'a> {
     shared: Arc<Shared>,
 }
 
-/// Tells the story with the hosts that `command` starts; it gets the version as its last argument.
+/// Runs the test with the hosts that `command` starts. The command receives the version as its last argument.
 ///
 /// # Errors
-/// If it could not be told.
+/// Fails if the test could not be completed. Violations are reported in the summary instead.
 pub async fn tell(options: &Options, command: &HostCommand) -> Result<Summary, Error> {
     let log = |name: &str| options.folder.join(format!("{}-{name}.log", command.name));
     let data = options.folder.join(format!("{}-data", command.name));
@@ -90,7 +90,7 @@ pub async fn tell(options: &Options, command: &HostCommand) -> Result<Summary, E
     stage.chapters(options.bad).await?;
     shared.stopping.store(true, Ordering::Relaxed);
     for client in clients {
-        client.await.map_err(|error| Error::failed(format!("a client: {error}")))?;
+        client.await.map_err(|error| Error::failed(format!("a client failed: {error}")))?;
     }
     stage.start(4)?;
     stage.stop(2).await?;
@@ -106,11 +106,11 @@ pub async fn tell(options: &Options, command: &HostCommand) -> Result<Summary, E
 }
 
 impl Stage<'_> {
-    /// From version 1 under load to version 2 after the bad one.
+    /// Runs the phases from version 1 until version 2 has replaced the broken version 3.
     async fn chapters(&mut self, bad: Duration) -> Result<(), Error> {
         self.until("replies of version 1", |shared| shared.replies(1), ENOUGH).await?;
         self.start(2)?;
-        self.until("replies of version 2 beside 1", |shared| shared.replies(2), ENOUGH).await?;
+        self.until("replies of version 2 alongside version 1", |shared| shared.replies(2), ENOUGH).await?;
         self.stop(1).await?;
         self.until("replies of version 2 alone", |shared| shared.replies(2), ENOUGH).await?;
 
@@ -118,10 +118,10 @@ impl Stage<'_> {
         self.stop(2).await?;
         let begun = tokio::time::Instant::now();
         let unreadable = |shared: &Shared| shared.unreadable.load(Ordering::Relaxed);
-        self.until("callers who hear that states cannot be read", unreadable, 1).await?;
+        self.until("STATE_UNREADABLE errors", unreadable, 1).await?;
         let accepted = |shared: &Shared| shared.accepted.load(Ordering::Relaxed);
-        self.until("calls accepted all the same", accepted, ENOUGH).await?;
-        // Long enough that calls are tried more than once: that is the subject here.
+        self.until("calls accepted during version 3", accepted, ENOUGH).await?;
+        // Keep version 3 running long enough for calls to be retried.
         tokio::time::sleep_until(begun + bad).await;
 
         self.start(2)?;
@@ -147,10 +147,10 @@ impl Stage<'_> {
             return Ok(());
         }
         let log = self.hosts[version].log_tail();
-        Err(Error::failed(format!("the host of version {version} did not end well:\n{log}")))
+        Err(Error::failed(format!("the host of version {version} did not shut down gracefully:\n{log}")))
     }
 
-    /// Waits until so much more of something has happened.
+    /// Waits until `count` has increased by `more`.
     async fn until(
         &mut self,
         what: &str,
@@ -163,12 +163,12 @@ impl Stage<'_> {
             for process in self.hosts.iter_mut().chain([&mut self.node]) {
                 if let Some(status) = process.ended()? {
                     let log = process.log_tail();
-                    return Err(Error::failed(format!("a process ended ({status}):\n{log}")));
+                    return Err(Error::failed(format!("a process exited ({status}):\n{log}")));
                 }
             }
             if tokio::time::Instant::now() > end {
                 let came = count(&self.shared) - before;
-                return Err(Error::failed(format!("{what}: only {came} of {more} came")));
+                return Err(Error::failed(format!("timed out waiting for {what}: got {came} of {more}")));
             }
             tokio::time::sleep(LOOK).await;
         }

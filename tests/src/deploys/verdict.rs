@@ -1,4 +1,5 @@
-//! The end of the story: every actor is read until it has what was promised to it, and then judged.
+//! The final check of the deployment test. Polls every actor until it has all acknowledged calls, then verifies its
+//! state.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,14 +13,14 @@ use super::{
     load::{Shared, id},
 };
 
-/// States that are read at a time.
+/// The number of concurrent state reads.
 const READS: usize = 32;
-/// Pause between two looks at those that lack something.
+/// The interval for polling actors that still lack calls.
 const LOOK: Duration = Duration::from_millis(500);
-/// Findings that are told in words.
+/// The maximum number of findings to report.
 const TOLD_MAX: usize = 20;
 
-/// An account, whichever version wrote it.
+/// An account's state, as written by any version.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Account {
@@ -28,11 +29,11 @@ struct Account {
     entries: Vec<u64>,
 }
 
-/// Waits until every actor has what was promised to it; dead letters of the removed action are sent again meanwhile.
-/// Returns what is wrong, in words, and how many dead letters there were.
+/// Waits until every actor has all its acknowledged calls, and retries dead letters for the removed action meanwhile.
+/// Returns the violations and the number of dead letters.
 ///
 /// # Errors
-/// If the node does not answer.
+/// Fails if a request to the node fails.
 pub async fn judge(shared: &Shared) -> Result<(Vec<String>, usize), Error> {
     let promised = shared.book.promised();
     let end = tokio::time::Instant::now() + crate::PATIENCE;
@@ -66,15 +67,15 @@ pub async fn judge(shared: &Shared) -> Result<(Vec<String>, usize), Error> {
 }
 
 fn failed(error: &callboard_types::CallError) -> Error {
-    Error::failed(format!("the node does not answer: {}: {}", error.reason(), error.message))
+    Error::failed(format!("a request to the node failed: {}: {}", error.reason(), error.message))
 }
 
 fn died(letter: &DeadLetter) -> String {
     let error = letter.error.clone().unwrap_or_default();
-    format!("a call of {} died: {}: {}", letter.action, error.reason, error.message)
+    format!("a call to {} became a dead letter: {}: {}", letter.action, error.reason, error.message)
 }
 
-/// The accounts of these actors.
+/// Reads the accounts of these actors.
 async fn read(
     shared: &Shared,
     actors: impl Iterator<Item = u32>,
@@ -96,7 +97,7 @@ async fn read(
     accounts.into_iter().collect()
 }
 
-/// What is wrong with an account, in words.
+/// Returns the violations in one account.
 fn wrong(actor: u32, promised: &[u64], account: Option<&Account>) -> Vec<String> {
     let Some(account) = account else { return vec![format!("account {actor} has no state")] };
     let mut entries = account.entries.clone();
@@ -105,10 +106,10 @@ fn wrong(actor: u32, promised: &[u64], account: Option<&Account>) -> Vec<String>
     let lost = promised.iter().filter(|number| !entries.contains(number));
     let extra = entries.iter().filter(|number| !promised.contains(number));
     let mut findings: Vec<String> =
-        twice.map(|number| format!("call {number} of account {actor} was done twice")).collect();
+        twice.map(|number| format!("call {number} of account {actor} was applied twice")).collect();
     findings.extend(lost.map(|number| format!("call {number} of account {actor} was lost")));
     findings.extend(
-        extra.map(|number| format!("call {number} of account {actor} was refused, and done")),
+        extra.map(|number| format!("call {number} of account {actor} was rejected but applied")),
     );
     let sum: u64 = entries.iter().map(|number| amount(*number)).sum();
     let (total, balance) = (account.total, account.balance);
@@ -133,9 +134,9 @@ mod tests {
         };
         assert_eq!(wrong(1, &[1, 2], Some(&account(&[2, 1]))), Vec::<String>::new());
         assert_eq!(wrong(1, &[1, 2], Some(&account(&[2]))), ["call 1 of account 1 was lost"]);
-        assert_eq!(wrong(1, &[1], Some(&account(&[1, 1]))), ["call 1 of account 1 was done twice"]);
+        assert_eq!(wrong(1, &[1], Some(&account(&[1, 1]))), ["call 1 of account 1 was applied twice"]);
         let extra = wrong(1, &[1], Some(&account(&[1, 3])));
-        assert_eq!(extra, ["call 3 of account 1 was refused, and done"]);
+        assert_eq!(extra, ["call 3 of account 1 was rejected but applied"]);
         let both = Account { total: Some(2), ..account(&[1]) };
         assert_eq!(wrong(1, &[1], Some(&both)).len(), 1);
     }

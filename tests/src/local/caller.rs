@@ -1,4 +1,4 @@
-//! A caller that says every field of its calls.
+//! A test caller that gives full control over every field of a call.
 
 use std::collections::HashMap;
 
@@ -25,8 +25,8 @@ pub struct Caller {
     token: Option<String>,
 }
 
-/// A call to `default/TYPE/KEY` with JSON-ish bytes as its argument. It is made at the millisecond that its id holds: a
-/// node goes by that one.
+/// Builds a call to `default/TYPE/KEY`. The argument is sent as JSON without validation. The creation time equals the
+/// timestamp in the request id, because the node uses that timestamp.
 #[must_use]
 pub fn call(actor_type: &str, key: &str, action: &str, argument: &str) -> InvokeRequest {
     let created_at_ms = now_ms();
@@ -46,19 +46,19 @@ pub fn call(actor_type: &str, key: &str, action: &str, argument: &str) -> Invoke
     }
 }
 
-/// An actor in system `default`.
+/// Returns the id of an actor in the system `default`.
 #[must_use]
 pub fn actor(actor_type: &str, key: &str) -> ActorId {
     ActorId { system: String::new(), r#type: actor_type.to_owned(), key: key.to_owned() }
 }
 
-/// The wall clock in Unix milliseconds.
+/// Returns the wall clock time in Unix milliseconds.
 #[must_use]
 pub fn now_ms() -> i64 {
     callboard_types::Millis::now().0
 }
 
-/// The bytes of a reply as text.
+/// Returns a response's reply as text.
 #[must_use]
 pub fn text(response: &InvokeResponse) -> String {
     match &response.reply {
@@ -72,7 +72,7 @@ pub fn text(response: &InvokeResponse) -> String {
 }
 
 impl Caller {
-    /// A caller over a channel.
+    /// Creates a caller that uses `channel`.
     #[must_use]
     pub fn new(channel: Channel) -> Self {
         let most = 64 * 1024 * 1024;
@@ -82,7 +82,7 @@ impl Caller {
         Self { client, token: None }
     }
 
-    /// The same caller with an API key or a token.
+    /// Makes the caller authenticate with an API key or a token.
     #[must_use]
     pub fn with_token(self, token: &str) -> Self {
         Self { token: Some(token.to_owned()), ..self }
@@ -91,7 +91,7 @@ impl Caller {
     fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         if let Some(token) = &self.token {
-            let value = format!("Bearer {token}").parse().expect("a header");
+            let value = format!("Bearer {token}").parse().expect("the token is a valid header value");
             request.metadata_mut().insert("authorization", value);
         }
         request
@@ -100,7 +100,7 @@ impl Caller {
     /// Makes a unary call.
     ///
     /// # Errors
-    /// What the status says.
+    /// Returns the call's error.
     pub async fn invoke(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let answer = self.client.clone().invoke(self.request(call)).await;
         answer.map(tonic::Response::into_inner).map_err(|status| status::from_status(&status))
@@ -109,7 +109,7 @@ impl Caller {
     /// Calls a streaming action.
     ///
     /// # Errors
-    /// Why the gateway refused it.
+    /// Fails if the gateway rejects the call.
     pub async fn read(&self, call: InvokeRequest) -> Result<Reading, CallError> {
         let answer = self
             .client
@@ -124,7 +124,7 @@ impl Caller {
     /// Reads an actor's committed state.
     ///
     /// # Errors
-    /// What the status says.
+    /// Returns the node's error.
     pub async fn state(&self, actor: ActorId) -> Result<GetStateResponse, CallError> {
         let request = GetStateRequest { actor: Some(actor), as_json: true, as_json_text: false };
         let answer = self.client.clone().get_state(self.request(request)).await;
@@ -144,17 +144,17 @@ impl Caller {
     }
 }
 
-/// What a streaming action answers. Dropping it cancels the call.
+/// The response stream of a streaming action. Dropping it cancels the call.
 #[derive(Debug)]
 pub struct Reading(Streaming<StreamActionResponse>);
 
 impl Reading {
     async fn item(&mut self) -> Result<Item, CallError> {
         let next = self.0.message().await.map_err(|status| status::from_status(&status))?;
-        Ok(next.and_then(|next| next.item).expect("a stream says how it ends"))
+        Ok(next.and_then(|next| next.item).expect("a stream finishes with an end item or an error"))
     }
 
-    /// The next item, which must be a message.
+    /// Returns the next item, which must be a message.
     pub async fn message(&mut self) -> InvokeResponse {
         match self.item().await {
             Ok(Item::Message(message)) => message,
@@ -162,7 +162,7 @@ impl Reading {
         }
     }
 
-    /// The messages that are left, as text, and the end.
+    /// Reads the remaining messages as text, and returns them with the final result.
     pub async fn rest(mut self) -> (Vec<String>, Result<InvokeResponse, CallError>) {
         let mut messages = Vec::new();
         loop {
@@ -184,7 +184,7 @@ pub struct CallStream {
 }
 
 impl CallStream {
-    /// Sends calls in one message, numbered as given.
+    /// Sends calls in one message, each with the given stream id.
     pub async fn send(&self, calls: Vec<(u64, InvokeRequest)>) {
         let calls =
             calls.into_iter().map(|(stream_id, call)| StreamCall { stream_id, call: Some(call) });
@@ -192,20 +192,20 @@ impl CallStream {
         self.calls.send(message).await.expect("the stream is open");
     }
 
-    /// Says that nobody waits for these calls.
+    /// Cancels the calls with these stream ids.
     pub async fn cancel(&self, cancels: Vec<u64>) {
         let message = InvokeStreamRequest { calls: vec![], cancels };
         self.calls.send(message).await.expect("the stream is open");
     }
 
-    /// The next reply.
+    /// Waits for the next reply, and returns it with its stream id.
     pub async fn reply(&mut self) -> (u64, Result<InvokeResponse, CallError>) {
         while self.waiting.is_empty() {
-            let message = self.replies.message().await.expect("the stream goes on");
+            let message = self.replies.message().await.expect("the stream does not fail");
             self.waiting = message.expect("the stream is open").replies;
             self.waiting.reverse();
         }
-        let reply = self.waiting.pop().expect("there is one");
+        let reply = self.waiting.pop().expect("a reply is queued");
         let outcome = match reply.outcome.expect("every reply has an outcome") {
             stream_reply::Outcome::Response(response) => Ok(response),
             stream_reply::Outcome::Error(error) => Err(status::from_proto(error)),
@@ -213,10 +213,10 @@ impl CallStream {
         (reply.stream_id, outcome)
     }
 
-    /// Waits for the end of the stream, which has no reply left.
+    /// Waits for the stream to end, and asserts that no reply remains.
     pub async fn ended(&mut self) {
         assert!(self.waiting.is_empty(), "all replies were taken");
-        let end = self.replies.message().await.expect("it ends in good order");
+        let end = self.replies.message().await.expect("the stream ends without an error");
         assert_eq!(end, None);
     }
 }

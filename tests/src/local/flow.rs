@@ -1,7 +1,11 @@
-//! Actors that talk: a scripted host whose actions set other actors going.
+//! A scripted host whose actions trigger side effects on other actors.
 //!
-//! The argument says it all. `note` appends it to the state and replies with the state; `tell` notes `from..to` at another
-//! actor, one effect per number; `pipe` and `forward` pass the call on; `deaf` is an action that only callers believe in.
+//! The argument controls each action:
+//!
+//! - `note` appends the argument to the state, and replies with the state.
+//! - `tell` with `TYPE/KEY/from..to` sends one `note` per number to that actor. With `TYPE/KEY/[DELAY+]ACTION`, it
+//!   sends one call to that action.
+//! - `pipe` and `forward` pass the call to the next actor.
 
 use callboard_proto::{
     host::v1::{Effect, NextCall, Turn, Workflow, workflow},
@@ -14,13 +18,13 @@ use super::{
     host::definition,
 };
 
-/// A type whose actors talk.
+/// Returns the definition of a type with this module's actions.
 #[must_use]
 pub fn talker(name: &str, durability: Durability) -> Definition {
     definition(name, durability, &["note", "tell", "pipe", "forward", "read?"])
 }
 
-/// An effect that notes something.
+/// Builds an effect that calls `note` on the target.
 #[must_use]
 pub fn note(target: ActorId, what: &str) -> Effect {
     Effect {
@@ -37,7 +41,7 @@ fn target(text: &str) -> (ActorId, String) {
     (actor(actor_type, key), rest.to_owned())
 }
 
-/// What an action does: (reply, state after it, workflow).
+/// Runs a turn, and returns its reply, new state and workflow.
 #[must_use]
 pub fn act(turn: &Turn, state: Option<String>) -> (String, Option<String>, Option<Workflow>) {
     let argument = turn.payload.as_ref().map(|payload| payload.data.clone()).unwrap_or_default();
@@ -62,7 +66,7 @@ pub fn act(turn: &Turn, state: Option<String>) -> (String, Option<String>, Optio
             ("told".to_owned(), Some(format!("{before}told,")), Some(flow))
         }
         "pipe" | "forward" => {
-            // The path: the stations to come, each as TYPE/KEY/ACTION.
+            // The argument lists the remaining actors of the chain, each as TYPE/KEY/ACTION.
             let (next, rest) = argument.split_once(' ').unwrap_or((&argument, "end"));
             let (target, action) = target(next);
             let next = NextCall { target: Some(target), action };
@@ -81,7 +85,7 @@ pub fn act(turn: &Turn, state: Option<String>) -> (String, Option<String>, Optio
     }
 }
 
-/// Lets [`act`] answer every turn until the session ends.
+/// Runs every turn with [`act`] until the session ends.
 pub fn talk(host: ScriptedHost) {
     host.serve(act);
 }

@@ -1,4 +1,4 @@
-//! A host that answers what the test tells it to.
+//! A host whose replies the test controls.
 
 use std::sync::{
     Arc,
@@ -21,50 +21,50 @@ pub use callboard_host::definition;
 
 use super::caller::json;
 
-/// What a test registers: a type with JSON or opaque payloads.
+/// The definition of an actor type with JSON or opaque payloads.
 pub type Definition = ActorTypeDefinition;
 
-/// A session of a host, frame by frame.
+/// A host session that the test drives frame by frame.
 #[derive(Debug)]
 pub struct ScriptedHost {
     /// The session.
     pub session: Session,
 }
 
-/// A Hello as an SDK says it.
+/// Builds a Hello as an SDK would send it.
 #[must_use]
 pub fn hello(credits: u32) -> Hello {
     callboard_host::hello("scripted", credits)
 }
 
-/// Why the node did not want a host.
+/// Converts a session error into the node's rejection. Panics on any other error.
 fn refusal(error: Error) -> CallError {
     match error {
         Error::Status(refused) => status::from_status(&refused),
         Error::Refused(error) => status::from_proto(*error),
-        other => panic!("the node says nothing: {other}"),
+        other => panic!("expected a rejection from the node: {other}"),
     }
 }
 
 impl ScriptedHost {
-    /// Connects and says Hello.
+    /// Connects and sends Hello.
     pub async fn connect(channel: Channel, credits: u32) -> Self {
         Self::try_connect(channel, hello(credits)).await.expect("welcome")
     }
 
-    /// Connects with a Hello of the test's own.
+    /// Connects with a custom Hello.
     ///
     /// # Errors
-    /// Why the node refused it.
+    /// Fails if the node rejects the session.
     pub async fn try_connect(channel: Channel, hello: Hello) -> Result<Self, CallError> {
         let session = Session::open(HostServiceClient::new(channel), hello).await;
         Ok(Self { session: session.map_err(refusal)? })
     }
 
-    /// Connects to a node that asks who the host is.
+    /// Connects and authenticates with a token.
     ///
     /// # Errors
-    /// Why the node refused it.
+    /// Fails if the node rejects the session.
     pub async fn connect_as(channel: Channel, token: &str) -> Result<Self, CallError> {
         let client = HostServiceClient::new(channel);
         let session = Session::open_as(client, hello(1_000), Some(token)).await;
@@ -73,11 +73,11 @@ impl ScriptedHost {
 
     /// Sends frames in one message.
     pub async fn send(&self, frames: Vec<host_frame::Frame>) {
-        // A session that the node has ended takes nothing more; the test sees that elsewhere.
+        // The send fails if the node has closed the session. The test detects that on its next read.
         let _ = self.session.send(frames).await;
     }
 
-    /// The next frame but Topology, and pings, which are answered; `None` when the session has ended.
+    /// Returns the next frame, or `None` when the session has ended. Skips Topology frames and replies to pings.
     pub async fn next(&mut self) -> Option<node_frame::Frame> {
         loop {
             match self.session.next().await {
@@ -87,17 +87,17 @@ impl ScriptedHost {
         }
     }
 
-    /// The next Topology; frames before it are skipped.
+    /// Waits for the next Topology frame, skipping other frames.
     pub async fn topology(&mut self) -> Topology {
         loop {
-            let frame = self.session.next().await.expect("the session goes on");
+            let frame = self.session.next().await.expect("the session is open");
             if let node_frame::Frame::Topology(topology) = frame {
                 return topology;
             }
         }
     }
 
-    /// The next frame, which must be a run.
+    /// Returns the next frame, which must be a run.
     pub async fn run(&mut self) -> TurnRun {
         match self.next().await {
             Some(node_frame::Frame::Run(run)) => run,
@@ -105,7 +105,7 @@ impl ScriptedHost {
         }
     }
 
-    /// The only turn of the next run.
+    /// Returns the turn of the next run, which must have exactly one.
     pub async fn turn(&mut self) -> Turn {
         let mut run = self.run().await;
         assert_eq!(run.turns.len(), 1, "expected a run of one turn: {run:?}");
@@ -115,7 +115,7 @@ impl ScriptedHost {
     /// Registers types.
     ///
     /// # Errors
-    /// Why the node refused them.
+    /// Fails if the node rejects them.
     pub async fn register(
         &mut self,
         system: &str,
@@ -127,7 +127,7 @@ impl ScriptedHost {
     /// Registers types with a descriptor set.
     ///
     /// # Errors
-    /// Why the node refused them.
+    /// Fails if the node rejects them.
     pub async fn register_with(
         &mut self,
         system: &str,
@@ -143,12 +143,12 @@ impl ScriptedHost {
         self.session.register(register).await.map_err(refusal)
     }
 
-    /// Answers a turn with a reply, and a new state if there is one.
+    /// Completes a turn with a reply and an optional new state.
     pub async fn reply(&self, turn: &Turn, reply: &str, state: Option<&str>) {
         self.send(vec![result(turn.turn_id, reply, state)]).await;
     }
 
-    /// Answers a turn with an error of the actor's own.
+    /// Completes a turn with an actor error.
     pub async fn fail(&self, turn: &Turn, reason: &str) {
         let error = PbError {
             code: 9,
@@ -174,29 +174,30 @@ impl ScriptedHost {
         self.send(vec![host_frame::Frame::Call(call)]).await;
     }
 
-    /// Takes this many turns at a time from now on.
+    /// Sets the number of concurrent turns that the host accepts.
     pub async fn credit(&self, turns: u32) {
         self.send(vec![host_frame::Frame::Credit(Credit { turns })]).await;
     }
 
-    /// Asks to leave.
+    /// Requests a temporary drain.
     pub async fn drain(&self) {
         self.send(vec![host_frame::Frame::Drain(Drain { permanent: false })]).await;
     }
 
-    /// Asks to leave for good.
+    /// Requests a permanent drain.
     pub async fn leave(&self) {
         self.send(vec![host_frame::Frame::Drain(Drain { permanent: true })]).await;
     }
 
-    /// Ends the session, and returns once the node knows it: a host that is only dropped may still be handed a turn.
+    /// Closes the session, and waits until the node has noticed. A host that is merely dropped may still be assigned a
+    /// turn.
     pub async fn close(mut self) {
         self.session.finish();
         while self.next().await.is_some() {}
     }
 
-    /// Lets a function answer every turn from now on, given the state before it, until the session ends. Returns the
-    /// number of turns answered so far, as it grows.
+    /// Runs every later turn with `act`, which receives the current state, until the session ends. Returns a live
+    /// counter of the turns.
     pub fn answer_all(
         self,
         act: impl Fn(&Turn, Option<String>) -> (String, Option<String>) + Send + Sync + 'static,
@@ -211,7 +212,7 @@ impl ScriptedHost {
         answered
     }
 
-    /// The same for turns that may set something going.
+    /// Runs every later turn with `act`, which may also return side effects, until the session ends.
     pub fn serve(
         mut self,
         act: impl Fn(&Turn, Option<String>) -> (String, Option<String>, Option<Workflow>)
@@ -239,7 +240,7 @@ fn payload(reply: &str) -> Payload {
     if reply.is_empty() { Payload::default() } else { json(reply) }
 }
 
-/// The state before a run, as text.
+/// Returns the state that a run starts from, as text.
 #[must_use]
 pub fn state_of(run: &TurnRun) -> Option<String> {
     match &run.state {
@@ -248,7 +249,7 @@ pub fn state_of(run: &TurnRun) -> Option<String> {
     }
 }
 
-/// A result with a reply, and a new state if there is one.
+/// Builds a result frame with a reply and an optional new state.
 #[must_use]
 pub fn result(turn_id: u64, reply: &str, state: Option<&str>) -> host_frame::Frame {
     host_frame::Frame::Result(TurnResult {
@@ -261,7 +262,7 @@ pub fn result(turn_id: u64, reply: &str, state: Option<&str>) -> host_frame::Fra
     })
 }
 
-/// A counter: `add` adds its argument, `total` reads.
+/// Implements a counter: `add` adds its argument, and any other action returns the total.
 #[must_use]
 pub fn counter(turn: &Turn, state: Option<String>) -> (String, Option<String>) {
     let total: i64 = state.and_then(|state| state.parse().ok()).unwrap_or(0);

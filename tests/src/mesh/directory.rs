@@ -1,4 +1,4 @@
-//! What the nodes of a mesh agree on, as the test says it.
+//! A scripted replacement for the control plane of a mesh.
 
 use std::{
     collections::{BTreeMap, HashSet, hash_map::DefaultHasher},
@@ -17,7 +17,8 @@ use tokio::sync::{Notify, watch};
 
 use super::schedules::ScriptedSchedules;
 
-/// The agreement of a mesh. Every change makes a new version of the view, which goes to each node that is not held back.
+/// The cluster metadata of a mesh. Each change creates a new cluster view, which is sent to every node that is not held
+/// back.
 #[derive(Debug, Default)]
 pub struct Script {
     agreed: Mutex<Agreed>,
@@ -31,16 +32,16 @@ struct Agreed {
     types: BTreeMap<String, TypeView>,
     views: BTreeMap<NodeId, watch::Sender<Arc<ClusterView>>>,
     leases: BTreeMap<NodeId, Lease>,
-    /// Nodes that hear nothing new.
+    /// Nodes that receive no view updates.
     held: HashSet<NodeId>,
-    /// What nodes said of their hosts, in order.
+    /// The nodes' reports about their hosted types, in order.
     hosting: Vec<(NodeId, String, Hosting)>,
     heard: Arc<Notify>,
 }
 
 impl Script {
     fn agreed(&self) -> MutexGuard<'_, Agreed> {
-        self.agreed.lock().expect("no test panics in here")
+        self.agreed.lock().expect("the lock is not poisoned")
     }
 
     pub(super) fn schedules(&self) -> &Arc<ScriptedSchedules> {
@@ -55,20 +56,20 @@ impl Script {
         agreed.publish();
     }
 
-    /// The owner of a shard.
+    /// Returns the owner of a shard.
     #[must_use]
     pub fn owner(&self, actor_type: &str, shard: u32) -> ShardOwner {
         self.agreed().types[actor_type].shards[shard as usize]
     }
 
-    /// Gives a shard to another node, or to nobody, in a new epoch, without asking its owner.
+    /// Assigns a shard to a node (or to none) in a new epoch, without waiting for the owner to release it.
     pub fn give(&self, actor_type: &str, shard: u32, to: u64) {
         self.agreed().change(actor_type, shard, |owner| {
             *owner = ShardOwner::new(NodeId(to), owner.epoch.next());
         });
     }
 
-    /// Asks a shard's owner to let it go. It moves once the owner has.
+    /// Starts moving a shard. The move completes when the owner releases the shard.
     pub fn begin_move(&self, actor_type: &str, shard: u32, to: u64) {
         self.agreed().change(actor_type, shard, |owner| {
             if owner.node != NodeId(to) {
@@ -77,20 +78,20 @@ impl Script {
         });
     }
 
-    /// True while the shard is to move and its owner has not let it go.
+    /// Returns true if a shard is moving and its owner has not released it yet.
     #[must_use]
     pub fn is_moving(&self, actor_type: &str, shard: u32) -> bool {
         self.owner(actor_type, shard).is_moving()
     }
 
-    /// Says what the cluster thinks of a node.
+    /// Sets a node's state in the cluster view.
     pub fn set_state(&self, node: u64, state: NodeState) {
         let mut agreed = self.agreed();
         agreed.nodes.iter_mut().filter(|n| n.id == NodeId(node)).for_each(|n| n.state = state);
         agreed.publish();
     }
 
-    /// Waits until a node has said this of its hosts of a type.
+    /// Waits until a node has reported this hosting status for a type.
     pub async fn hosting(&self, node: u64, actor_type: &str, hosting: Hosting) {
         let heard = Arc::clone(&self.agreed().heard);
         loop {
@@ -103,7 +104,7 @@ impl Script {
         }
     }
 
-    /// From now on a node hears nothing new; or everything again.
+    /// Stops or resumes view updates to a node.
     pub fn hold(&self, node: u64, held: bool) {
         let mut agreed = self.agreed();
         if held {
@@ -158,7 +159,7 @@ impl Agreed {
         let shards: Vec<ShardOwner> = (0..definition.shards).map(deal).collect();
         let name = definition.name.clone();
         let known = self.types.get(&name);
-        // Without descriptors, those that are registered stay.
+        // An empty descriptor set keeps the registered one.
         let set: &[u8] =
             known.filter(|_| set.is_empty()).map_or(&set[..], |known| &known.descriptor_set[..]);
         let mut hash = DefaultHasher::new();
@@ -191,7 +192,7 @@ fn copy(view: &TypeView) -> TypeView {
     }
 }
 
-/// One node's way to the agreement.
+/// One node's `Directory`, backed by the script.
 #[derive(Debug)]
 pub(super) struct ScriptedDirectory {
     node: NodeId,

@@ -14,7 +14,7 @@ use tokio::{
     sync::{broadcast, watch},
 };
 
-/// Passes connections on to a target.
+/// Forwards TCP connections to a target.
 #[derive(Debug)]
 pub(super) struct Relay {
     address: SocketAddr,
@@ -53,7 +53,7 @@ impl Relay {
         self.address
     }
 
-    /// Bytes that peers sent to the target so far.
+    /// Returns the number of bytes that peers have sent to the target.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Acquire)
     }
@@ -63,7 +63,7 @@ impl Relay {
         let _ = self.cut.send(());
     }
 
-    /// Holds back every byte, both ways, until it is thawed.
+    /// Pauses or resumes forwarding in both directions.
     pub(super) fn freeze(&self, frozen: bool) {
         self.frozen.send_replace(frozen);
     }

@@ -1,4 +1,4 @@
-//! The schedules of a mesh, as the test says them. Every node has the same copy, at once.
+//! The scripted schedules of a mesh. All nodes share one copy, so they see changes immediately.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use callboard_types::{
 };
 use tokio::sync::watch;
 
-/// What is due, and what was said of it.
+/// The due occurrences, and the results that the nodes reported for them.
 #[derive(Debug)]
 pub struct ScriptedSchedules {
     agreed: Mutex<Agreed>,
@@ -24,11 +24,11 @@ pub struct ScriptedSchedules {
 #[derive(Debug, Default)]
 struct Agreed {
     due: BTreeMap<DueCursor, Occurrence>,
-    /// Where each schedule stands in there.
+    /// Each schedule's key in `due`.
     at: BTreeMap<u64, DueCursor>,
     ends: Vec<OccurrenceEnd>,
     once: BTreeSet<String>,
-    /// True while no end can be agreed on.
+    /// True to reject results, as if the cluster had no leader.
     leaderless: bool,
 }
 
@@ -38,7 +38,7 @@ impl Default for ScriptedSchedules {
     }
 }
 
-/// The first occurrence of a schedule, which calls `default/TYPE/KEY`.
+/// Builds the first occurrence of a schedule that calls `default/TYPE/KEY`.
 #[must_use]
 pub fn occurrence(
     schedule: u64,
@@ -68,14 +68,14 @@ impl Agreed {
 
 impl ScriptedSchedules {
     fn agreed(&self) -> MutexGuard<'_, Agreed> {
-        self.agreed.lock().expect("no test panics in here")
+        self.agreed.lock().expect("the lock is not poisoned")
     }
 
     fn changed(&self) {
         self.changes.send_modify(|version| *version += 1);
     }
 
-    /// The cluster agrees on occurrences.
+    /// Adds occurrences, as if they had been committed.
     pub fn add(&self, occurrences: impl IntoIterator<Item = Occurrence>) {
         let mut agreed = self.agreed();
         occurrences.into_iter().for_each(|one| agreed.add(one));
@@ -83,12 +83,12 @@ impl ScriptedSchedules {
         self.changed();
     }
 
-    /// From now on there is no leader that takes ends, or there is one again.
+    /// Simulates the loss or return of the leader. Without a leader, results are rejected.
     pub fn set_leaderless(&self, leaderless: bool) {
         self.agreed().leaderless = leaderless;
     }
 
-    /// How firings ended, once so many have.
+    /// Waits until at least `count` firings have completed, and returns their results.
     pub async fn ends(&self, count: usize) -> Vec<OccurrenceEnd> {
         let mut changes = self.changes.subscribe();
         loop {

@@ -1,5 +1,5 @@
-//! Network namespaces, and processes in them.
-#![expect(unsafe_code, reason = "the standard library knows nothing of namespaces")]
+//! Creates network namespaces, and runs processes in them.
+#![expect(unsafe_code, reason = "the standard library has no API for namespaces")]
 
 use std::{
     fs::File,
@@ -11,16 +11,16 @@ use std::{
 
 use super::{Error, Port, address, hardware};
 
-/// The user that a database runs as inside a user namespace of its own: PostgreSQL refuses to run as root.
+/// The id mapping that makes a database run as a non-root user, because PostgreSQL refuses to run as root.
 const PLAIN_USER: &[u8] = b"1000 0 1";
 
-/// Puts this process into namespaces of its own for users (unless it is root), mounts and the network, with loopback up.
-/// Must be called before there are other threads.
+/// Moves this process into new mount and network namespaces, and a new user namespace unless it is root. Brings
+/// loopback up. Must be called before any other thread starts.
 ///
 /// # Errors
-/// [`Error::NoNamespaces`] if the kernel refuses.
+/// Returns [`Error::NoNamespaces`] if the kernel denies the request.
 pub fn enter() -> Result<(), Error> {
-    // SAFETY: geteuid and getegid only read.
+    // SAFETY: geteuid and getegid have no preconditions.
     let (user, group) = unsafe { (libc::geteuid(), libc::getegid()) };
     let mut flags = libc::CLONE_NEWNS | libc::CLONE_NEWNET;
     if user != 0 {
@@ -35,7 +35,7 @@ pub fn enter() -> Result<(), Error> {
         write("/proc/self/uid_map", format!("0 {user} 1"))?;
         write("/proc/self/gid_map", format!("0 {group} 1"))?;
     }
-    // Mounts made from here on are nobody else's.
+    // Keep later mounts from propagating to other namespaces.
     // SAFETY: all strings are constants that end in NUL, and the kernel only reads them.
     let private = unsafe {
         let flags = libc::MS_REC | libc::MS_PRIVATE;
@@ -60,10 +60,10 @@ fn unshare(flags: i32) -> std::io::Result<()> {
 pub struct Namespace(Arc<File>);
 
 impl Namespace {
-    /// A new one, with loopback up.
+    /// Creates a namespace with loopback up.
     ///
     /// # Errors
-    /// The kernel's refusal.
+    /// Fails if the kernel denies the request.
     pub fn create() -> Result<Self, Error> {
         let made = std::thread::spawn(|| {
             unshare(libc::CLONE_NEWNET)?;
@@ -71,17 +71,17 @@ impl Namespace {
         });
         let file = made
             .join()
-            .map_err(|_| Error::Failed("a thread that makes a namespace panicked".into()))?
-            .map_err(Error::io("making a network namespace"))?;
+            .map_err(|_| Error::Failed("the thread that creates the namespace panicked".into()))?
+            .map_err(Error::io("creating a network namespace"))?;
         let namespace = Self(Arc::new(file));
         ip(Some(&namespace), &["link set lo up".into()])?;
         Ok(namespace)
     }
 
-    /// The one that this process is in.
+    /// Returns the namespace of this process.
     ///
     /// # Errors
-    /// If there is no /proc.
+    /// Fails if /proc is not mounted.
     pub fn own() -> Result<Self, Error> {
         let file = File::open("/proc/self/ns/net").map_err(Error::io("opening a namespace"))?;
         Ok(Self(Arc::new(file)))
@@ -90,18 +90,18 @@ impl Namespace {
     /// Moves the calling thread into the namespace.
     ///
     /// # Errors
-    /// The kernel's refusal.
+    /// Fails if the kernel denies the request.
     pub fn join_thread(&self) -> Result<(), Error> {
         set_namespace(self.0.as_raw_fd()).map_err(Error::io("entering a network namespace"))
     }
 
-    /// Lets a command run in the namespace, and die with this process.
+    /// Configures a command to run in this namespace, and to be killed when this process exits.
     pub fn confine(&self, command: &mut Command) {
         let namespace = Arc::clone(&self.0);
         confine(command, move || set_namespace(namespace.as_raw_fd()));
     }
 
-    /// The same as [`Namespace::confine`], and as a user who is not root.
+    /// Like [`Namespace::confine`], but also runs the command as a non-root user.
     pub fn confine_plain(&self, command: &mut Command) {
         let namespace = Arc::clone(&self.0);
         confine(command, move || {
@@ -113,7 +113,7 @@ impl Namespace {
         });
     }
 
-    /// Where the namespace can be named, for other programs.
+    /// Returns a path by which other programs can refer to this namespace.
     fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())
     }
@@ -144,9 +144,9 @@ fn set_namespace(namespace: RawFd) -> std::io::Result<()> {
     }
 }
 
-/// Writes a file by system calls alone, as a process between fork and exec must.
+/// Writes a file using only system calls, which is required between fork and exec.
 fn write_file(path: &std::ffi::CStr, text: &[u8]) -> std::io::Result<()> {
-    // SAFETY: the path ends in NUL, and the text is as long as is said; the kernel only reads both.
+    // SAFETY: the path ends in NUL, the length matches the text, and the kernel only reads both.
     unsafe {
         let file = libc::open(path.as_ptr(), libc::O_WRONLY | libc::O_CLOEXEC);
         if file < 0 {
@@ -159,10 +159,11 @@ fn write_file(path: &std::ffi::CStr, text: &[u8]) -> std::io::Result<()> {
     }
 }
 
-/// Ties a port of the switch to a party: a cable with `pN` in the switch's namespace and `eth0` in the party's.
+/// Connects a participant to a switch port with a veth pair: `pN` in the switch's namespace, and `eth0` in the
+/// participant's.
 ///
 /// # Errors
-/// What `ip` said.
+/// Fails if an `ip` command fails.
 pub fn cable(switch: &Namespace, party: &Namespace, port: Port) -> Result<(), Error> {
     let mac = hardware(port).map(|byte| format!("{byte:02x}")).join(":");
     ip(
@@ -183,7 +184,7 @@ pub fn cable(switch: &Namespace, party: &Namespace, port: Port) -> Result<(), Er
     )
 }
 
-/// Runs commands of `ip` in a namespace.
+/// Runs `ip` commands in a namespace.
 fn ip(namespace: Option<&Namespace>, lines: &[String]) -> Result<(), Error> {
     let mut command = Command::new("ip");
     command.args(["-batch", "-"]);
@@ -193,12 +194,12 @@ fn ip(namespace: Option<&Namespace>, lines: &[String]) -> Result<(), Error> {
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
     let mut child = command
         .spawn()
-        .map_err(Error::io("running ip, which the package iproute2 brings and this test needs"))?;
+        .map_err(Error::io("running ip (install the package iproute2)"))?;
     let mut input = child.stdin.take().ok_or_else(|| Error::Failed("ip has no input".into()))?;
     let written = input.write_all(lines.join("\n").as_bytes());
     drop(input);
     let output = child.wait_with_output().map_err(Error::io("waiting for ip"))?;
-    written.map_err(Error::io("telling ip what to do"))?;
+    written.map_err(Error::io("writing commands to ip"))?;
     if output.status.success() {
         return Ok(());
     }

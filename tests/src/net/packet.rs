@@ -1,9 +1,9 @@
-//! Frames as bytes: whose they are, the answer to an address request, and the reset that ends a connection.
+//! Parses Ethernet frames, and builds ARP replies and TCP resets.
 
 use super::{Port, hardware, port};
 
-/// What the kernel puts before each frame of a packet socket that asked for it: what is left to do for the hardware,
-/// for example checksums.
+/// The length of the virtio-net header that precedes each frame on a socket with `PACKET_VNET_HDR`. It describes
+/// offloaded work, such as checksums.
 pub const HARDWARE_HEADER: usize = 10;
 
 const ETHERNET: usize = HARDWARE_HEADER + 14;
@@ -19,23 +19,23 @@ const SYN: u8 = 2;
 const RST: u8 = 4;
 const ACK: u8 = 16;
 
-/// What to do with a frame.
+/// The classification of a frame.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// Send it on.
+    /// An IPv4 frame to forward.
     From {
-        /// Its sender.
+        /// The sender's switch port.
         from: Port,
-        /// Its receiver.
+        /// The receiver's switch port.
         to: Port,
     },
-    /// Send this back instead: somebody asked for a hardware address.
+    /// An ARP request. Contains the reply to send back.
     Answer(Vec<u8>),
-    /// Nothing that this network carries.
+    /// A frame that this network does not carry.
     Other,
 }
 
-/// Looks at a frame.
+/// Classifies a frame.
 #[must_use]
 pub fn look(frame: &[u8]) -> Frame {
     match field(frame, HARDWARE_HEADER + 12) {
@@ -58,7 +58,8 @@ fn field<const N: usize>(frame: &[u8], at: usize) -> Option<[u8; N]> {
     frame.get(at..at + N)?.try_into().ok()
 }
 
-/// Says where an address is. Somebody who asks for its own wants to know whether another has it, and gets no answer.
+/// Builds the reply to an ARP request. A request for the sender's own address is a duplicate address check, and gets no
+/// reply.
 fn address_answer(frame: &[u8]) -> Option<Vec<u8>> {
     let asker: [u8; 6] = field(frame, ETHERNET + 8)?;
     let asker_ip: [u8; 4] = field(frame, ETHERNET + 14)?;
@@ -85,7 +86,7 @@ fn ethernet(to: [u8; 6], from: [u8; 6], kind: [u8; 2]) -> Vec<u8> {
     frame
 }
 
-/// The reset that tells the sender of a TCP segment that its connection is over. `None` for other frames and for resets.
+/// Builds the TCP reset that replies to a segment. Returns `None` for resets and for frames that are not TCP.
 #[must_use]
 pub fn reset(frame: &[u8]) -> Option<Vec<u8>> {
     let ip = frame.get(ETHERNET..)?;
@@ -110,7 +111,7 @@ pub fn reset(frame: &[u8]) -> Option<Vec<u8>> {
     let mut segment = Vec::with_capacity(TCP);
     segment.extend_from_slice(tcp.get(2..4)?);
     segment.extend_from_slice(tcp.get(0..2)?);
-    // As RFC 9293 says for a segment to a connection that does not exist.
+    // Follow RFC 9293's rules for a segment that belongs to no connection.
     let (next, answer, flags) = match flags & ACK {
         0 => (0, sequence.wrapping_add(length), RST | ACK),
         _ => (acknowledged, 0, RST),
@@ -132,7 +133,7 @@ pub fn reset(frame: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// The internet checksum over parts of even length.
+/// Computes the internet checksum. Each part must have an even length.
 fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let words = parts.iter().flat_map(|part| part.chunks_exact(2));
     let mut sum: u32 = words.map(|word| u32::from(u16::from_be_bytes([word[0], word[1]]))).sum();
@@ -177,7 +178,7 @@ mod tests {
         ask.extend_from_slice(&[10, 203, 0, 1]);
         ask.extend_from_slice(&[0; 6]);
         ask.extend_from_slice(&[10, 203, 0, 7]);
-        let Frame::Answer(answer) = look(&ask) else { panic!("no answer") };
+        let Frame::Answer(answer) = look(&ask) else { panic!("expected an ARP reply") };
         assert_eq!(answer[HARDWARE_HEADER..HARDWARE_HEADER + 6], hardware(1));
         assert_eq!(answer[ETHERNET + 6..ETHERNET + 8], ARP_REPLY);
         assert_eq!(answer[ETHERNET + 8..ETHERNET + 14], hardware(7));
@@ -186,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_reset_fits_the_segment_that_it_answers() {
-        let answer = reset(&segment(ACK, b"hello")).expect("a segment is answered");
+        let answer = reset(&segment(ACK, b"hello")).expect("a segment gets a reset");
         assert_eq!(look(&answer), Frame::From { from: 2, to: 1 });
         let ip = &answer[ETHERNET..];
         assert_eq!(checksum(&[&ip[..IPV4]]), [0, 0]);
@@ -197,7 +198,7 @@ mod tests {
         let pseudo = [10, 203, 0, 2, 10, 203, 0, 1, 0, PROTOCOL_TCP, 0, 20];
         assert_eq!(checksum(&[&pseudo, tcp]), [0, 0]);
 
-        let refused = reset(&segment(SYN, b"")).expect("an opening is answered");
+        let refused = reset(&segment(SYN, b"")).expect("a SYN gets a reset");
         let tcp = &refused[ETHERNET + IPV4..];
         assert_eq!(tcp[8..12], 101_u32.to_be_bytes());
         assert_eq!(tcp[13], RST | ACK);

@@ -1,11 +1,11 @@
-//! What the switch does to frames, as faults that come and go independently of each other.
+//! The switch's fault rules. Each fault is added and removed independently of the others.
 
 use std::collections::BTreeMap;
 
-/// A party's place at the switch.
+/// A port of the switch, which identifies a participant.
 pub type Port = u8;
 
-/// Ports below this number exist.
+/// The number of switch ports.
 pub const PORTS_MAX: usize = 64;
 
 /// A set of ports.
@@ -16,78 +16,78 @@ impl Ports {
     /// Every port.
     pub const ALL: Self = Self(u64::MAX);
 
-    /// These ports.
+    /// Returns the set of the given ports.
     #[must_use]
     pub fn of(ports: impl IntoIterator<Item = Port>) -> Self {
         Self(ports.into_iter().fold(0, |set, port| set | 1 << port))
     }
 
-    /// Every port but these.
+    /// Returns the complement of this set.
     #[must_use]
     pub fn others(self) -> Self {
         Self(!self.0)
     }
 
-    /// True if the port is in the set.
+    /// Returns true if the port is in the set.
     #[must_use]
     pub fn contains(self, port: Port) -> bool {
         self.0 >> port & 1 == 1
     }
 }
 
-/// What happens to a frame.
+/// The effect of a rule on a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// It vanishes.
+    /// The frame is dropped.
     Cut,
-    /// It vanishes, and its sender is told by a TCP reset that its connection is over.
+    /// The frame is dropped, and its sender receives a TCP reset.
     Reset,
-    /// It vanishes once in a while: so many times in a thousand.
+    /// The frame is dropped with this probability, in thousandths.
     Loss(u32),
-    /// It arrives later: at least so many milliseconds, and up to so many more, drawn anew for each frame.
+    /// The frame is delayed by a fixed time plus a random jitter of up to the second value, both in milliseconds.
     Delay(u32, u32),
 }
 
 /// One direction of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rule {
-    /// Who sends.
+    /// The senders that the rule applies to.
     pub from: Ports,
-    /// To whom.
+    /// The receivers that the rule applies to.
     pub to: Ports,
-    /// What then happens.
+    /// The effect on matching frames.
     pub effect: Effect,
 }
 
-/// A rule for each direction between two sets.
+/// Returns rules that apply an effect in both directions between two sets of ports.
 #[must_use]
 pub fn between(one: Ports, other: Ports, effect: Effect) -> Vec<Rule> {
     vec![Rule { from: one, to: other, effect }, Rule { from: other, to: one, effect }]
 }
 
-/// All faults together, for one direction between two ports.
+/// The combined effect of all faults on the frames from one port to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Path {
-    /// Frames vanish.
+    /// True if frames are dropped.
     pub cut: bool,
-    /// Frames are answered by a reset.
+    /// True if the sender receives a TCP reset.
     pub reset: bool,
-    /// How many frames in a thousand vanish.
+    /// The loss rate, in thousandths.
     pub loss: u32,
-    /// Least delay in milliseconds.
+    /// The minimum delay, in milliseconds.
     pub delay: u32,
-    /// How much longer it may be.
+    /// The maximum additional delay, in milliseconds.
     pub jitter: u32,
 }
 
-/// The faults in force, by the number that their maker gave them.
+/// The active faults, keyed by fault number.
 #[derive(Debug, Default)]
 pub struct Rules {
     faults: BTreeMap<u64, Vec<Rule>>,
 }
 
 impl Rules {
-    /// Puts a fault in force, in place of what its number had before.
+    /// Activates a fault, replacing any rules with the same number.
     pub fn set(&mut self, fault: u64, rules: Vec<Rule>) {
         self.faults.insert(fault, rules);
     }
@@ -102,7 +102,8 @@ impl Rules {
         self.faults.clear();
     }
 
-    /// What happens to a frame. Where faults overlap, the worst of each kind counts, and delays add up.
+    /// Returns the combined effect on frames from `from` to `to`. Fixed delays add up, and for other effects the worst
+    /// one applies.
     #[must_use]
     pub fn path(&self, from: Port, to: Port) -> Path {
         let mut path = Path::default();

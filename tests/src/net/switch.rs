@@ -1,6 +1,6 @@
-//! The switch: a thread that takes frames from the cables of all parties and hands them on, late or not at all if the
-//! rules say so.
-#![expect(unsafe_code, reason = "packet sockets are known to the kernel only")]
+//! The software switch: a thread that forwards frames between the participants, and delays or drops them according to
+//! the rules.
+#![expect(unsafe_code, reason = "the standard library has no API for packet sockets")]
 
 use std::{
     cmp::Reverse,
@@ -21,33 +21,33 @@ use super::{
     packet::{self, Frame, HARDWARE_HEADER},
 };
 
-/// The largest frame: a full segmentation unit, its headers, and what the kernel puts before them.
+/// The maximum frame size: a full segmentation offload unit, its headers, and the virtio-net header.
 const FRAME_MAX: usize = 65_536 + 64;
 
-/// Frames that may be under way at a time; more are lost, as a switch does.
+/// The maximum number of delayed frames. Further frames are dropped, as in a real switch.
 const DELAYED_MAX: usize = 16_384;
 
-/// Frames taken from one cable before the others have their turn.
+/// The maximum number of frames to read from one cable before serving the others.
 const BURST: usize = 64;
 
-/// How long the thread sleeps at most, so that it notices that it is to end.
+/// The longest sleep of the thread, so that it notices a shutdown request.
 const SLEEP_MAX: Duration = Duration::from_millis(100);
 
-/// What the kernel keeps for the switch while it is busy.
+/// The size of each socket's receive buffer.
 const BUFFER_BYTES: libc::c_int = 8 << 20;
 
-/// What the switch did so far.
+/// The switch's frame counters.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// Frames handed on.
+    /// Frames forwarded immediately.
     pub passed: AtomicU64,
-    /// Frames that vanished because of a cut.
+    /// Frames dropped because of a cut.
     pub cut: AtomicU64,
     /// Resets sent.
     pub reset: AtomicU64,
-    /// Frames that vanished by chance.
+    /// Frames dropped by random loss.
     pub lost: AtomicU64,
-    /// Frames handed on late.
+    /// Frames forwarded after a delay.
     pub delayed: AtomicU64,
 }
 
@@ -58,7 +58,7 @@ struct Shared {
     ending: AtomicBool,
 }
 
-/// A running switch. Its thread ends with it.
+/// A running switch. Dropping it stops its thread.
 #[derive(Debug)]
 pub struct Switch {
     shared: Arc<Shared>,
@@ -66,10 +66,10 @@ pub struct Switch {
 }
 
 impl Switch {
-    /// Connects parties, each by its port, and begins to hand on their frames. What is drawn by chance follows the seed.
+    /// Connects each namespace to its port, and starts forwarding frames. `seed` determines random loss and jitter.
     ///
     /// # Errors
-    /// The kernel's refusal.
+    /// Fails if the interfaces or sockets cannot be created.
     pub fn start(parties: &[(Port, Namespace)], seed: u64) -> Result<Self, Error> {
         let home = Namespace::create()?;
         for (port, party) in parties {
@@ -85,7 +85,7 @@ impl Switch {
                 let cables = home.join_thread().and_then(|()| open_all(&ports));
                 match cables {
                     Ok(cables) => {
-                        // The starter waits for it.
+                        // The send cannot fail, because `start` waits for it.
                         let _ = ready.send(Ok(()));
                         Worker::new(cables, &seen, seed).run();
                     }
@@ -93,17 +93,17 @@ impl Switch {
                 }
             })
             .map_err(Error::io("starting the switch"))?;
-        let gone = |_| Error::Failed("the switch ended at once".into());
+        let gone = |_| Error::Failed("the switch thread exited during startup".into());
         opened.recv().map_err(gone)??;
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// The faults in force.
+    /// Locks and returns the active fault rules.
     pub fn rules(&self) -> MutexGuard<'_, Rules> {
         self.shared.rules.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What it did so far.
+    /// Returns the frame counters.
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.shared.counters
@@ -114,7 +114,7 @@ impl Drop for Switch {
     fn drop(&mut self) {
         self.shared.ending.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // A switch that panicked has nothing left to end.
+            // Ignore a panic, because the thread has stopped either way.
             let _ = thread.join();
         }
     }
@@ -154,7 +154,7 @@ fn open(port: Port) -> std::io::Result<OwnedFd> {
         let socket = OwnedFd::from_raw_fd(socket);
         set(&socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1)?;
         set(&socket, libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, 1)?;
-        // Beyond the limit for users where this user may; else up to the limit, which loses more when busy.
+        // Exceed the system's buffer limit if permitted. Otherwise the capped buffer drops more frames under load.
         if set(&socket, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER_BYTES).is_err() {
             set(&socket, libc::SOL_SOCKET, libc::SO_RCVBUF, BUFFER_BYTES)?;
         }
@@ -184,7 +184,7 @@ fn set(
     if done == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
-/// A frame that is to be handed on later.
+/// A delayed frame.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Late {
     due: Instant,
@@ -223,7 +223,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Sleeps until a cable has a frame or a late one is due. Returns the cables that have some.
+    /// Sleeps until a cable has a frame or a delayed frame is due. Returns the indexes of the readable cables.
     fn wait(&self) -> Vec<usize> {
         let mut sleep = SLEEP_MAX;
         if let Some(Reverse(next)) = self.late.peek() {
@@ -239,7 +239,7 @@ impl<'a> Worker<'a> {
             tv_sec: 0,
             tv_nsec: sleep.as_nanos().try_into().unwrap_or(libc::c_long::MAX),
         };
-        // SAFETY: the array is as long as is said, and all pointers outlive the call.
+        // SAFETY: the length matches the array, and all pointers outlive the call.
         let count = unsafe {
             let length = polled.len() as libc::nfds_t;
             libc::ppoll(polled.as_mut_ptr(), length, &raw const sleep, std::ptr::null())
@@ -293,13 +293,13 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// Hands a frame to a party. One whose cable is full or unplugged misses it, as on a wire.
+    /// Sends a frame to a port. If that cable is full or disconnected, the frame is lost, as on a real network.
     fn send(&self, to: Port, frame: &[u8]) {
         let Some(cable) = self.cables.iter().find(|cable| cable.port == to) else {
             return;
         };
         if frame.len() > HARDWARE_HEADER {
-            // SAFETY: the frame is as long as is said, and the kernel only reads it.
+            // SAFETY: the length matches the frame, and the kernel only reads it.
             unsafe {
                 let socket = cable.socket.as_raw_fd();
                 libc::send(socket, frame.as_ptr().cast(), frame.len(), libc::MSG_DONTWAIT);
@@ -309,7 +309,7 @@ impl<'a> Worker<'a> {
 }
 
 fn receive(socket: &OwnedFd, buffer: &mut [u8]) -> Option<usize> {
-    // SAFETY: the buffer is as long as is said, and the kernel only writes into it.
+    // SAFETY: the length matches the buffer, and the kernel only writes into it.
     let length = unsafe {
         let into = buffer.as_mut_ptr().cast();
         libc::recv(socket.as_raw_fd(), into, buffer.len(), libc::MSG_DONTWAIT)

@@ -10,24 +10,22 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 
-/**
- * The accounts of the story of the second deploy (tests/src/deploys.rs) in Java; the argument is the version that this host is.
- */
+/** The Java host of the deployment test (tests/src/deploys.rs). The argument selects the version. */
 public final class Accounts {
-  /** One call, by its number. */
+  /** A numbered call. */
   record Entry(long n, long amount) {}
 
-  /** A call that the account is to make. */
+  /** A one-way call that the account must send. */
   record Told(String key, long delay_ms, long n, long amount) {}
 
-  /** One call, and another that it sets going. */
+  /** A call that also triggers a one-way call. */
   record Tell(long n, long amount, Told tell) {
     Entry entry() {
       return new Entry(n, amount);
     }
   }
 
-  /** Which version answered. */
+  /** The host version that replied. */
   record Version(int version) {}
 
   /** The state of version 1. */
@@ -92,7 +90,7 @@ public final class Accounts {
             });
   }
 
-  /** Gives the total its new name, or fails if there is none of the old one. */
+  /** Renames the field {@code old} to "balance". Throws if the field is missing. */
   static JsonNode rename(JsonNode state, String old) {
     ObjectNode renamed = (ObjectNode) state;
     if (!renamed.has(old)) {
@@ -106,9 +104,9 @@ public final class Accounts {
         switch (arguments[0]) {
           case "1" -> first();
           case "2" -> second().version(1, (state, version) -> rename(state, "total")).build();
-          // Looks for a member that no state has.
+          // The migration always fails, because no state has this field.
           case "3" -> second().version(2, (state, version) -> rename(state, "saldo")).build();
-          // Has the removed action again.
+          // Version 4 restores the removed action.
           default -> second()
               .version(1, (state, version) -> rename(state, "total"))
               .action(GIFT, Accounts::addBalance)

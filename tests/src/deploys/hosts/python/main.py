@@ -1,5 +1,6 @@
-"""The accounts of the story of the second deploy (tests/src/deploys.rs) in Python; the argument is
-the version that this host is.
+"""The Python host of the deployment test (tests/src/deploys.rs).
+
+The argument selects the version.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from callboard import Context, JsonActor, action, run, serve
 
 @dataclass
 class Entry:
-    """One call, by its number."""
+    """A numbered call."""
 
     n: int
     amount: int
@@ -23,7 +24,7 @@ class Entry:
 
 @dataclass
 class Told:
-    """A call that the account is to make."""
+    """A one-way call that the account must send."""
 
     key: str
     delay_ms: int
@@ -33,7 +34,7 @@ class Told:
 
 @dataclass
 class Tell:
-    """One call, and another that it sets going."""
+    """A call that also triggers a one-way call."""
 
     n: int
     amount: int
@@ -41,7 +42,7 @@ class Tell:
 
 
 def tell(ctx: Context[Any], told: Told) -> None:
-    """Sets the other call going."""
+    """Sends the one-way call."""
     other = ctx.ref("Account", told.key)
     call = other.call("add", Entry(told.n, told.amount))
     ctx.tell(call, delay=timedelta(milliseconds=told.delay_ms))
@@ -62,20 +63,20 @@ class First(JsonActor[Total]):
 
     @action()
     async def add(self, ctx: Context[Total], entry: Entry) -> Any:
-        """Writes a call down."""
+        """Records a call."""
         ctx.state.total += entry.amount
         ctx.state.entries.append(entry.n)
         return {"version": 1}
 
     @action()
     async def tell(self, ctx: Context[Total], entry: Tell) -> Any:
-        """Writes a call down and makes another."""
+        """Records a call and sends a one-way call."""
         tell(ctx, entry.tell)
         return await self.add(ctx, Entry(entry.n, entry.amount))
 
     @action()
     async def gift(self, ctx: Context[Total], entry: Entry) -> Any:
-        """Writes a call down; version 2 does not have this."""
+        """Records a call. Version 2 removes this action."""
         return await self.add(ctx, entry)
 
 
@@ -96,13 +97,13 @@ class Second(JsonActor[Balance], state_version=1):
 
     @staticmethod
     def migrate(state: Any, from_version: int) -> Any:
-        """Gives the total its new name."""
+        """Renames `total` to `balance`."""
         state["balance"] = state.pop("total")
         return state
 
     @action()
     async def add(self, ctx: Context[Balance], entry: Entry) -> Any:
-        """Writes a call down."""
+        """Records a call."""
         ctx.state.balance += entry.amount
         ctx.state.entries.append(entry.n)
         ctx.state.last = entry
@@ -110,31 +111,31 @@ class Second(JsonActor[Balance], state_version=1):
 
     @action()
     async def tell(self, ctx: Context[Balance], entry: Tell) -> Any:
-        """Writes a call down and makes another."""
+        """Records a call and sends a one-way call."""
         tell(ctx, entry.tell)
         return await self.add(ctx, Entry(entry.n, entry.amount))
 
 
 class Third(Second, state_version=2):
-    """Version 3, which looks for a member that no state has."""
+    """Version 3, whose migration reads a field that no state has."""
 
     type_name = "Account"
 
     @staticmethod
     def migrate(state: Any, from_version: int) -> Any:
-        """Fails with every state."""
+        """Fails for every state."""
         state["balance"] = state.pop("saldo")
         return state
 
 
 class Fourth(Second, state_version=1):
-    """Version 4, which has the removed action again."""
+    """Version 4, which restores the removed action."""
 
     type_name = "Account"
 
     @action()
     async def gift(self, ctx: Context[Balance], entry: Entry) -> Any:
-        """Writes a call down."""
+        """Records a call."""
         return await self.add(ctx, entry)
 
 

@@ -1,17 +1,14 @@
-/**
- * The accounts of the story of the second deploy (tests/src/deploys.rs) in TypeScript; the argument is the version that
- * this host is.
- */
+/** The TypeScript host of the deployment test (tests/src/deploys.rs). The argument selects the version. */
 import { defineActor, jsonAction, serve, to } from "@callboard/sdk";
 import type { Ctx } from "@callboard/sdk";
 
-/** One call, by its number. */
+/** A numbered call. */
 interface Entry {
   readonly n: number;
   readonly amount: number;
 }
 
-/** One call, and another that it sets going. */
+/** A call that also triggers a one-way call. */
 interface Tell extends Entry {
   readonly tell: Entry & { readonly key: string; readonly delay_ms: number };
 }
@@ -78,7 +75,7 @@ const actions = {
 
 const second = defineActor({ type: "Account", stateVersion: 1, migrate, initial, actions });
 
-/** Looks for a member that no state has. */
+/** Version 3, whose migration reads a field that no state has. */
 const third = defineActor({
   type: "Account",
   stateVersion: 2,
@@ -89,7 +86,7 @@ const third = defineActor({
   actions,
 });
 
-/** Has the removed action again. */
+/** Version 4, which restores the removed action. */
 const fourth = defineActor({
   type: "Account",
   stateVersion: 1,
