@@ -2,15 +2,6 @@
 
 mod cluster;
 mod counted;
-#[path = "../../tests/src/daemon.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod daemon;
-#[path = "../../tests/src/mysql.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod mysql;
-#[path = "../../tests/src/postgres.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod postgres;
 mod probe;
 mod process;
 mod rows;

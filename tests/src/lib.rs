@@ -4,18 +4,16 @@
 pub mod chaos;
 pub mod check;
 pub mod conformance;
-pub mod daemon;
 pub mod deploys;
 pub mod error;
 pub mod link;
 pub mod local;
 pub mod mesh;
-pub mod mysql;
 pub mod net;
 pub mod ports;
-pub mod postgres;
 pub mod signal;
 
+pub use callboard_test_support::{daemon, mysql, postgres};
 pub use error::Error;
 
 /// The timeout for events that must happen. Even on a slow and busy machine, only a bug takes this long.

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use callboard_proto::control::v1::{
     GetClusterStatusRequest, GetClusterStatusResponse, cluster_service_client::ClusterServiceClient,
 };
+use callboard_test_support::postgres::Postgres;
 use tokio::time::{Duration, sleep, timeout};
 
 use crate::{
     driver::{
         Bench,
-        postgres::Postgres,
         process::{Node, Peer, free_port},
     },
     error::Error,

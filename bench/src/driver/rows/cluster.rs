@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use callboard_test_support::postgres::Postgres;
+
 use crate::{
     driver::{
         Bench, Measured,
         cluster::Cluster,
-        postgres::Postgres,
         probe::{Probe, Seen},
         table::Row,
     },

@@ -3,6 +3,8 @@
 
 use futures::future::try_join_all;
 
+use callboard_test_support::{mysql::{Flavor, Mysql}, postgres::Postgres};
+
 use super::{
     cluster::{adds, cluster_load},
     secure::ratio,
@@ -11,8 +13,6 @@ use crate::{
     driver::{
         Bench,
         cluster::Cluster,
-        mysql::{Flavor, Mysql},
-        postgres::Postgres,
         table::{Row, thousands},
     },
     error::Error,

@@ -8,6 +8,7 @@ use callboard_proto::{
     control::v1::{GetActorTypeRequest, actor_types_service_client::ActorTypesServiceClient},
     types::v1::{ActorTypeDefinition, Durability},
 };
+use callboard_test_support::postgres::Postgres;
 use tokio::{task::JoinSet, time::sleep};
 use tonic::{Code, transport::Channel};
 
@@ -15,7 +16,6 @@ use crate::{
     driver::{
         Bench,
         cluster::Cluster,
-        postgres::Postgres,
         probe::{Probe, Seen},
         table::Row,
     },

@@ -2,11 +2,12 @@
 
 use std::{path::Path, time::Duration};
 
+use callboard_test_support::postgres::Postgres;
+
 use crate::{
     driver::{
         Bench, Stage,
         cluster::Cluster,
-        postgres::Postgres,
         process::{Node, free_port},
         table::{Row, thousands},
     },

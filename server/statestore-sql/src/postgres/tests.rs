@@ -4,14 +4,10 @@ use std::time::Duration;
 
 use sea_orm::{ConnectionTrait, Database, TransactionTrait};
 
+use callboard_test_support::postgres as server;
+
 use super::*;
 
-#[path = "../../../../tests/src/daemon.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod daemon;
-#[path = "../../../../tests/src/postgres.rs"]
-#[expect(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod server;
 
 /// A `begin` that is cancelled at any point must not leave an open transaction on its connection. The next user's write
 /// would be acknowledged and never committed.

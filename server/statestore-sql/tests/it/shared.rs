@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use callboard_statestore::{CommitBatch, Error, StateStore, Verdict};
 use callboard_statestore_sql::{SharedOptions, SqlStore};
+use callboard_test_support::{daemon, mysql as mysql_server, postgres as server};
 
 use super::claim;
 
@@ -23,15 +24,6 @@ macro_rules! on_each {
     )+};
 }
 
-#[path = "../../../../tests/src/daemon.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod daemon;
-#[path = "../../../../tests/src/mysql.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod mysql_server;
-#[path = "../../../../tests/src/postgres.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with other crates, which use the rest")]
-mod server;
 
 mod certificates;
 mod failover;

@@ -1,5 +1,4 @@
-//! A database server that a script in `tests/scripts/` runs. This file, `postgres.rs` and `mysql.rs` depend only on the
-//! standard library and each other, so that other crates can include them. All failures panic.
+//! A database server that a script in `tests/scripts/` runs. All failures panic.
 
 use std::{
     io::{BufRead, BufReader},
@@ -20,7 +19,7 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    pub(super) fn run(words: &'static [&'static str], how: &[&str]) -> Self {
+    pub(crate) fn run(words: &'static [&'static str], how: &[&str]) -> Self {
         let mut command = script(words);
         command.arg("run").args(how).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("start the script");
@@ -66,14 +65,14 @@ impl Daemon {
     }
 
     /// Returns the name and URL for a new database, without creating it.
-    pub(super) fn next_database(&self) -> (String, String) {
+    pub(crate) fn next_database(&self) -> (String, String) {
         let name = format!("test_{}", self.databases.fetch_add(1, Ordering::Relaxed));
         let (server, _) = self.url.rsplit_once('/').expect("the URL includes a database");
         let url = format!("{server}/{name}");
         (name, url)
     }
 
-    pub(super) fn order(&self, what: &str, more: &[&str]) -> String {
+    pub(crate) fn order(&self, what: &str, more: &[&str]) -> String {
         output(script(self.script).args([what, &self.folder]).args(more))
     }
 }
@@ -86,14 +85,14 @@ impl Drop for Daemon {
 }
 
 /// Runs a command and returns its standard output. Panics if the command fails.
-pub(super) fn output(command: &mut Command) -> String {
+pub fn output(command: &mut Command) -> String {
     let done = command.output().expect("start a program");
     assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
     String::from_utf8_lossy(&done.stdout).trim_end().to_owned()
 }
 
 /// Builds a command from the name of a script in `tests/scripts/` and its first arguments.
-pub(super) fn script(words: &[&str]) -> Command {
+pub(crate) fn script(words: &[&str]) -> Command {
     let folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
     let mut places = folders.map(|folder| folder.join("tests/scripts").join(words[0]));
     let mut command =

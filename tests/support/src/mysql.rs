@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, sync::LazyLock};
 
-use super::daemon::Daemon;
+use crate::daemon::Daemon;
 
 /// The kind of server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, path::PathBuf, process::Command, sync::LazyLock};
 
-use super::daemon::{Daemon, output, script};
+use crate::daemon::{Daemon, output, script};
 
 /// A running server, managed by `tests/scripts/postgres.sh`.
 #[derive(Debug)]
