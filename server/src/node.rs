@@ -188,7 +188,7 @@ impl Node {
 
         let process = process::Process::new(&config.log.filter, identity);
         let door = access::door_of(config, &control_handle, background).await?;
-        let (health, routes) = gateway::routes(&data, &control_handle, &door, store, process).await;
+        let (health, routes) = gateway::routes(&data, &control_handle, store, process).await;
         let origins = config.origins().map_err(|error| settings(&error))?;
         let front = Front::new(data.gateway.clone(), door, routes, origins);
         let closing = stop.child_token();

@@ -139,7 +139,6 @@ pub(super) async fn accept_until(
 pub(super) async fn routes(
     data: &DataHandle,
     control: &ControlHandle,
-    door: &Door,
     store: &Arc<SqlStore>,
     process: Process,
 ) -> (HealthReporter, Routes) {

@@ -20,7 +20,7 @@ use crate::{
     Handle,
     machine::{
         DEFAULT_SYSTEM,
-        schedules::{Schedule as Stored, Spec},
+        schedules::{Spec},
     },
     schedules,
 };
