@@ -5,13 +5,13 @@ use callboard_proto::{
         DeadLetter, ListDeadLettersRequest, RetryDeadLetterRequest,
         dead_letters_service_client::DeadLettersServiceClient,
     },
-    host::v1::{Broadcast, TurnResult, Workflow, host_frame, turn_result},
+    host::v1::{Broadcast, NextCall, workflow::Next, TurnResult, Workflow, host_frame, turn_result},
     types::v1::{Deliver, Durability, Kind},
 };
 use callboard_tests::{
     local::{
         Definition,
-        caller::{call, json},
+        caller::{actor, call, json},
         host::definition,
     },
     mesh::Mesh,
@@ -136,4 +136,28 @@ async fn a_message_for_too_many_shards_becomes_a_letter_and_is_said_once_when_fe
     // A shard delivers messages in order, so any duplicate of the retried message would arrive before this one.
     publish(&mesh, 1, news("10")).await.expect("said");
     totals(&mesh, "Journal", &["Journal".to_owned()], 17).await;
+}
+
+#[tokio::test]
+async fn a_subscriber_that_forwards_to_another_node_does_not_block_later_messages() {
+    let mesh = Mesh::start(2).await;
+    hosts(&mesh, 2, &definition("Counter", Durability::Durable, &["add", "total?"])).await;
+    let targets = [mesh.key_on("Counter", 1, 0), mesh.key_on("Counter", 2, 0)];
+    let mut relay = hearer("Relay", Durability::Durable, Deliver::Every);
+    relay.kind = Kind::Named.into();
+    for node in 1..=2 {
+        let targets = targets.clone();
+        mesh.host(node, relay.clone()).await.serve(move |_, state| {
+            // Alternates between the counters, so that one of them is on the other node.
+            let count: usize = state.map_or(0, |state| state.parse().expect("a number"));
+            let target = Some(actor("Counter", &targets[count % 2]));
+            let next = Next::Forward(NextCall { target, action: "add".to_owned() });
+            let workflow = Workflow { next: Some(next), ..Workflow::default() };
+            ("0".to_owned(), Some((count + 1).to_string()), Some(workflow))
+        });
+    }
+    for _ in 0..4 {
+        publish(&mesh, 1, news("1")).await.expect("published");
+    }
+    totals(&mesh, "Counter", &targets, 2).await;
 }
