@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::{
     cli::RunArgs,
     driver::{
-        process::{Node, Peer},
+        process::{ChildProcess, Node},
         rows::GROUPS,
         table::Table,
     },
@@ -100,7 +100,7 @@ struct Bench {
 }
 
 /// The result of a load, with the node's CPU cost.
-struct Measured {
+struct LoadResult {
     report: Report,
     /// The node's CPU time per call during the measurement, in microseconds.
     node_us: Option<f64>,
@@ -124,7 +124,7 @@ pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Error> {
     let bench = Bench::new(args)?;
     let mut table = Table::default();
     for group in groups {
-        measure::complain(format_args!("measuring: {}", group.rows.join(", ")));
+        measure::print_stderr(format_args!("measuring: {}", group.rows.join(", ")));
         let measured = tokio::select! {
             measured = group.measure(&bench, &wanted) => measured,
             _ = tokio::signal::ctrl_c() => Err(Error::failed("interrupted")),
@@ -174,13 +174,13 @@ impl Bench {
     }
 
     /// Starts a node on a data directory, and waits until it is ready and a bench host has registered.
-    async fn stage(&self, data: &Path) -> Result<Stage, Error> {
+    async fn fixture(&self, data: &Path) -> Result<Fixture, Error> {
         let node = Node::start(&self.node_bin, data).await?;
         let host = self.host(node.address()).await?;
-        Ok(Stage { node, host })
+        Ok(Fixture { node, host })
     }
 
-    async fn host(&self, server: &str) -> Result<Peer, Error> {
+    async fn host(&self, server: &str) -> Result<ChildProcess, Error> {
         self.host_with(server, []).await
     }
 
@@ -189,10 +189,10 @@ impl Bench {
         &self,
         server: &'a str,
         more: impl IntoIterator<Item = &'a str>,
-    ) -> Result<Peer, Error> {
+    ) -> Result<ChildProcess, Error> {
         let mut arguments = vec!["host", "--until-stdin-closes", "--server", server];
         arguments.extend(more);
-        let mut host = Peer::start(&self.exe, &arguments)?;
+        let mut host = ChildProcess::start(&self.exe, &arguments)?;
         host.wait_for(Duration::from_secs(10), |event| match event {
             Event::Registered => Some(()),
             _ => None,
@@ -202,9 +202,9 @@ impl Bench {
     }
 
     /// Starts one of this binary's servers and returns it with its address.
-    async fn server(&self, subcommand: &[&str]) -> Result<(Peer, String), Error> {
+    async fn server(&self, subcommand: &[&str]) -> Result<(ChildProcess, String), Error> {
         let arguments = [subcommand, &["--until-stdin-closes"]].concat();
-        let mut server = Peer::start(&self.exe, &arguments)?;
+        let mut server = ChildProcess::start(&self.exe, &arguments)?;
         let address = server
             .wait_for(Duration::from_secs(10), |event| match event {
                 Event::Listening { address } => Some(address),
@@ -237,7 +237,12 @@ impl Bench {
     }
 
     /// Runs a load generator against a server, and records a node's CPU time during the measurement.
-    async fn load(&self, server: &str, node: Option<&Node>, line: &str) -> Result<Measured, Error> {
+    async fn load(
+        &self,
+        server: &str,
+        node: Option<&Node>,
+        line: &str,
+    ) -> Result<LoadResult, Error> {
         match node {
             Some(node) => self.load_with(server, Some(&|| node.cpu()), line).await,
             None => self.load_with(server, None, line).await,
@@ -250,22 +255,22 @@ impl Bench {
         server: &str,
         watched: Option<&dyn Fn() -> Result<Duration, Error>>,
         line: &str,
-    ) -> Result<Measured, Error> {
+    ) -> Result<LoadResult, Error> {
         let mut arguments = vec!["load", "--server", server];
         arguments.extend(line.split_whitespace());
-        let mut generator = Peer::start(&self.exe, &arguments)?;
-        let patience = Duration::from_secs(self.scale.durable + 600);
+        let mut generator = ChildProcess::start(&self.exe, &arguments)?;
+        let time_limit = Duration::from_secs(self.scale.durable + 600);
         let cpu = || watched.map(|cpu| cpu()).transpose();
         let before = generator
-            .wait_for(patience, |event| matches!(event, Event::Measuring).then_some(()))
+            .wait_for(time_limit, |event| matches!(event, Event::Measuring).then_some(()))
             .await
             .and_then(|()| cpu())?;
         let after = generator
-            .wait_for(patience, |event| matches!(event, Event::Measured).then_some(()))
+            .wait_for(time_limit, |event| matches!(event, Event::Measured).then_some(()))
             .await
             .and_then(|()| cpu())?;
         let report = generator
-            .wait_for(patience, |event| match event {
+            .wait_for(time_limit, |event| match event {
                 Event::Done(report) => Some(*report),
                 _ => None,
             })
@@ -279,23 +284,23 @@ impl Bench {
         }
         let spent = before.zip(after).map(|(before, after)| after - before);
         let node_us = spent.map(|cpu| cpu.as_secs_f64() * 1e6 / report.calls.max(1) as f64);
-        Ok(Measured { report, node_us })
+        Ok(LoadResult { report, node_us })
     }
 }
 
 /// A node with its bench host. Dropping this value kills both.
-struct Stage {
+struct Fixture {
     node: Node,
-    host: Peer,
+    host: ChildProcess,
 }
 
-impl Stage {
+impl Fixture {
     async fn stop(self) -> Result<(), Error> {
         self.host.stop().await?;
         self.node.stop().await
     }
 
-    async fn load(&self, bench: &Bench, line: &str) -> Result<Measured, Error> {
+    async fn load(&self, bench: &Bench, line: &str) -> Result<LoadResult, Error> {
         bench.load(self.node.address(), Some(&self.node), line).await
     }
 }

@@ -13,8 +13,8 @@
     reason = "these docs are only for developers of this binary"
 )]
 
+mod auth;
 mod cli;
-mod door;
 mod driver;
 mod echo;
 mod error;
@@ -40,7 +40,7 @@ pub fn main() -> ExitCode {
     match dispatch(Args::parse().command) {
         Ok(code) => code,
         Err(error) => {
-            measure::complain(&error);
+            measure::print_stderr(&error);
             ExitCode::FAILURE
         }
     }

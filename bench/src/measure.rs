@@ -182,7 +182,7 @@ pub(crate) fn print(text: &str) -> Result<(), Error> {
 }
 
 /// Prints a line to standard error, ignoring write errors.
-pub(crate) fn complain(text: impl Display) {
+pub(crate) fn print_stderr(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 

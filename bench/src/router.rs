@@ -122,7 +122,10 @@ impl GatewayService for Edge {
         let (replies, mut messages) = mpsc::channel(1);
         let call = StreamCall { stream_id: 0, call: Some(request.into_inner()) };
         let input = Input::Calls(Arc::new(replies), vec![call]);
-        self.inbox.send(input).await.map_err(|_| Status::unavailable("the router is shutting down"))?;
+        self.inbox
+            .send(input)
+            .await
+            .map_err(|_| Status::unavailable("the router is shutting down"))?;
         let outcome = match messages.recv().await {
             Some(message) => message?.replies.into_iter().next().and_then(|r| r.outcome),
             None => None,

@@ -6,7 +6,7 @@ mod producers;
 
 use std::time::Duration;
 
-use callboard_statestore::{Claimed, ShardClaim, StateStore, Verdict};
+use callboard_statestore::{ClaimResult, CommitResult, ShardClaim, StateStore};
 use callboard_statestore_sql::{SqlStore, SqliteOptions};
 use callboard_types::{Epoch, NodeId, ShardId, limits};
 
@@ -45,10 +45,11 @@ pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
         }
         let batch = producers.batch(args.concurrency);
         let actors = batch.actors.len();
-        let verdicts = store.commit(batch).await?;
-        if verdicts.len() != actors || verdicts.iter().any(|verdict| *verdict != Verdict::Committed)
+        let results = store.commit(batch).await?;
+        if results.len() != actors
+            || results.iter().any(|result| *result != CommitResult::Committed)
         {
-            return Err(Error::failed(format!("a commit was rejected: {verdicts:?}")));
+            return Err(Error::failed(format!("a commit was rejected: {results:?}")));
         }
         let ended = measure::now();
         for _ in 0..args.concurrency {
@@ -69,7 +70,7 @@ async fn claim_shards(store: &SqlStore) -> Result<(), Error> {
         })
         .collect();
     let claimed = store.claim(&claims).await?;
-    if claimed.iter().all(|claim| matches!(claim, Claimed::Held { .. })) {
+    if claimed.iter().all(|claim| matches!(claim, ClaimResult::Held { .. })) {
         return Ok(());
     }
     Err(Error::failed(format!("a shard claim was rejected: {claimed:?}")))

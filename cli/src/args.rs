@@ -7,7 +7,7 @@ use clap::{ArgAction, Args};
 use crate::{
     connection::Connection,
     failure::Failure,
-    output::{Color, Format, Printer, Talk},
+    output::{Color, Format, Printer, Reporter},
     security::Security,
 };
 
@@ -78,7 +78,7 @@ pub(crate) struct Global {
 impl Global {
     /// Connects to the chosen node.
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
-        self.talk().detail(&format!("connecting to {}", self.server));
+        self.reporter().detail(&format!("connecting to {}", self.server));
         Connection::open(self.security.route(&self.server)?, self.timeout).await
     }
 
@@ -88,7 +88,7 @@ impl Global {
     }
 
     /// Returns a reporter that writes to stderr at the chosen verbosity.
-    pub(crate) fn talk(&self) -> Talk {
-        Talk { level: if self.quiet { -1 } else { i16::from(self.verbose) } }
+    pub(crate) fn reporter(&self) -> Reporter {
+        Reporter { level: if self.quiet { -1 } else { i16::from(self.verbose) } }
     }
 }

@@ -37,7 +37,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the client keeps waiting after a call's deadline, so that the server's more detailed deadline error arrives
 /// first. For the same reason the client sends no grpc-timeout header, which tonic would also enforce locally.
-const ANSWER_GRACE: Duration = Duration::from_millis(500);
+const REPLY_GRACE: Duration = Duration::from_millis(500);
 
 /// The delay before a call is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -46,7 +46,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 * 1024 * 1024;
 
 /// A gRPC channel that adds the user's token to every call.
-pub(crate) type Line = InterceptedService<Channel, Bearer>;
+pub(crate) type AuthChannel = InterceptedService<Channel, Bearer>;
 
 /// An interceptor that adds the `authorization` header, if there is a token.
 #[derive(Clone)]
@@ -63,7 +63,7 @@ impl Interceptor for Bearer {
 
 /// A connection to a node, open for the duration of the command.
 pub(crate) struct Connection {
-    line: Line,
+    channel: AuthChannel,
     route: Route,
     timeout: Duration,
 }
@@ -88,11 +88,11 @@ impl Connection {
         let channel =
             endpoint.connect().await.map_err(|error| unreachable(address, has_tls, &error))?;
         let line = InterceptedService::new(channel, Bearer(route.bearer.clone()));
-        Ok(Self { line, route, timeout })
+        Ok(Self { channel: line, route, timeout })
     }
 
     /// Connects to another node of the same cluster, with this connection's TLS settings and credentials.
-    pub(crate) async fn to(&self, address: &str) -> Result<Self, Failure> {
+    pub(crate) async fn connect_to(&self, address: &str) -> Result<Self, Failure> {
         let route = Route { address: address.to_owned(), ..self.route.clone() };
         Self::open(route, self.timeout).await
     }
@@ -103,89 +103,92 @@ impl Connection {
     }
 
     /// Returns the underlying channel, for calls that have no generated client.
-    pub(crate) fn line(&self) -> Line {
-        self.line.clone()
+    pub(crate) fn channel(&self) -> AuthChannel {
+        self.channel.clone()
     }
 
     /// Returns a client for calling actors.
-    pub(crate) fn gateway(&self) -> GatewayServiceClient<Line> {
-        GatewayServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn gateway(&self) -> GatewayServiceClient<AuthChannel> {
+        GatewayServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for inspecting and managing actors.
-    pub(crate) fn actors(&self) -> ActorsServiceClient<Line> {
-        ActorsServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn actors(&self) -> ActorsServiceClient<AuthChannel> {
+        ActorsServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for turn statistics, failures and live traces.
-    pub(crate) fn insight(&self) -> InsightServiceClient<Line> {
-        InsightServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn insight(&self) -> InsightServiceClient<AuthChannel> {
+        InsightServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for export, import and purge.
-    pub(crate) fn data(&self) -> DataServiceClient<Line> {
-        DataServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn data(&self) -> DataServiceClient<AuthChannel> {
+        DataServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for full backups.
-    pub(crate) fn backups(&self) -> BackupServiceClient<Line> {
-        BackupServiceClient::new(self.line.clone())
+    pub(crate) fn backups(&self) -> BackupServiceClient<AuthChannel> {
+        BackupServiceClient::new(self.channel.clone())
     }
 
     /// Returns a client for dead letters.
-    pub(crate) fn dead_letters(&self) -> DeadLettersServiceClient<Line> {
-        DeadLettersServiceClient::new(self.line.clone())
+    pub(crate) fn dead_letters(&self) -> DeadLettersServiceClient<AuthChannel> {
+        DeadLettersServiceClient::new(self.channel.clone())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for registered actor types.
-    pub(crate) fn types(&self) -> ActorTypesServiceClient<Line> {
-        ActorTypesServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn types(&self) -> ActorTypesServiceClient<AuthChannel> {
+        ActorTypesServiceClient::new(self.channel.clone())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for schedules.
-    pub(crate) fn schedules(&self) -> SchedulesServiceClient<Line> {
-        SchedulesServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn schedules(&self) -> SchedulesServiceClient<AuthChannel> {
+        SchedulesServiceClient::new(self.channel.clone())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for systems.
-    pub(crate) fn systems(&self) -> SystemsServiceClient<Line> {
-        SystemsServiceClient::new(self.line.clone())
+    pub(crate) fn systems(&self) -> SystemsServiceClient<AuthChannel> {
+        SystemsServiceClient::new(self.channel.clone())
     }
 
     /// Returns a client for API keys and access rules.
-    pub(crate) fn access(&self) -> AccessServiceClient<Line> {
-        AccessServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn access(&self) -> AccessServiceClient<AuthChannel> {
+        AccessServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for quotas.
-    pub(crate) fn quotas(&self) -> QuotasServiceClient<Line> {
-        QuotasServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn quotas(&self) -> QuotasServiceClient<AuthChannel> {
+        QuotasServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for compatibility policies and rollouts.
-    pub(crate) fn evolution(&self) -> EvolutionServiceClient<Line> {
-        EvolutionServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn evolution(&self) -> EvolutionServiceClient<AuthChannel> {
+        EvolutionServiceClient::new(self.channel.clone())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for inspecting connected hosts.
-    pub(crate) fn hosts(&self) -> HostsServiceClient<Line> {
-        HostsServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn hosts(&self) -> HostsServiceClient<AuthChannel> {
+        HostsServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for cluster management.
-    pub(crate) fn cluster(&self) -> ClusterServiceClient<Line> {
-        ClusterServiceClient::new(self.line.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
+    pub(crate) fn cluster(&self) -> ClusterServiceClient<AuthChannel> {
+        ClusterServiceClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Returns a client for the connected node's own process.
-    pub(crate) fn node(&self) -> NodeServiceClient<Line> {
-        NodeServiceClient::new(self.line.clone())
+    pub(crate) fn node(&self) -> NodeServiceClient<AuthChannel> {
+        NodeServiceClient::new(self.channel.clone())
     }
 
     /// Returns a client for gRPC health checks.
-    pub(crate) fn health(&self) -> HealthClient<Line> {
-        HealthClient::new(self.line.clone())
+    pub(crate) fn health(&self) -> HealthClient<AuthChannel> {
+        HealthClient::new(self.channel.clone())
     }
 
     /// Runs an operation of several requests under the `--timeout` limit. On a timeout, `otherwise` is appended to the
@@ -205,11 +208,11 @@ impl Connection {
     }
 
     /// Waits for the reply to a call, for at most `--timeout` plus a short grace period.
-    pub(crate) async fn answer<T>(
+    pub(crate) async fn call<T>(
         &self,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
-        match tokio::time::timeout(self.timeout + ANSWER_GRACE, call).await {
+        match tokio::time::timeout(self.timeout + REPLY_GRACE, call).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(self.explain(status)),
             Err(_) => Err(Failure::new(
@@ -229,17 +232,17 @@ impl Connection {
     /// Fails if the system does not exist. Otherwise a misspelt name would give an empty result that looks healthy.
     pub(crate) async fn check_system(&self, system: &str) -> Result<(), Failure> {
         let request = ListActorTypesRequest { system: system.to_owned() };
-        self.answer(self.types().list_actor_types(request)).await.map(drop)
+        self.call(self.types().list_actor_types(request)).await.map(drop)
     }
 
     /// Makes an idempotent call, and retries it until `--timeout` while the node is unavailable or overloaded.
-    pub(crate) async fn answer_retrying<T>(
+    pub(crate) async fn call_with_retry<T>(
         &self,
         call: impl AsyncFn() -> Result<Response<T>, Status>,
     ) -> Result<T, Failure> {
         let begun = tokio::time::Instant::now();
         loop {
-            match self.answer(call()).await {
+            match self.call(call()).await {
                 Err(failure)
                     if failure.exit() == Exit::Unavailable && begun.elapsed() < self.timeout =>
                 {

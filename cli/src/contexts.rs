@@ -12,7 +12,7 @@ use std::{
 use clap::{ArgMatches, parser::ValueSource};
 use serde::{Deserialize, Serialize};
 
-use crate::{args::Global, failure::Failure, output::Format, security::Saved};
+use crate::{args::Global, failure::Failure, output::Format, security::SavedSecurity};
 
 /// The maximum file size, enough for a few thousand contexts.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -38,7 +38,7 @@ pub(crate) struct Context {
     pub(crate) system: Option<String>,
     /// The TLS settings and credentials.
     #[serde(flatten)]
-    pub(crate) security: Saved,
+    pub(crate) security: SavedSecurity,
 }
 
 // === impl Contexts ===
@@ -46,7 +46,7 @@ pub(crate) struct Context {
 impl Contexts {
     /// Reads the user's contexts file. Returns no contexts if the file does not exist.
     pub(crate) fn load() -> Result<Self, Failure> {
-        let Some(path) = place() else {
+        let Some(path) = file_path() else {
             return Ok(Self::default());
         };
         let wrong = |error: &dyn std::fmt::Display| {
@@ -65,10 +65,8 @@ impl Contexts {
 
     /// Writes the user's contexts file atomically.
     pub(crate) fn save(&self) -> Result<(), Failure> {
-        let path = place().ok_or_else(|| {
-            Failure::usage(
-                "cannot save contexts: neither XDG_CONFIG_HOME nor HOME is set",
-            )
+        let path = file_path().ok_or_else(|| {
+            Failure::usage("cannot save contexts: neither XDG_CONFIG_HOME nor HOME is set")
         })?;
         let text = toml::to_string(self).map_err(io::Error::other)?;
         let folder = path.parent().unwrap_or(Path::new("."));
@@ -90,7 +88,7 @@ impl Contexts {
     }
 }
 
-fn place() -> Option<PathBuf> {
+fn file_path() -> Option<PathBuf> {
     let folder =
         |name: &str| env::var_os(name).filter(|folder| !folder.is_empty()).map(PathBuf::from);
     let base = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")))?;
@@ -98,7 +96,7 @@ fn place() -> Option<PathBuf> {
 }
 
 /// Returns true if the user set the flag on the command line or in the environment.
-fn is_said(matches: &ArgMatches, flag: &str) -> bool {
+fn is_set(matches: &ArgMatches, flag: &str) -> bool {
     matches!(matches.value_source(flag), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
 }
 
@@ -108,7 +106,7 @@ fn is_said(matches: &ArgMatches, flag: &str) -> bool {
 /// another node. If the user names a context, its settings take precedence over environment variables.
 pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
     let is_named = !global.context.is_empty();
-    if !is_named && is_said(matches, "server") {
+    if !is_named && is_set(matches, "server") {
         return Ok(());
     }
     let contexts = Contexts::load()?;
@@ -118,7 +116,7 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
     }
     let context = contexts.find(name)?;
     let is_typed = |flag: &str| matches.value_source(flag) == Some(ValueSource::CommandLine);
-    let stays = |flag: &str| if is_named { is_typed(flag) } else { is_said(matches, flag) };
+    let stays = |flag: &str| if is_named { is_typed(flag) } else { is_set(matches, flag) };
     if !stays("server") {
         global.server.clone_from(&context.server);
     }
@@ -126,7 +124,8 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
         global.system.clone_from(system);
     }
     global.security.fill(&context.security, stays);
-    let borrows_token = context.security.shows().is_empty() && global.security.has_token();
+    let borrows_token =
+        context.security.credential_kinds().is_empty() && global.security.has_token();
     if is_named && borrows_token && !is_typed("token") {
         guard_exported_token(global, is_typed("context"));
     }
@@ -153,7 +152,7 @@ fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     };
     // With JSON output, scripts parse stderr as one error document if the command fails, so print no warning.
     if !matches!(global.output, Format::Json | Format::Jsonl) {
-        global.talk().warn(&format!("the context {:?} has no key, and {what}", global.context));
+        global.reporter().warn(&format!("the context {:?} has no key, and {what}", global.context));
     }
 }
 

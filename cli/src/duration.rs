@@ -36,9 +36,10 @@ pub(crate) fn interval(text: &str) -> Result<Interval, String> {
     if !units(text).any(|unit| months_of(unit).is_some()) {
         return parse(text).map(Interval::Fixed);
     }
-    let unclear =
-        || "months and years must be whole numbers and cannot be combined with other units, for example 1month \
-             or 1year 6months";
+    let unclear = || {
+        "months and years must be whole numbers and cannot be combined with other units, for example 1month \
+             or 1year 6months"
+    };
     let packed: String = text.split_whitespace().collect();
     let (mut rest, mut months) = (packed.as_str(), 0_u32);
     while !rest.is_empty() {

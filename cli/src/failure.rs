@@ -147,7 +147,7 @@ impl Failure {
     }
 
     /// Returns a value from the metadata of the server's error.
-    pub(crate) fn fact(&self, name: &str) -> Option<&str> {
+    pub(crate) fn metadata_value(&self, name: &str) -> Option<&str> {
         self.metadata.get(name).map(String::as_str)
     }
 
@@ -159,8 +159,10 @@ impl Failure {
     /// Writes the failure to stderr, as one line of JSON if the output format is JSON and as text otherwise.
     pub(crate) fn report(&self, format: Format, color: bool) {
         match format {
-            Format::Table | Format::Name => output::say_escaped(&self.text(color)),
-            Format::Json | Format::Jsonl => output::say_escaped(&visible_json(&self.json())),
+            Format::Table | Format::Name => output::print_stderr_escaped(&self.text(color)),
+            Format::Json | Format::Jsonl => {
+                output::print_stderr_escaped(&visible_json(&self.json()))
+            }
         }
     }
 
@@ -336,20 +338,22 @@ fn code_name(code: Code) -> &'static str {
 fn advice_for(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "UNKNOWN_SYSTEM" => "list the systems with `callboard systems list`",
-        "UNKNOWN_TYPE" => "list the registered types with `callboard types list`, or start a host for this type",
+        "UNKNOWN_TYPE" => {
+            "list the registered types with `callboard types list`, or start a host for this type"
+        }
         "UNKNOWN_SCHEDULE" => "list the schedules with `callboard schedule list`",
         "UNKNOWN_ACCESS" => {
             "list keys with `callboard keys list` and rules with `callboard access rules`"
         }
-        "SYSTEM_OVER_QUOTA" => {
-            "wait and retry; `callboard quotas list` shows the current usage"
-        }
+        "SYSTEM_OVER_QUOTA" => "wait and retry; `callboard quotas list` shows the current usage",
         "UNKNOWN_QUOTA" => "list the quotas with `callboard quotas list`",
         "UNKNOWN_ACTION" => "list the type's actions with `callboard types describe TYPE`",
         "NO_HOST" => "start a host for the type; `callboard hosts list` shows the connected hosts",
         "MAILBOX_FULL" => "wait and retry, or call this actor less often",
         "REQUEST_ID_REUSED" => "use a different --key, or repeat the original call exactly",
-        "REQUEST_EXPIRED" => "read the actor's state to check whether the call ran, then use a new --key",
+        "REQUEST_EXPIRED" => {
+            "read the actor's state to check whether the call ran, then use a new --key"
+        }
         "DEADLINE_EXCEEDED" => "increase --timeout",
         "INIT_FAILED" => "the actor's init action failed; check the host's log",
         "TURN_CRASHED_HOST" => "the action crashes or blocks its host; check the host's log",

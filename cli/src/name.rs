@@ -32,12 +32,15 @@ fn needs_encoding(name: &str) -> bool {
 
 fn encoded(name: &str) -> String {
     let mut text = String::from('%');
-    for letter in name.chars() {
-        match is_hidden(letter) || letter == '%' {
+    for character in name.chars() {
+        match is_hidden(character) || character == '%' {
             true => {
-                text.extend(utf8_percent_encode(letter.encode_utf8(&mut [0; 4]), NON_ALPHANUMERIC));
+                text.extend(utf8_percent_encode(
+                    character.encode_utf8(&mut [0; 4]),
+                    NON_ALPHANUMERIC,
+                ));
             }
-            false => text.push(letter),
+            false => text.push(character),
         }
     }
     text

@@ -15,7 +15,7 @@ pub(crate) fn check_free(path: &Path) -> Result<(), Failure> {
 }
 
 /// Returns the directory that contains `path`.
-pub(crate) fn folder(path: &Path) -> &Path {
+pub(crate) fn parent_dir(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
@@ -23,7 +23,8 @@ pub(crate) fn folder(path: &Path) -> &Path {
 pub(crate) fn finish(part: &Path, path: &Path) -> Result<(), Failure> {
     check_free(path)?;
     let sync = |path: &Path| File::open(path)?.sync_all();
-    let done = sync(part).and_then(|()| fs::rename(part, path)).and_then(|()| sync(folder(path)));
+    let done =
+        sync(part).and_then(|()| fs::rename(part, path)).and_then(|()| sync(parent_dir(path)));
     done.map_err(|error| unwritable(path, &error))
 }
 

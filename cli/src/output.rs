@@ -63,7 +63,7 @@ impl Color {
 }
 
 /// A value that a command can print in every output format.
-pub(crate) trait Noun: Serialize {
+pub(crate) trait Printable: Serialize {
     /// The `kind` of its JSON document.
     const KIND: &'static str;
     /// The column headings in table output.
@@ -142,7 +142,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints one value.
-    pub(crate) fn one<T: Noun>(&mut self, item: &T) -> io::Result<()> {
+    pub(crate) fn one<T: Printable>(&mut self, item: &T) -> io::Result<()> {
         match self.format {
             Format::Table => item.describe(&mut self.out)?,
             Format::Json => self.document(T::KIND, item, true)?,
@@ -153,9 +153,11 @@ impl<W: Write> Printer<W> {
     }
 
     /// Prints a list. `truncated` means that more items exist than `items` contains.
-    pub(crate) fn list<T: Noun>(&mut self, items: &[T], truncated: bool) -> io::Result<()> {
+    pub(crate) fn list<T: Printable>(&mut self, items: &[T], truncated: bool) -> io::Result<()> {
         match self.format {
-            Format::Table => columns(&mut self.out, T::COLUMNS, items.iter().map(Noun::cells))?,
+            Format::Table => {
+                columns(&mut self.out, T::COLUMNS, items.iter().map(Printable::cells))?
+            }
             Format::Json => {
                 let list = List { items, truncated };
                 self.document(&format!("{}List", T::KIND), &list, true)?;
@@ -181,7 +183,7 @@ impl<W: Write> Printer<W> {
         self.out.0.write_all(b"\x1b[H\x1b[2J")
     }
 
-    fn names(&mut self, item: &impl Noun) -> io::Result<()> {
+    fn names(&mut self, item: &impl Printable) -> io::Result<()> {
         item.names().iter().try_for_each(|it| writeln!(self.out, "{}", name::encode(it)))
     }
 
@@ -217,14 +219,14 @@ struct List<'a, T> {
 
 /// Prints status messages for the user on stderr.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Talk {
+pub(crate) struct Reporter {
     /// The verbosity: -1 prints only errors, 0 adds results and hints, and 1 or more adds progress details.
     pub(crate) level: i16,
 }
 
 // === impl Talk ===
 
-impl Talk {
+impl Reporter {
     /// Prints a one-line status message, unless `-q` is set.
     pub(crate) fn note(self, text: &str) {
         self.paragraph(&visible(text));
@@ -233,7 +235,7 @@ impl Talk {
     /// Like [`note`](Self::note), for several lines. The text must not contain line breaks from other users.
     pub(crate) fn paragraph(self, text: &str) {
         if self.level >= 0 {
-            say(text);
+            print_stderr(text);
         }
     }
 
@@ -243,7 +245,7 @@ impl Talk {
     }
 
     /// Warns that the result lacks the data of nodes that did not respond.
-    pub(crate) fn silent_nodes(self, nodes: &[u64]) {
+    pub(crate) fn warn_unresponsive_nodes(self, nodes: &[u64]) {
         for node in nodes {
             self.warn(&format!("node {node} did not respond; its data is missing from the result"));
         }
@@ -252,18 +254,18 @@ impl Talk {
     /// Prints a progress detail if `-v` is set.
     pub(crate) fn detail(self, text: &str) {
         if self.level >= 1 {
-            say(&visible(text));
+            print_stderr(&visible(text));
         }
     }
 }
 
 /// Writes lines to stderr, with control characters escaped.
-pub(crate) fn say(text: &str) {
-    say_escaped(&visible_lines(text));
+pub(crate) fn print_stderr(text: &str) {
+    print_stderr_escaped(&visible_lines(text));
 }
 
 /// Writes already escaped text, which may contain colour codes, to stderr. Ignores write errors.
-pub(crate) fn say_escaped(text: &str) {
+pub(crate) fn print_stderr_escaped(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 

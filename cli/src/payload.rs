@@ -22,27 +22,30 @@ pub(crate) fn argument(data: Option<&str>) -> Result<Option<Json>, Failure> {
         ("-", _) => {
             let mut bytes = Vec::new();
             io::stdin().read_to_end(&mut bytes)?;
-            saved("stdin", bytes)?
+            parse_file("stdin", bytes)?
         }
         (_, Some(path)) => {
             let bytes = std::fs::read(path);
-            saved(
+            parse_file(
                 path,
                 bytes.map_err(|error| Failure::usage(format!("cannot read {path}: {error}")))?,
             )?
         }
-        (data, None) => typed(data)?,
+        (data, None) => parse_inline(data)?,
     };
     let bytes = json.to_string().len();
     if bytes > SENT_BYTES_MAX {
-        let text = format!("the JSON is {bytes} bytes, which exceeds the limit of {SENT_BYTES_MAX}");
-        return Err(Failure::usage(text).advice("store large data elsewhere and send a reference to it"));
+        let text =
+            format!("the JSON is {bytes} bytes, which exceeds the limit of {SENT_BYTES_MAX}");
+        return Err(
+            Failure::usage(text).advice("store large data elsewhere and send a reference to it")
+        );
     }
     Ok(Some(json))
 }
 
 /// Parses JSON that was read from a file or stdin. `place` names the source in errors.
-fn saved(place: &str, bytes: Vec<u8>) -> Result<Json, Failure> {
+fn parse_file(place: &str, bytes: Vec<u8>) -> Result<Json, Failure> {
     let text = text::decode(bytes)
         .map_err(|error| Failure::usage(format!("{place} is not UTF-8 text: {error}")))?;
     if text.trim().is_empty() {
@@ -52,7 +55,7 @@ fn saved(place: &str, bytes: Vec<u8>) -> Result<Json, Failure> {
 }
 
 /// Parses JSON that was given on the command line.
-pub(crate) fn typed(text: &str) -> Result<Json, Failure> {
+pub(crate) fn parse_inline(text: &str) -> Result<Json, Failure> {
     Json::parse(text).map_err(|error| {
         Failure::usage(format!("the argument is not JSON: {error}"))
             .advice(r#"quote it for the shell, as in -d '{"amount": 1}'"#)
@@ -71,24 +74,24 @@ pub(crate) fn from_value(value: prost_types::Value) -> Json {
 }
 
 /// Returns the payload's media type, without parameters such as the state version.
-fn kind(payload: &Payload) -> String {
+fn media_type(payload: &Payload) -> String {
     let named = payload.content_type.split(';').next().unwrap_or_default();
     named.trim().to_ascii_lowercase()
 }
 
 /// Returns true if the payload's content type is JSON.
 pub(crate) fn is_json(payload: &Payload) -> bool {
-    payload.content_type == JSON || kind(payload) == JSON
+    payload.content_type == JSON || media_type(payload) == JSON
 }
 
 /// Returns true if decoding the payload requires the actor type's protobuf descriptors.
 pub(crate) fn needs_descriptors(payload: &Payload) -> bool {
-    kind(payload) == "application/protobuf"
+    media_type(payload) == "application/protobuf"
 }
 
 /// Converts a payload to JSON for display. A payload that cannot be decoded is shown as base64 with its content type.
-pub(crate) fn readable(payload: &Payload, descriptor_set: &[u8]) -> Json {
-    let read = match kind(payload).as_str() {
+pub(crate) fn to_display_json(payload: &Payload, descriptor_set: &[u8]) -> Json {
+    let read = match media_type(payload).as_str() {
         "" => Some(Json::Null),
         JSON => std::str::from_utf8(&payload.data).ok().and_then(|text| Json::parse(text).ok()),
         "application/protobuf" => from_protobuf(payload, descriptor_set),
@@ -147,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_that_nobody_can_read_is_shown_as_base64() {
+    fn an_undecodable_payload_is_shown_as_base64() {
         let payload = Payload {
             content_type: "application/octet-stream".into(),
             type_url: String::new(),
             data: vec![0xff, 0x00].into(),
         };
-        let shown = readable(&payload, &[]).to_string();
+        let shown = to_display_json(&payload, &[]).to_string();
         assert_eq!(
             shown,
             r#"{"contentType":"application/octet-stream","data":"/wA=","typeUrl":""}"#
@@ -167,7 +170,7 @@ mod tests {
             type_url: String::new(),
             data: b"12345678901234567.89".to_vec().into(),
         };
-        assert_eq!(readable(&payload, &[]).to_string(), "12345678901234567.89");
+        assert_eq!(to_display_json(&payload, &[]).to_string(), "12345678901234567.89");
     }
 
     #[test]
@@ -182,7 +185,7 @@ mod tests {
             })
             .into(),
         };
-        let read = readable(&payload, callboard_proto::FILE_DESCRIPTOR_SET).to_string();
+        let read = to_display_json(&payload, callboard_proto::FILE_DESCRIPTOR_SET).to_string();
         assert_eq!(read, r#"{"key":"","system":"s","type":"Counter"}"#);
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct Security {
 
 /// The TLS and authentication settings stored in a context.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Saved {
+pub(crate) struct SavedSecurity {
     /// The absolute path of the CA file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) ca: Option<String>,
@@ -125,9 +125,9 @@ impl fmt::Debug for Token {
 
 // === impl Saved ===
 
-impl Saved {
+impl SavedSecurity {
     /// Returns the kinds of credentials stored: "token", "certificate", both or neither.
-    pub(crate) fn shows(&self) -> Vec<&'static str> {
+    pub(crate) fn credential_kinds(&self) -> Vec<&'static str> {
         let ways = [("token", self.token.is_some()), ("certificate", self.cert.is_some())];
         ways.into_iter().filter(|(_, is_there)| *is_there).map(|(way, _)| way).collect()
     }
@@ -137,30 +137,35 @@ impl Saved {
 
 impl Security {
     /// Returns the settings to store in a context, with absolute paths.
-    pub(crate) fn saved(&self) -> Result<Saved, Failure> {
+    pub(crate) fn saved(&self) -> Result<SavedSecurity, Failure> {
         let path = |given: &Option<OsString>| {
             let Some(path) = given.as_ref().filter(|path| !path.is_empty()) else {
                 return Ok(None);
             };
             let path = std::path::absolute(path)?.into_os_string().into_string();
             path.map(Some).map_err(|path| {
-                Failure::usage(format!("cannot save the path {}: it is not valid UTF-8", path.display()))
+                Failure::usage(format!(
+                    "cannot save the path {}: it is not valid UTF-8",
+                    path.display()
+                ))
             })
         };
         let token = self.token.clone().filter(|token| !token.0.trim().is_empty());
         let (ca, cert) = (path(&self.ca)?, path(&self.cert)?);
-        Ok(Saved { ca, token, cert, cert_key: path(&self.cert_key)? })
+        Ok(SavedSecurity { ca, token, cert, cert_key: path(&self.cert_key)? })
     }
 
     /// Copies a context's settings, except for the flags for which `stays` returns true.
     ///
     /// The token, certificate and key are treated as a unit: if the user set any of them, none is copied.
-    pub(crate) fn fill(&mut self, saved: &Saved, stays: impl Fn(&str) -> bool) {
+    pub(crate) fn fill(&mut self, saved: &SavedSecurity, stays: impl Fn(&str) -> bool) {
         let path = |saved: &Option<String>| saved.as_ref().map(OsString::from);
         if saved.ca.is_some() && !stays("ca") {
             self.ca = path(&saved.ca);
         }
-        if !saved.shows().is_empty() && !["token", "cert", "cert_key"].into_iter().any(stays) {
+        if !saved.credential_kinds().is_empty()
+            && !["token", "cert", "cert_key"].into_iter().any(stays)
+        {
             self.token.clone_from(&saved.token);
             (self.cert, self.cert_key) = (path(&saved.cert), path(&saved.cert_key));
         }
@@ -179,11 +184,15 @@ impl Security {
     /// Returns the connection settings for `server`, which is `host:port`, `https://host:port` or `http://host:port`.
     pub(crate) fn route(&self, server: &str) -> Result<Route, Failure> {
         let own = std::env::var_os(format!("{ENV_PREFIX}LISTEN__TLS_CERT"));
-        self.route_beside(server, own.as_ref())
+        self.route_with_local_cert(server, own.as_ref())
     }
 
     /// Like [`route`](Self::route), with `own` as the certificate file of the node on this machine.
-    fn route_beside(&self, server: &str, own: Option<&OsString>) -> Result<Route, Failure> {
+    fn route_with_local_cert(
+        &self,
+        server: &str,
+        own: Option<&OsString>,
+    ) -> Result<Route, Failure> {
         let (scheme, address) = match server.trim().split_once("://") {
             Some((scheme, address)) => (Some(scheme.to_ascii_lowercase()), address),
             None => (None, server.trim()),
@@ -260,10 +269,11 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_reached_as_it_says_or_as_what_is_given_with_it_says() {
+    fn tls_follows_from_the_scheme_or_the_flags() {
         let own = OsString::from("own.pem");
         let tls = |server, ca| {
-            let route = security(ca, "").route_beside(server, Some(&own)).expect("a route");
+            let route =
+                security(ca, "").route_with_local_cert(server, Some(&own)).expect("a route");
             assert!(["a:1", "[::1]:1"].contains(&route.address.as_str()), "{route:?}");
             route.tls
         };
@@ -276,8 +286,8 @@ mod tests {
     }
 
     #[test]
-    fn a_token_goes_in_plain_text_only_where_somebody_said_so_or_nobody_hears_it() {
-        let route = |server, ca| security(ca, "key").route_beside(server, None);
+    fn a_token_is_sent_in_plain_text_only_with_http_scheme_or_on_loopback() {
+        let route = |server, ca| security(ca, "key").route_with_local_cert(server, None);
         for server in ["localhost:1", "127.0.0.1:1", "[::1]:1", "http://a:1", "https://a:1"] {
             assert!(route(server, "").expect(server).bearer.is_some());
         }

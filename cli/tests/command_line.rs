@@ -25,7 +25,7 @@ fn stderr(output: &Output) -> String {
 }
 
 /// Returns an address that refuses connections. The port stays bound, so no other process can take it.
-fn nobody() -> String {
+fn closed_address() -> String {
     static HELD: std::sync::OnceLock<tokio::net::TcpSocket> = std::sync::OnceLock::new();
     let held = HELD.get_or_init(|| {
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
@@ -65,7 +65,7 @@ fn a_missing_argument_file_is_named() {
 
 #[test]
 fn a_node_that_is_not_there_is_exit_code_4_and_says_what_to_do() {
-    let server = nobody();
+    let server = closed_address();
     let output = callboard(&["--server", &server, "actors", "list"]);
     assert_eq!(output.status.code(), Some(4));
     assert_eq!(stdout(&output), "", "stdout is for data only");
@@ -77,7 +77,7 @@ fn a_node_that_is_not_there_is_exit_code_4_and_says_what_to_do() {
 
 #[test]
 fn with_json_output_a_failure_is_one_json_line() {
-    let output = callboard(&["--server", &nobody(), "-o", "json", "actors", "list"]);
+    let output = callboard(&["--server", &closed_address(), "-o", "json", "actors", "list"]);
     let failure: Value = serde_json::from_slice(&output.stderr).expect("stderr is one document");
     assert_eq!(failure["apiVersion"], "callboard.io/cli/v1");
     assert_eq!(failure["kind"], "Error");
@@ -103,7 +103,7 @@ fn a_token_is_refused_where_others_could_read_it_and_never_printed() {
 
 #[test]
 fn the_server_may_come_from_the_environment() {
-    let server = nobody();
+    let server = closed_address();
     let output = Command::new(env!("CARGO_BIN_EXE_callboard"))
         .arg("health")
         .env("CALLBOARD_SERVER", &server)
@@ -113,10 +113,10 @@ fn the_server_may_come_from_the_environment() {
 }
 
 #[test]
-fn talk_is_not_coloured_where_nobody_sees_it() {
-    let output = callboard(&["--server", &nobody(), "health"]);
+fn stderr_is_not_coloured_without_a_terminal() {
+    let output = callboard(&["--server", &closed_address(), "health"]);
     assert!(!stderr(&output).contains('\u{1b}'));
-    let output = callboard(&["--server", &nobody(), "--color", "always", "health"]);
+    let output = callboard(&["--server", &closed_address(), "--color", "always", "health"]);
     assert!(stderr(&output).contains('\u{1b}'));
 }
 

@@ -21,16 +21,16 @@ use crate::{Context, Done, Error, Session, hello, session::message};
 
 /// Capacity of the queue of discovered node addresses. An address that does not fit is dropped; the nodes report it
 /// again later.
-const FOUND_MAX: usize = 64;
+const DISCOVERED_MAX: usize = 64;
 
 /// Delay before a broken session is reopened, in milliseconds.
-const AGAIN_MS: std::ops::Range<u64> = 10..100;
+const RECONNECT_DELAY_MS: std::ops::Range<u64> = 10..100;
 
 /// Time limit for draining all sessions during a graceful shutdown.
-const LEAVE_MAX: Duration = Duration::from_secs(25);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Time limit for a node to close its side of a finished session.
-const CLOSE_MAX: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A host's actor code, and the settings that it registers with the nodes.
 #[derive(Debug, Clone)]
@@ -58,7 +58,7 @@ impl<A: Fn(Turn, Context<'_>) -> Done + Send + Sync + 'static> Host<A> {
         let instance_id = uuid::Uuid::now_v7().to_string();
         let host = Arc::new(self);
         let (leaving, left) = watch::channel(false);
-        let (found, mut nodes) = mpsc::channel(FOUND_MAX);
+        let (found, mut nodes) = mpsc::channel(DISCOVERED_MAX);
         let mut new: Vec<String> = servers.split(',').map(str::to_owned).collect();
         let mut served = HashSet::new();
         let mut sessions = JoinSet::new();
@@ -71,13 +71,13 @@ impl<A: Fn(Turn, Context<'_>) -> Done + Send + Sync + 'static> Host<A> {
                     .http2_keep_alive_interval(Duration::from_secs(2))
                     .keep_alive_while_idle(true)
                     .keep_alive_timeout(Duration::from_secs(2));
-                let keeper = Keeper {
+                let task = SessionTask {
                     host: Arc::clone(&host),
                     instance_id: instance_id.clone(),
                     endpoint,
                     found: found.clone(),
                 };
-                sessions.spawn(keeper.keep(left.clone()));
+                sessions.spawn(task.run(left.clone()));
             }
             tokio::select! {
                 () = &mut leave => break,
@@ -88,21 +88,21 @@ impl<A: Fn(Turn, Context<'_>) -> Done + Send + Sync + 'static> Host<A> {
         let _ = leaving.send(true);
         let all = async { while sessions.join_next().await.is_some() {} };
         // The timeout keeps an unresponsive node from blocking shutdown.
-        let _ = timeout(LEAVE_MAX, all).await;
+        let _ = timeout(DRAIN_TIMEOUT, all).await;
         Ok(())
     }
 }
 
 /// Keeps a session with one node open, and reconnects when it breaks.
-struct Keeper<A> {
+struct SessionTask<A> {
     host: Arc<Host<A>>,
     instance_id: String,
     endpoint: Endpoint,
     found: mpsc::Sender<String>,
 }
 
-impl<A: Fn(Turn, Context<'_>) -> Done> Keeper<A> {
-    async fn keep(self, mut left: watch::Receiver<bool>) {
+impl<A: Fn(Turn, Context<'_>) -> Done> SessionTask<A> {
+    async fn run(self, mut left: watch::Receiver<bool>) {
         loop {
             let session = tokio::select! {
                 session = self.open() => session,
@@ -113,7 +113,7 @@ impl<A: Fn(Turn, Context<'_>) -> Done> Keeper<A> {
             {
                 return;
             }
-            let pause = rand::rng().random_range(AGAIN_MS);
+            let pause = rand::rng().random_range(RECONNECT_DELAY_MS);
             tokio::time::sleep(Duration::from_millis(pause)).await;
         }
     }
@@ -126,7 +126,7 @@ impl<A: Fn(Turn, Context<'_>) -> Done> Keeper<A> {
         let mut session = Session::open(client, hello).await?;
         let register = Register { register_id: 1, types: types.clone(), ..Register::default() };
         session.register(register).await?;
-        self.serve_also(std::mem::take(&mut session.welcome.nodes));
+        self.add_nodes(std::mem::take(&mut session.welcome.nodes));
         Ok(session)
     }
 
@@ -136,33 +136,33 @@ impl<A: Fn(Turn, Context<'_>) -> Done> Keeper<A> {
         mut session: Session,
         left: &mut watch::Receiver<bool>,
     ) -> Result<(), Error> {
-        let outbox = session.outbox();
+        let sender = session.sender();
         let leave = async {
             // The sender outlives the session, so waiting cannot fail.
             let _ = left.wait_for(|left| *left).await;
             let drain = Frame::Drain(Drain { permanent: false });
             // Sending fails only if the session has ended, which `serve` below reports.
-            let _ = outbox.send(message(vec![drain])).await;
+            let _ = sender.send(message(vec![drain])).await;
             std::future::pending::<Result<(), Error>>().await
         };
         let serve = async {
             loop {
                 match session.serve(&self.host.act).await? {
-                    NodeSays::Topology(topology) => self.serve_also(topology.nodes),
+                    NodeSays::Topology(topology) => self.add_nodes(topology.nodes),
                     NodeSays::Drained(_) => return Ok(()),
                     _ => {}
                 }
             }
         };
         tokio::select! { ended = serve => ended, never = leave => never }?;
-        drop(outbox);
+        drop(sender);
         session.finish();
         // The last results are still in flight. The node closes its side once it has received them.
-        let _ = timeout(CLOSE_MAX, async { while session.next().await.is_ok() {} }).await;
+        let _ = timeout(CLOSE_TIMEOUT, async { while session.next().await.is_ok() {} }).await;
         Ok(())
     }
 
-    fn serve_also(&self, nodes: Vec<NodeAddress>) {
+    fn add_nodes(&self, nodes: Vec<NodeAddress>) {
         for node in nodes {
             let _ = self.found.try_send(node.address);
         }

@@ -15,21 +15,21 @@ use crate::{Context, Done, Error, streams::Streams, turns};
 
 /// Capacity of the send buffer, in messages. One message holds the responses to all frames received before it was
 /// built.
-const OUTBOX_MESSAGES: usize = 16;
+const SEND_BUFFER_MESSAGES: usize = 16;
 
 /// The maximum number of received messages whose responses are batched together.
 const INBOX_MESSAGES_MAX: usize = 64;
 
 /// The size at which a batch of responses is split into several messages: half of a node's message size limit.
-const ANSWER_BYTES: usize = 2 << 20;
+const BATCH_BYTES: usize = 2 << 20;
 
 /// A bidirectional stream of frames with a node. Dropping it aborts the session without draining, like a crash.
 #[derive(Debug)]
 pub struct Session {
-    outbox: mpsc::Sender<ConnectRequest>,
+    sender: mpsc::Sender<ConnectRequest>,
     inbox: Streaming<ConnectResponse>,
     /// Frames that were received but not yet processed.
-    heard: IntoIter<NodeFrame>,
+    received: IntoIter<NodeFrame>,
     streams: Streams,
     /// The node's `Welcome` frame. Its node list is updated during each registration.
     pub welcome: Welcome,
@@ -67,9 +67,9 @@ impl Session {
         hello: Hello,
         token: Option<&str>,
     ) -> Result<Self, Error> {
-        let (outbox, requests) = mpsc::channel(OUTBOX_MESSAGES);
+        let (sender, requests) = mpsc::channel(SEND_BUFFER_MESSAGES);
         // Cannot fail: the channel is empty and its receiver is still alive.
-        let _ = outbox.try_send(message(vec![Frame::Hello(hello)]));
+        let _ = sender.try_send(message(vec![Frame::Hello(hello)]));
         let mut request = Request::new(ReceiverStream::new(requests));
         if let Some(token) = token {
             let value = format!("Bearer {token}").parse();
@@ -80,8 +80,8 @@ impl Session {
         }
         let inbox = client.connect(request).await.map_err(Box::new)?;
         let inbox = inbox.into_inner();
-        let (heard, welcome) = (Vec::new().into_iter(), Welcome::default());
-        let mut session = Self { outbox, inbox, heard, streams: Streams::default(), welcome };
+        let (received, welcome) = (Vec::new().into_iter(), Welcome::default());
+        let mut session = Self { sender, inbox, received, streams: Streams::default(), welcome };
         loop {
             if let NodeSays::Welcome(welcome) = session.next().await? {
                 session.welcome = welcome;
@@ -114,14 +114,14 @@ impl Session {
     /// Fails if the session has ended.
     pub async fn next(&mut self) -> Result<NodeSays, Error> {
         loop {
-            match self.heard.next() {
+            match self.received.next() {
                 Some(NodeFrame { frame: Some(NodeSays::Ping(ping)) }) => {
                     self.send(vec![Frame::Pong(Pong { nonce: ping.nonce })]).await?;
                 }
                 Some(NodeFrame { frame: Some(frame) }) => return Ok(frame),
                 // A frame from a newer protocol version.
                 Some(NodeFrame { frame: None }) => {}
-                None => self.heard = frames(self.inbox.message().await)?,
+                None => self.received = frames(self.inbox.message().await)?,
             }
         }
     }
@@ -131,7 +131,7 @@ impl Session {
     /// # Errors
     /// Fails if the session has ended.
     pub async fn send(&self, frames: Vec<Frame>) -> Result<(), Error> {
-        self.outbox.send(message(frames)).await.map_err(|_| Error::Closed)
+        self.sender.send(message(frames)).await.map_err(|_| Error::Closed)
     }
 
     /// Runs turns until the node sends a frame that is not about a turn or a ping, and returns that frame. The results
@@ -143,20 +143,20 @@ impl Session {
         &mut self,
         act: &impl Fn(Turn, Context<'_>) -> Done,
     ) -> Result<NodeSays, Error> {
-        let mut answer = Answer::default();
+        let mut batch = ResponseBatch::default();
         let mut messages = 0;
         loop {
-            let Some(frame) = self.heard.next() else {
+            let Some(frame) = self.received.next() else {
                 let more = match messages {
                     INBOX_MESSAGES_MAX => None,
                     _ => self.inbox.message().now_or_never(),
                 };
                 messages += 1;
                 if more.is_none() {
-                    answer.send(&self.outbox).await?;
+                    batch.send(&self.sender).await?;
                     messages = 0;
                 }
-                self.heard = frames(match more {
+                self.received = frames(match more {
                     Some(message) => message,
                     None => self.inbox.message().await,
                 })?;
@@ -164,53 +164,53 @@ impl Session {
             };
             match frame.frame {
                 Some(NodeSays::Run(run)) => {
-                    if let Some(turn) = turns::run(run, act, |end| answer.add(Frame::Result(end))) {
-                        self.streams.go_on(turn, |frame| answer.add(frame));
+                    if let Some(turn) = turns::run(run, act, |end| batch.add(Frame::Result(end))) {
+                        self.streams.send_pending(turn, |frame| batch.add(frame));
                     }
                 }
                 Some(NodeSays::Window(window)) => {
-                    self.streams.widen(window, |frame| answer.add(frame));
+                    self.streams.grow_window(window, |frame| batch.add(frame));
                 }
-                Some(NodeSays::Ping(ping)) => answer.add(Frame::Pong(Pong { nonce: ping.nonce })),
+                Some(NodeSays::Ping(ping)) => batch.add(Frame::Pong(Pong { nonce: ping.nonce })),
                 Some(NodeSays::Cancel(cancel)) => {
-                    self.streams.cancel(cancel.turn_id, |frame| answer.add(frame));
+                    self.streams.cancel(cancel.turn_id, |frame| batch.add(frame));
                 }
                 None => {}
                 Some(other) => {
-                    answer.send(&self.outbox).await?;
+                    batch.send(&self.sender).await?;
                     return Ok(other);
                 }
             }
-            if !answer.full.is_empty() {
-                answer.send(&self.outbox).await?;
+            if !batch.full.is_empty() {
+                batch.send(&self.sender).await?;
             }
         }
     }
 
     /// Returns a sender for sending frames while `serve` is running.
-    pub(crate) fn outbox(&self) -> mpsc::Sender<ConnectRequest> {
-        self.outbox.clone()
+    pub(crate) fn sender(&self) -> mpsc::Sender<ConnectRequest> {
+        self.sender.clone()
     }
 
     /// Closes the host's side of the stream.
     pub fn finish(&mut self) {
-        self.outbox = mpsc::channel(1).0;
+        self.sender = mpsc::channel(1).0;
     }
 }
 
 /// A batch of response frames that are waiting to be sent.
 #[derive(Default)]
-struct Answer {
+struct ResponseBatch {
     /// Messages that have reached the size limit.
     full: Vec<ConnectRequest>,
     frames: Vec<HostFrame>,
     bytes: usize,
 }
 
-impl Answer {
+impl ResponseBatch {
     fn add(&mut self, frame: Frame) {
         let bytes = frame.encoded_len();
-        if self.bytes + bytes > ANSWER_BYTES && !self.frames.is_empty() {
+        if self.bytes + bytes > BATCH_BYTES && !self.frames.is_empty() {
             self.full.push(ConnectRequest { frames: std::mem::take(&mut self.frames) });
             self.bytes = 0;
         }
@@ -218,16 +218,16 @@ impl Answer {
         self.frames.push(HostFrame { frame: Some(frame) });
     }
 
-    async fn send(&mut self, outbox: &mpsc::Sender<ConnectRequest>) -> Result<(), Error> {
+    async fn send(&mut self, sender: &mpsc::Sender<ConnectRequest>) -> Result<(), Error> {
         for message in self.full.drain(..) {
-            outbox.send(message).await.map_err(|_| Error::Closed)?;
+            sender.send(message).await.map_err(|_| Error::Closed)?;
         }
         self.bytes = 0;
         let frames = std::mem::take(&mut self.frames);
         if frames.is_empty() {
             return Ok(());
         }
-        outbox.send(ConnectRequest { frames }).await.map_err(|_| Error::Closed)
+        sender.send(ConnectRequest { frames }).await.map_err(|_| Error::Closed)
     }
 }
 

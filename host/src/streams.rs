@@ -12,13 +12,13 @@ const OVERHEAD_BYTES: i64 = 64;
 
 /// The unsent messages and the result of a streaming turn.
 #[derive(Debug)]
-pub(crate) struct Streamed {
+pub(crate) struct StreamingTurn {
     messages: IntoIter<Payload>,
     window: i64,
     result: TurnResult,
 }
 
-impl Streamed {
+impl StreamingTurn {
     pub(crate) fn new(messages: Vec<Payload>, window: u32, result: TurnResult) -> Self {
         Self { messages: messages.into_iter(), window: window.into(), result }
     }
@@ -26,12 +26,12 @@ impl Streamed {
 
 /// A session's streaming turns that are waiting for more window, by turn id.
 #[derive(Debug, Default)]
-pub(crate) struct Streams(HashMap<u64, Streamed>);
+pub(crate) struct Streams(HashMap<u64, StreamingTurn>);
 
 impl Streams {
     /// Sends as many messages as the turn's window allows. Keeps the turn if messages remain, and sends its result
     /// otherwise.
-    pub(crate) fn go_on(&mut self, mut turn: Streamed, mut send: impl FnMut(Frame)) {
+    pub(crate) fn send_pending(&mut self, mut turn: StreamingTurn, mut send: impl FnMut(Frame)) {
         let turn_id = turn.result.turn_id;
         while turn.window > 0
             && let Some(payload) = turn.messages.next()
@@ -47,10 +47,10 @@ impl Streams {
         }
     }
 
-    pub(crate) fn widen(&mut self, window: TurnWindow, send: impl FnMut(Frame)) {
+    pub(crate) fn grow_window(&mut self, window: TurnWindow, send: impl FnMut(Frame)) {
         if let Some(mut turn) = self.0.remove(&window.turn_id) {
             turn.window += i64::from(window.bytes);
-            self.go_on(turn, send);
+            self.send_pending(turn, send);
         }
     }
 

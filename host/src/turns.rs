@@ -10,7 +10,7 @@ use callboard_proto::{
     },
 };
 
-use crate::streams::Streamed;
+use crate::streams::StreamingTurn;
 
 /// The information that an action receives in addition to its turn.
 #[derive(Debug, Clone, Copy)]
@@ -72,7 +72,7 @@ pub(crate) fn run(
     run: TurnRun,
     act: &impl Fn(Turn, Context<'_>) -> Done,
     mut result: impl FnMut(TurnResult),
-) -> Option<Streamed> {
+) -> Option<StreamingTurn> {
     let (actor, epoch) = (run.actor.unwrap_or_default(), run.epoch);
     let mut state = match run.state {
         Some(State::StateFull(state)) => Some(state),
@@ -96,7 +96,7 @@ pub(crate) fn run(
             stack_trace: String::new(),
         };
         if window > 0 {
-            return Some(Streamed::new(done.messages, window, ended));
+            return Some(StreamingTurn::new(done.messages, window, ended));
         }
         result(ended);
     }

@@ -61,20 +61,20 @@ impl Dialect {
 
     /// Defines a column for text that a host supplies. Shared databases store it as bytes, because PostgreSQL rejects
     /// NUL in text and a host must not be able to make commits fail.
-    pub(crate) fn foreign_text(self, column: impl IntoIden) -> ColumnDef {
+    pub(crate) fn untrusted_text(self, column: impl IntoIden) -> ColumnDef {
         match self.is_shared() {
-            true => self.bytes_if_any(column),
+            true => self.nullable_bytes(column),
             false => ColumnDef::new(column).text().take(),
         }
     }
 
     /// Defines a non-null binary column.
     pub(crate) fn bytes(self, column: impl IntoIden) -> ColumnDef {
-        self.bytes_if_any(column).not_null().take()
+        self.nullable_bytes(column).not_null().take()
     }
 
     /// Defines a nullable binary column. MySQL needs `longblob`, because its `blob` is limited to 64 KiB.
-    pub(crate) fn bytes_if_any(self, column: impl IntoIden) -> ColumnDef {
+    pub(crate) fn nullable_bytes(self, column: impl IntoIden) -> ColumnDef {
         match self.is_mysql() {
             true => ColumnDef::new(column).custom(Alias::new("longblob")).take(),
             false => ColumnDef::new(column).blob().take(),

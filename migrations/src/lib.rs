@@ -46,7 +46,7 @@ impl MigratorTrait for Migrator {
 
 /// The reason why the schema could not be migrated.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum MigrateError {
     /// The data was written by a newer release that this code cannot work with.
     Newer {
         /// The recorded schema version.
@@ -58,7 +58,7 @@ pub enum Refusal {
     Database(DbErr),
 }
 
-impl From<DbErr> for Refusal {
+impl From<DbErr> for MigrateError {
     fn from(error: DbErr) -> Self {
         Self::Database(error)
     }
@@ -70,7 +70,9 @@ impl From<DbErr> for Refusal {
 ///
 /// # Errors
 /// Returns [`MigrateError::Newer`] without changing anything, or the database's error.
-pub async fn migrate<'a>(db: impl IntoSchemaManagerConnection<'a> + Copy) -> Result<(), Refusal> {
+pub async fn migrate<'a>(
+    db: impl IntoSchemaManagerConnection<'a> + Copy,
+) -> Result<(), MigrateError> {
     if is_current(db).await? {
         return Ok(());
     }
@@ -85,7 +87,9 @@ pub async fn migrate<'a>(db: impl IntoSchemaManagerConnection<'a> + Copy) -> Res
 ///
 /// # Errors
 /// The same as for [`migrate`].
-pub async fn is_current<'a>(db: impl IntoSchemaManagerConnection<'a>) -> Result<bool, Refusal> {
+pub async fn is_current<'a>(
+    db: impl IntoSchemaManagerConnection<'a>,
+) -> Result<bool, MigrateError> {
     let manager = SchemaManager::new(db);
     if !manager.has_table("store_meta").await? {
         return Ok(false);
@@ -93,7 +97,7 @@ pub async fn is_current<'a>(db: impl IntoSchemaManagerConnection<'a>) -> Result<
     let minimum = version(manager.get_connection(), "minimum_version").await?.unwrap_or(0);
     let schema = version(manager.get_connection(), "schema_version").await?.unwrap_or(0);
     if minimum > SCHEMA_VERSION {
-        return Err(Refusal::Newer { schema, minimum });
+        return Err(MigrateError::Newer { schema, minimum });
     }
     Ok(schema >= SCHEMA_VERSION)
 }
@@ -103,7 +107,7 @@ pub async fn is_current<'a>(db: impl IntoSchemaManagerConnection<'a>) -> Result<
 ///
 /// # Errors
 /// Returns the database's error.
-pub async fn foreign_table<'a>(
+pub async fn conflicting_table<'a>(
     db: impl IntoSchemaManagerConnection<'a>,
 ) -> Result<Option<&'static str>, DbErr> {
     /// Table names that are common in applications, each with a column that identifies Callboard's table.

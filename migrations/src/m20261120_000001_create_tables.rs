@@ -59,7 +59,9 @@ impl MigrationTrait for Migration {
     async fn down(&self, _: &SchemaManager) -> Result<(), DbErr> {
         // Reverting would drop every actor. The previous release works with this schema, so a rollback does not need
         // it.
-        Err(DbErr::Migration("this migration cannot be reverted, because that would drop all actors".to_owned()))
+        Err(DbErr::Migration(
+            "this migration cannot be reverted, because that would drop all actors".to_owned(),
+        ))
     }
 }
 
@@ -78,11 +80,11 @@ impl Dialect {
             .col(number(Actors::PrevRevision).default(0))
             .col(number(Actors::UpdatedAt))
             .col(number(Actors::SpilledUntil))
-            .col(self.foreign_text(Actors::ContentType))
-            .col(self.foreign_text(Actors::TypeUrl).not_null())
+            .col(self.untrusted_text(Actors::ContentType))
+            .col(self.untrusted_text(Actors::TypeUrl).not_null())
             .col(self.bytes(Actors::Tags))
             .col(self.bytes(Actors::Outcomes))
-            .col(self.bytes_if_any(Actors::State))
+            .col(self.nullable_bytes(Actors::State))
             .primary_key(&mut key)
             .take();
         if self.0 == DbBackend::Postgres {

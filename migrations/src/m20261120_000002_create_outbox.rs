@@ -59,7 +59,10 @@ impl MigrationTrait for Migration {
 
     async fn down(&self, _: &SchemaManager) -> Result<(), DbErr> {
         // The previous release works with this schema, so a rollback does not need to revert it.
-        Err(DbErr::Migration("this migration cannot be reverted, because that would drop undelivered messages".to_owned()))
+        Err(DbErr::Migration(
+            "this migration cannot be reverted, because that would drop undelivered messages"
+                .to_owned(),
+        ))
     }
 }
 
@@ -148,10 +151,10 @@ impl Dialect {
             .col(self.name(History::Key))
             .col(number(History::Revision))
             .col(number(History::SettledAt))
-            .col(self.foreign_text(History::ContentType))
-            .col(self.foreign_text(History::TypeUrl).not_null())
+            .col(self.untrusted_text(History::ContentType))
+            .col(self.untrusted_text(History::TypeUrl).not_null())
             .col(self.bytes(History::Tags))
-            .col(self.bytes_if_any(History::State))
+            .col(self.nullable_bytes(History::State))
             .primary_key(&mut key)
             .take()
     }

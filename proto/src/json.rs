@@ -87,7 +87,7 @@ impl Json {
             Self::Null => Kind::NullValue(NullValue::NullValue.into()),
             Self::Bool(value) => Kind::BoolValue(value),
             Self::String(value) => Kind::StringValue(value),
-            Self::Number(number) => match held(number.get()) {
+            Self::Number(number) => match exact_double(number.get()) {
                 Some(double) => Kind::NumberValue(double),
                 None => Kind::StringValue(number.get().to_owned()),
             },
@@ -110,7 +110,7 @@ impl Json {
             Self::Null => serde_json::Value::Null,
             Self::Bool(value) => value.into(),
             Self::String(value) => value.into(),
-            Self::Number(number) => match held(number.get()) {
+            Self::Number(number) => match exact_double(number.get()) {
                 Some(_) => serde_json::from_str::<Number>(number.get())
                     .map_or(serde_json::Value::Null, Into::into),
                 None => number.get().into(),
@@ -130,7 +130,7 @@ impl Json {
 
     fn fits(&self, deeper: usize) -> bool {
         match self {
-            Self::Number(number) => held(number.get()).is_some(),
+            Self::Number(number) => exact_double(number.get()).is_some(),
             Self::Array(items) => deeper > 0 && items.iter().all(|item| item.fits(deeper - 1)),
             Self::Object(fields) => deeper > 0 && fields.values().all(|item| item.fits(deeper - 1)),
             Self::Null | Self::Bool(_) | Self::String(_) => true,
@@ -176,7 +176,7 @@ fn number_text(value: f64) -> Result<Box<RawValue>, String> {
 }
 
 /// Parses a number as a double. Returns `None` if that would lose a written digit.
-fn held(text: &str) -> Option<f64> {
+fn exact_double(text: &str) -> Option<f64> {
     let double: f64 = text.parse().ok().filter(|double: &f64| double.is_finite())?;
     let (digits, exponent) = significant(text);
     // Programs print a double in its shortest form or with extra digits, so accept both. Integers must match the

@@ -92,7 +92,7 @@ pub fn run(args: &GenArgs) -> Result<Report, Error> {
         let is_missing = |file: &&File| {
             language.messages_path(file).is_some_and(|path| !has_code(&args.out, &path))
         };
-        let missing = model.left_out().filter(is_missing);
+        let missing = model.missing_imports().filter(is_missing);
         report.missing = missing.map(|file| file.path.clone()).collect();
     }
     report.uninstalled = output::uninstalled(&args.out, &files);

@@ -103,12 +103,12 @@ impl Error {
     ///
     /// # Errors
     /// [`Error::Protos`] if the list is not empty.
-    pub fn from_faults(mut faults: Vec<Diagnostic>) -> Result<(), Error> {
-        if faults.is_empty() {
+    pub fn from_diagnostics(mut diagnostics: Vec<Diagnostic>) -> Result<(), Error> {
+        if diagnostics.is_empty() {
             return Ok(());
         }
-        faults.sort();
-        faults.dedup();
-        Err(Error::Protos(faults))
+        diagnostics.sort();
+        diagnostics.dedup();
+        Err(Error::Protos(diagnostics))
     }
 }

@@ -41,7 +41,7 @@ pub trait Language: Sync {
 
     /// Returns the names that the SDK's base classes use, each with a short description. [`Language::action_name`] must
     /// not produce them.
-    fn taken_actions(&self) -> &'static [(&'static str, &'static str)];
+    fn reserved_action_names(&self) -> &'static [(&'static str, &'static str)];
 
     /// Returns the generated name of a field. No two fields of a message may get the same name.
     fn field_name(&self, field: &str) -> String;

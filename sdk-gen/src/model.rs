@@ -65,7 +65,7 @@ impl Model {
     }
 
     /// Returns the files that targets import but that are neither generated nor provided by a runtime.
-    pub fn left_out(&self) -> impl Iterator<Item = &File> {
+    pub fn missing_imports(&self) -> impl Iterator<Item = &File> {
         let imports: BTreeSet<&String> =
             self.targets().flat_map(|file| &file.descriptor_dependencies).collect();
         let is_left_out = |file: &&File| !file.generate && !file.is_provided();

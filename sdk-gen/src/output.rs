@@ -109,7 +109,7 @@ pub fn write(
     fs::create_dir_all(folder).map_err(|error| Error::io(folder, error))?;
     let mut manifest = plan.manifest;
     manifest.protos.retain(|root| folder.join(root).exists());
-    manifest.protos.extend(origins.seen_from(folder));
+    manifest.protos.extend(origins.roots_relative_to(folder));
     let path = folder.join(MANIFEST);
     let text = serde_json::to_string_pretty(&manifest)
         .map_err(|error| Error::io(&path, io::Error::other(error)))?;
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn files_whose_proto_is_gone_are_removed_with_their_empty_folders() {
+    fn output_of_a_deleted_proto_is_removed_with_its_empty_directories() {
         let (folder, protos) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         add(protos.path(), "a/one.proto");
         let gone = add(protos.path(), "b/c/two.proto");
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_runs_for_other_protos_wrote_stay() {
+    fn output_of_runs_for_other_protos_is_kept() {
         let (folder, protos) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let elsewhere = protos.path().join("elsewhere");
         add(protos.path(), "one.proto");

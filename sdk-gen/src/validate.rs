@@ -18,16 +18,16 @@ const TYPE_NAME_BYTES_MAX: usize = 128;
 /// # Errors
 /// [`Error::Protos`] with every error, sorted by position.
 pub fn check(model: &Model, language: &dyn Language) -> Result<(), Error> {
-    let mut faults = Vec::new();
+    let mut diagnostics = Vec::new();
     for file in model.targets() {
-        check_names(file, language, &mut faults);
+        check_names(file, language, &mut diagnostics);
         for (service, settings) in file.actors() {
-            check_actor(model, service, settings, &mut faults);
-            check_actions(service, language, &mut faults);
+            check_actor(model, service, settings, &mut diagnostics);
+            check_actions(service, language, &mut diagnostics);
         }
     }
-    check_type_names(model, &mut faults);
-    Error::from_faults(faults)
+    check_type_names(model, &mut diagnostics);
+    Error::from_diagnostics(diagnostics)
 }
 
 /// Records the declaration that uses each generated name, and reports collisions.
@@ -46,10 +46,10 @@ impl<'a> Scope<'a> {
         name: String,
         what: String,
         position: &Position,
-        faults: &mut Vec<Diagnostic>,
+        diagnostics: &mut Vec<Diagnostic>,
     ) {
         if let Some((other, first)) = self.taken.get(&name) {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 position,
                 format!(
                     "{what} and {other} ({first}) would both be called {name} in {}",
@@ -63,43 +63,44 @@ impl<'a> Scope<'a> {
     }
 }
 
-fn check_names(file: &File, language: &dyn Language, faults: &mut Vec<Diagnostic>) {
+fn check_names(file: &File, language: &dyn Language, diagnostics: &mut Vec<Diagnostic>) {
     let mut scope = Scope::new(language);
     for message in file.all_messages() {
         let name = language.type_name(&message.outer, &message.name);
-        scope.claim(name, format!("message {}", message.name), &message.position, faults);
-        check_fields(message, language, faults);
+        scope.claim(name, format!("message {}", message.name), &message.position, diagnostics);
+        check_fields(message, language, diagnostics);
     }
     for item in file.all_enums() {
         let name = language.type_name(&item.outer, &item.name);
-        scope.claim(name, format!("enum {}", item.name), &item.position, faults);
+        scope.claim(name, format!("enum {}", item.name), &item.position, diagnostics);
     }
     for (service, _) in file.actors() {
         for name in language.service_names(&service.name) {
             let what = format!("{name} of service {}", service.name);
-            scope.claim(name, what, &service.position, faults);
+            scope.claim(name, what, &service.position, diagnostics);
         }
     }
 }
 
-fn check_fields(message: &Message, language: &dyn Language, faults: &mut Vec<Diagnostic>) {
+fn check_fields(message: &Message, language: &dyn Language, diagnostics: &mut Vec<Diagnostic>) {
     let mut scope = Scope::new(language);
     for field in &message.fields {
         let what = format!("field '{}'", field.name);
-        let before = faults.len();
-        scope.claim(language.field_name(&field.name), what.clone(), &field.position, faults);
-        if let Some(name) = language.field_constant(&field.name).filter(|_| faults.len() == before)
+        let before = diagnostics.len();
+        scope.claim(language.field_name(&field.name), what.clone(), &field.position, diagnostics);
+        if let Some(name) =
+            language.field_constant(&field.name).filter(|_| diagnostics.len() == before)
         {
-            scope.claim(name, what, &field.position, faults);
+            scope.claim(name, what, &field.position, diagnostics);
         }
     }
     for oneof in &message.oneofs {
         let name = language.field_name(&oneof.name);
-        scope.claim(name, format!("oneof '{}'", oneof.name), &oneof.position, faults);
+        scope.claim(name, format!("oneof '{}'", oneof.name), &oneof.position, diagnostics);
     }
     let mut marked = message.fields.iter().filter(|field| field.actor_id);
     if let (Some(first), Some(second)) = (marked.next(), marked.next()) {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             &second.position,
             format!("fields '{}' and '{}' are both marked as actor_id", first.name, second.name),
             "mark one field; an actor has one key",
@@ -108,7 +109,7 @@ fn check_fields(message: &Message, language: &dyn Language, faults: &mut Vec<Dia
     for field in message.fields.iter().filter(|field| field.actor_id) {
         use crate::model::{Scalar, ValueType};
         if field.shape != Shape::Singular(ValueType::Scalar(Scalar::String)) {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 &field.position,
                 format!("field '{}' is marked as actor_id but is not a string", field.name),
                 "make it a string; actor keys are text",
@@ -121,26 +122,26 @@ fn check_actor(
     model: &Model,
     service: &Service,
     settings: &ActorSettings,
-    faults: &mut Vec<Diagnostic>,
+    diagnostics: &mut Vec<Diagnostic>,
 ) {
     let position = &service.position;
     let name = &settings.type_name;
     if name.len() > TYPE_NAME_BYTES_MAX || name.contains(['/', '\0']) {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             position,
             format!("actor type name \"{name}\" cannot be used"),
             format!("use at most {TYPE_NAME_BYTES_MAX} bytes without '/' and NUL"),
         ));
     }
     if settings.durability != Durability::Snapshot && settings.snapshot_interval_ms != 0 {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             position,
             "snapshot_interval_ms has no meaning without durability DURABILITY_SNAPSHOT",
             "set the durability, or remove the interval",
         ));
     }
     if service.methods.is_empty() {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             position,
             format!("actor service {} has no methods", service.name),
             "add at least one rpc; each is an action",
@@ -149,7 +150,7 @@ fn check_actor(
     if let Some(state) = &settings.state_type
         && model.message(state).is_none()
     {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             position,
             format!("state_type {state} is a map entry, not a message"),
             "name a message that is written in a proto file",
@@ -157,20 +158,20 @@ fn check_actor(
     }
 }
 
-fn check_actions(service: &Service, language: &dyn Language, faults: &mut Vec<Diagnostic>) {
+fn check_actions(service: &Service, language: &dyn Language, diagnostics: &mut Vec<Diagnostic>) {
     let mut scope = Scope::new(language);
     for method in &service.methods {
         if method.client_streaming {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 &method.position,
                 format!("action {} takes a stream, but actors do not support client streaming", method.name),
                 "remove 'stream' from its request, or move the rpc to a service without the actor option",
             ));
         }
         let name = language.action_name(&method.name);
-        let taken = language.taken_actions().iter().find(|(taken, _)| *taken == name);
+        let taken = language.reserved_action_names().iter().find(|(taken, _)| *taken == name);
         if let Some((_, what)) = taken {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 &method.position,
                 format!(
                     "action {} would be called {name} in {}, which is {what}",
@@ -180,19 +181,19 @@ fn check_actions(service: &Service, language: &dyn Language, faults: &mut Vec<Di
                 "rename the rpc",
             ));
         }
-        scope.claim(name, format!("action {}", method.name), &method.position, faults);
+        scope.claim(name, format!("action {}", method.name), &method.position, diagnostics);
     }
 }
 
 /// Checks that no two services in the run describe the same actor type.
-fn check_type_names(model: &Model, faults: &mut Vec<Diagnostic>) {
+fn check_type_names(model: &Model, diagnostics: &mut Vec<Diagnostic>) {
     let mut seen: BTreeMap<&str, &Service> = BTreeMap::new();
     for service in model.targets().flat_map(|file| &file.services) {
         let ServiceKind::Actor(settings) = &service.kind else {
             continue;
         };
         if let Some(first) = seen.insert(&settings.type_name, service) {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 &service.position,
                 format!(
                     "services {} and {} ({}) are both the actor type \"{}\"",

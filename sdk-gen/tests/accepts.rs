@@ -34,7 +34,7 @@ fn type_of_first_field(model: &Model, file: &str) -> String {
 }
 
 #[test]
-fn names_mean_what_they_mean_without_the_other_files_of_the_run() {
+fn name_resolution_ignores_files_that_are_not_imported() {
     let file: (&str, &[u8]) = (
         "a.proto",
         b"syntax = \"proto3\"; package acme.shop; import \"b.proto\";
@@ -73,7 +73,7 @@ fn a_state_type_is_looked_up_among_the_imports() {
 }
 
 #[test]
-fn public_imports_reach_as_far_as_they_are_public() {
+fn chains_of_public_imports_are_followed() {
     let files: &[(&str, &[u8])] = &[
         ("a.proto", b"syntax = \"proto3\"; import \"b.proto\"; message A { D d = 1; }"),
         ("b.proto", b"syntax = \"proto3\"; import public \"c.proto\";"),
@@ -88,7 +88,7 @@ fn public_imports_reach_as_far_as_they_are_public() {
 }
 
 #[test]
-fn a_name_that_is_not_declared_is_told_with_its_field_and_with_the_file_to_import() {
+fn an_undeclared_name_is_reported_with_its_field_and_the_file_to_import() {
     let text = b"syntax = \"proto3\";\nmessage A {\n  Other x = 1;\n}\n";
     let refused = refusal(&[("a.proto", text)]);
     let fault = "a.proto:3:3: field 'x' of message A has the type Other, which is not declared";
@@ -106,7 +106,7 @@ fn faults_in_fields_name_the_field() {
 }
 
 #[test]
-fn fields_may_differ_in_case_only_where_the_language_tells_them_apart() {
+fn fields_may_differ_only_in_case_if_the_language_distinguishes_them() {
     let text = b"syntax = \"proto3\";\nmessage Row {\n  string id = 1;\n  string ID = 2;\n}\n";
     let model = compile(&[("a.proto", text)]).unwrap();
     let fields: Vec<&str> =
@@ -121,7 +121,7 @@ fn fields_may_differ_in_case_only_where_the_language_tells_them_apart() {
 }
 
 #[test]
-fn fields_that_are_one_in_json_are_refused_with_both_names() {
+fn fields_with_the_same_json_name_are_rejected_with_both_names() {
     let text = b"syntax = \"proto3\";\nmessage Row {\n  string a_b = 1;\n  string aB = 2;\n}\n";
     let refused = refusal(&[("a.proto", text)]);
     assert!(refused.starts_with("a.proto:4:3: fields 'a_b' and 'aB' are both \"aB\""), "{refused}");
@@ -141,7 +141,7 @@ extend Box { optional int32 x = 100; }
 }
 
 #[test]
-fn imports_are_generated_on_demand_and_told_if_they_are_left_out() {
+fn imports_are_generated_on_request_and_reported_if_missing() {
     let folder = tempfile::tempdir().unwrap();
     for (path, text) in [
         (

@@ -72,7 +72,7 @@ fn features_are_inherited_and_overridden() {
 }
 
 #[test]
-fn what_protoc_refuses_is_refused_with_its_place() {
+fn files_that_protoc_rejects_are_rejected_with_a_position() {
     for (member, expected) in [
         ("optional int32 x = 1;", "26: editions do not allow label 'optional'"),
         ("required int32 x = 1;", "26: editions do not allow label 'required'"),
@@ -103,7 +103,7 @@ fn what_protoc_refuses_is_refused_with_its_place() {
 }
 
 #[test]
-fn what_is_not_supported_is_refused_by_name() {
+fn unsupported_features_are_rejected_by_name() {
     let delimited =
         "option features.message_encoding = DELIMITED; message M { M x = 1; map<int32, M> y = 2; }";
     for (folder, expected) in [
@@ -118,7 +118,7 @@ fn what_is_not_supported_is_refused_by_name() {
 }
 
 #[test]
-fn what_proto3_can_say_is_lowered_to_it_with_its_custom_options() {
+fn files_expressible_in_proto3_are_lowered_to_it_with_their_custom_options() {
     let file = |fields: &str| {
         format!(
         "import \"google/protobuf/descriptor.proto\"; extend google.protobuf.FieldOptions {{ bool key = 5000; }}
@@ -143,7 +143,7 @@ fn what_proto3_can_say_is_lowered_to_it_with_its_custom_options() {
 }
 
 #[test]
-fn the_rest_is_lowered_to_proto2_and_so_is_whoever_uses_its_enums() {
+fn other_files_and_users_of_their_enums_are_lowered_to_proto2() {
     assert_lowers(
         &[
             "import \"b.proto\"; import \"c.proto\"; import \"d.proto\"; import \"e.proto\";

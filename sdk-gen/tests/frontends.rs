@@ -52,7 +52,7 @@ fn an_actor_service_carries_its_settings_positions_and_comments() {
 }
 
 #[test]
-fn options_of_spawn_mean_the_same_and_become_callboards_in_the_descriptor() {
+fn spawn_options_are_translated_to_callboard_options_in_the_descriptor() {
     let text = r#"syntax = "proto3";
 package shop;
 import "spawn/actors/extensions.proto";
@@ -89,7 +89,7 @@ message State { map<string, int64> items = 1; }
 }
 
 #[test]
-fn a_pool_of_spawn_becomes_one_of_callboards() {
+fn a_spawn_pool_is_translated_to_a_callboard_pool() {
     let text = r#"syntax = "proto3";
 package shop;
 import "spawn/actors/extensions.proto";
@@ -137,7 +137,7 @@ fn plugin_and_descriptor_set_give_the_model_that_the_sources_give() {
 fn http_rules_are_built_in_and_a_users_own_copy_wins() {
     let user = ("a.proto", "syntax = \"proto3\"; import \"google/api/annotations.proto\";");
     let built_in = compile(&[user]).unwrap();
-    assert_eq!(built_in.left_out().count(), 0);
+    assert_eq!(built_in.missing_imports().count(), 0);
     assert_eq!(built_in.with_imports().targets().count(), 1);
 
     let copy = "syntax = \"proto3\"; package google.api; message HttpRule { string own = 99; }";
@@ -160,7 +160,7 @@ fn faults_in_protos_have_file_line_and_column() {
 }
 
 #[test]
-fn a_state_type_that_names_nothing_is_a_fault() {
+fn an_unknown_state_type_is_an_error() {
     let text = r#"syntax = "proto3";
 package a;
 import "callboard/options/v1/options.proto";
@@ -198,14 +198,17 @@ fn a_folder_means_all_protos_below_it() {
 }
 
 #[test]
-fn a_file_that_cannot_be_found_is_told_with_what_to_do() {
+fn a_missing_file_is_reported_with_a_suggested_fix() {
     let folder = tempfile::tempdir().unwrap();
     let compile = |proto: &Path, include: &Path| {
         let refused = sources::compile(&[proto.to_owned()], &[include.to_owned()]);
         refused.unwrap_err().to_string()
     };
     let missing = compile(Path::new("nope.proto"), folder.path());
-    assert!(missing.starts_with("nope.proto does not exist in the current directory or"), "{missing}");
+    assert!(
+        missing.starts_with("nope.proto does not exist in the current directory or"),
+        "{missing}"
+    );
     let empty = compile(folder.path(), folder.path());
     assert!(empty.ends_with("contains no .proto files"), "{empty}");
     let outside = folder.path().join("outside.proto");

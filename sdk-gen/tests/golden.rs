@@ -67,22 +67,22 @@ fn compare(lang: &str) {
 }
 
 #[test]
-fn typescript_writes_what_it_wrote() {
+fn typescript_output_matches_the_golden_files() {
     compare("typescript");
 }
 
 #[test]
-fn python_writes_what_it_wrote() {
+fn python_output_matches_the_golden_files() {
     compare("python");
 }
 
 #[test]
-fn java_writes_what_it_wrote() {
+fn java_output_matches_the_golden_files() {
     compare("java");
 }
 
 #[test]
-fn every_file_says_that_it_is_generated_and_ends_with_one_line_end() {
+fn every_file_is_marked_as_generated_and_ends_with_one_newline() {
     for lang in ["typescript", "python", "java"] {
         for file in generate(lang, "all") {
             let head: String = file.content.lines().take(3).collect();

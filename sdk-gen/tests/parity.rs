@@ -50,8 +50,8 @@ fn protos(folder: &Path) -> Vec<String> {
 
 fn sh(command: &mut Command) {
     let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    let said = [output.stdout, output.stderr].concat();
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&said));
+    let printed = [output.stdout, output.stderr].concat();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&printed));
 }
 
 fn by_callboard_gen(lang: &str, folder: &Path, out: &Path) -> Tree {
@@ -239,8 +239,8 @@ fn the_plugin_reports_faults_the_way_compilers_show_them() {
         .output()
         .expect("bash runs the script");
     assert!(!output.status.success());
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("s.proto:5:3: action Do takes a stream"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(printed.contains("s.proto:5:3: action Do takes a stream"), "{printed}");
 }
 
 #[test]
@@ -256,13 +256,13 @@ fn later_editions_reach_the_plugin_and_are_refused_without_a_panic() {
         .output()
         .expect("bash runs the script");
     assert!(!output.status.success());
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("edition 2024 is not supported"), "{said}");
-    assert!(!said.contains("panicked"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(printed.contains("edition 2024 is not supported"), "{printed}");
+    assert!(!printed.contains("panicked"), "{printed}");
 }
 
 #[test]
-fn bytes_that_are_no_request_fail_the_plugin() {
+fn an_invalid_request_fails_the_plugin() {
     use std::{io::Write, process::Stdio};
     let mut child = Command::new(PLUGIN)
         .stdin(Stdio::piped())
@@ -274,6 +274,6 @@ fn bytes_that_are_no_request_fail_the_plugin() {
     let output = child.wait_with_output().expect("it ends");
     assert!(!output.status.success());
     assert!(output.stdout.is_empty());
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("not a CodeGeneratorRequest"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(printed.contains("not a CodeGeneratorRequest"), "{printed}");
 }

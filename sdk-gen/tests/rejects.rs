@@ -31,7 +31,7 @@ fn faults(text: &str) -> String {
 const ACTOR: &str = "service S { option (callboard.options.v1.actor) = {};";
 
 #[test]
-fn actions_may_answer_streams_and_take_none() {
+fn actions_may_return_streams_but_not_accept_them() {
     let text = format!(
         "{ACTOR}
   rpc Up(stream M) returns (M);
@@ -126,7 +126,7 @@ service C { option (callboard.options.v1.actor).kind = KIND_POOLED; rpc Do(M) re
 }
 
 #[test]
-fn both_options_on_one_service_are_one_too_many() {
+fn a_service_with_both_actor_options_is_rejected() {
     let text = "import \"spawn/actors/extensions.proto\";
 service A {
   option (callboard.options.v1.actor) = {};
@@ -214,7 +214,7 @@ fn all_faults_are_reported_at_once_in_the_order_of_the_file() {
 }
 
 #[test]
-fn wrong_parameters_are_named_with_the_right_ones() {
+fn invalid_parameters_are_reported_with_the_valid_ones() {
     let refuse = |text: &str| Options::parse(text).map(|_| ()).expect_err("refused").to_string();
     insta::assert_snapshot!(refuse("layer=all"), @r#"parameter "lang" is missing; add lang=NAME with one of: typescript, python, java"#);
     insta::assert_snapshot!(refuse("lang=cobol"), @r#"unknown language "cobol"; use one of: typescript, python, java"#);

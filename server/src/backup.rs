@@ -14,7 +14,7 @@ use crate::{
     recover::{self, Recovered},
 };
 use file::Reader;
-pub use file::{begins, is_full, verify};
+pub use file::{has_magic, is_full, verify};
 pub(crate) use service::Backups;
 
 /// Restores a full backup into the empty store and data directory that `config` specifies.
@@ -24,7 +24,7 @@ pub(crate) use service::Backups;
 /// After any other error, no node can start on the store, and the restore can be run again.
 #[boxed]
 pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
-    recover::check_folder(&config.node.data, config.store.is_shared())?;
+    recover::check_data_directory(&config.node.data, config.store.is_shared())?;
     verify(path).map_err(|error| unreadable(&error))?;
     let (rows, control) = Reader::open(path).map_err(|error| unreadable(&error))?;
     let (control, cluster_id) = recover::open_backup(config, control)?;
@@ -35,7 +35,8 @@ pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     // Reopening the store also checks that the node has every key that the rows were encrypted with.
     let store = node::open_store(config).await?;
     let finish = async {
-        let recovered = recover::begin_anew(config, Some(control), cluster_id, &store).await?;
+        let recovered =
+            recover::create_control_plane(config, Some(control), cluster_id, &store).await?;
         store.finish_restore(&recovered.cluster_id).await?;
         Ok(recovered)
     };
@@ -62,10 +63,12 @@ pub fn control_plane(path: &Path) -> io::Result<Vec<u8>> {
     }
     let bytes = std::fs::read(path)?;
     match bytes[..] {
-        [0x1f, 0x8b, ..] => Err(io::Error::other("the file is compressed; decompress it with gzip -d")),
-        [b'{', b'"', ..] => {
-            Err(io::Error::other("the file is an export, not a backup; load it with `callboard import`"))
+        [0x1f, 0x8b, ..] => {
+            Err(io::Error::other("the file is compressed; decompress it with gzip -d"))
         }
+        [b'{', b'"', ..] => Err(io::Error::other(
+            "the file is an export, not a backup; load it with `callboard import`",
+        )),
         _ => Ok(bytes),
     }
 }

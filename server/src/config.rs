@@ -6,8 +6,8 @@
 
 mod access;
 mod cluster;
+mod cluster_secret;
 mod env_file;
-mod joining;
 mod layers;
 mod memory;
 mod otel_env;
@@ -27,7 +27,7 @@ pub(crate) use cluster::is_host_and_port;
 pub use env_file::clean as clean_env_value;
 pub use layers::{ENV_PREFIX, Error, Loaded, Origin, load};
 pub use memory::{Memory, size};
-pub use otel_env::otlp_passed_over;
+pub use otel_env::otlp_endpoint_ignored;
 pub(crate) use otlp::{Destination, Signal};
 pub use otlp::{OtlpConfig, Share};
 pub use secret::Secret;

@@ -21,13 +21,13 @@ use tokio::sync::watch;
 /// The interval between DNS lookups. Kubernetes updates a headless service within seconds of a pod change.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout and the number of attempts for one DNS query.
-const QUESTION: (Duration, usize) = (Duration::from_secs(1), 2);
+const QUERY_LIMITS: (Duration, usize) = (Duration::from_secs(1), 2);
 /// The maximum number of addresses used from one name. More would not help a node to join.
 const ADDRESSES_MAX: usize = 64;
 
 /// An entry of `cluster.peers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum PeerSource {
     /// `host:port`. The operating system resolves the name for each connection.
     Address(String),
     /// `dns:name:port`: every address of a name, for example of a headless service.
@@ -43,12 +43,12 @@ pub enum Place {
 
 /// Resolves the entries of `cluster.peers` to addresses.
 pub struct Discovery {
-    places: Vec<Place>,
+    sources: Vec<PeerSource>,
     /// `None` if no entry needs DNS, or the system has no DNS configuration.
     resolver: Option<TokioResolver>,
 }
 
-impl FromStr for Place {
+impl FromStr for PeerSource {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -78,7 +78,7 @@ impl FromStr for Place {
 
 impl fmt::Debug for Discovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Discovery").field("places", &self.places).finish_non_exhaustive()
+        f.debug_struct("Discovery").field("places", &self.sources).finish_non_exhaustive()
     }
 }
 
@@ -87,8 +87,8 @@ impl fmt::Debug for Discovery {
 impl Discovery {
     /// Creates a discovery that uses the system's name servers.
     #[must_use]
-    pub fn new(places: Vec<Place>) -> Self {
-        let names = places.iter().any(|place| !matches!(place, Place::Address(_)));
+    pub fn new(sources: Vec<PeerSource>) -> Self {
+        let names = sources.iter().any(|source| !matches!(source, PeerSource::Address(_)));
         let resolver = names.then(|| {
             let builder = TokioResolver::builder_tokio();
             builder.and_then(|builder| Self::tuned(builder).build())
@@ -97,14 +97,14 @@ impl Discovery {
             tracing::error!(%error, "no name server is configured; peer names cannot be resolved");
             None
         });
-        Self { places, resolver }
+        Self { sources, resolver }
     }
 
     fn tuned<P: hickory_resolver::ConnectionProvider>(
         mut builder: hickory_resolver::ResolverBuilder<P>,
     ) -> hickory_resolver::ResolverBuilder<P> {
         let options = builder.options_mut();
-        (options.timeout, options.attempts) = QUESTION;
+        (options.timeout, options.attempts) = QUERY_LIMITS;
         options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
         // Disable the cache, which could hide new peers from a joining node for minutes.
         options.cache_size = 0;
@@ -112,10 +112,10 @@ impl Discovery {
     }
 
     /// Resolves all entries once. Names that fail to resolve are skipped.
-    pub async fn look(&self) -> Vec<String> {
-        let found = futures::future::join_all(self.places.iter().map(|place| async move {
-            self.addresses(place).await.unwrap_or_else(|error| {
-                tracing::warn!(place = ?place, %error, "failed to resolve peers; retrying");
+    pub async fn resolve(&self) -> Vec<String> {
+        let found = futures::future::join_all(self.sources.iter().map(|source| async move {
+            self.addresses(source).await.unwrap_or_else(|error| {
+                tracing::warn!(place = ?source, %error, "failed to resolve peers; retrying");
                 Vec::new()
             })
         }));
@@ -136,7 +136,7 @@ impl Discovery {
             if found.is_closed() {
                 return;
             }
-            let now = self.look().await;
+            let now = self.resolve().await;
             found.send_if_modified(|before| {
                 let changed = !now.is_empty() && *before != now;
                 if changed {
@@ -150,18 +150,18 @@ impl Discovery {
 
     async fn addresses(
         &self,
-        place: &Place,
+        source: &PeerSource,
     ) -> Result<Vec<String>, hickory_resolver::net::NetError> {
-        let (Some(resolver), place) = (&self.resolver, place) else {
-            return Ok(match place {
-                Place::Address(address) => vec![address.clone()],
-                Place::Dns { .. } | Place::Srv(_) => Vec::new(),
+        let (Some(resolver), source) = (&self.resolver, source) else {
+            return Ok(match source {
+                PeerSource::Address(address) => vec![address.clone()],
+                PeerSource::Dns { .. } | PeerSource::Srv(_) => Vec::new(),
             });
         };
-        Ok(match place {
-            Place::Address(address) => vec![address.clone()],
-            Place::Dns { name, port } => addresses_of(resolver, name, *port).await?,
-            Place::Srv(name) => {
+        Ok(match source {
+            PeerSource::Address(address) => vec![address.clone()],
+            PeerSource::Dns { name, port } => addresses_of(resolver, name, *port).await?,
+            PeerSource::Srv(name) => {
                 let lookup = resolver.lookup(name.as_str(), RecordType::SRV).await?;
                 let mut all = Vec::new();
                 for record in lookup.answers().iter().take(ADDRESSES_MAX) {

@@ -12,16 +12,16 @@
 //!
 //! Actor logic belongs in the two planes, not in this crate.
 
-mod adapters;
 mod admin;
 pub mod backup;
 pub mod config;
 pub mod discovery;
+mod http_client;
 pub mod node;
+mod plane_adapters;
 pub mod recover;
 pub mod telemetry;
 mod threads;
-mod web;
 
 pub use callboard_control_plane::{Tolerance, schedules::time_zones, tolerance::Outlook};
 pub use callboard_statestore_sql::vacuum;

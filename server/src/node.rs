@@ -4,29 +4,29 @@
 //! gateway. `membership` joins the cluster, `peers` and `gateway` serve the ports, `certificates` reloads TLS
 //! certificates, and `readiness` reports whether the node is ready.
 
-mod access;
+mod auth;
 mod certificates;
 mod error;
-mod files;
 mod gateway;
-mod issuer;
+mod isolation;
 mod join_token;
-mod keeper;
+mod jwks_fetch;
 mod key_usage;
-mod leaving;
 mod listeners;
 mod membership;
-mod observers;
+mod monitoring;
+mod node_service;
 mod peer_certificates;
 mod peers;
-mod process;
+mod readiness;
+mod reload;
 mod secrets;
 mod startup;
 
 use std::{net::SocketAddr, sync::Arc, thread::JoinHandle, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use callboard_api::Front;
+use callboard_api::HttpRouter;
 use callboard_control_plane::{ControlPlane, Handle as ControlHandle};
 use callboard_data_plane::plane::{DataPlane, Handle as DataHandle, Options as DataOptions};
 use callboard_statestore_sql::SqlStore;
@@ -34,16 +34,16 @@ use callboard_transport::peer::{PeerDialer, PeerIdentity};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Config, VERSION, adapters::ControlDirectory, telemetry};
+use crate::{Config, VERSION, plane_adapters::ControlDirectory, telemetry};
 pub use error::Error;
-pub(crate) use membership::{encryption_keys, open_store, timings};
+pub(crate) use membership::{base_options, encryption_keys, open_store};
 pub(crate) use secrets::Secrets;
 
-use keeper::Keeper;
-use leaving::Isolation;
+use isolation::Isolation;
 use listeners::{Addresses, Listeners};
-use observers::Observers;
+use monitoring::Monitoring;
 use peers::LateForwarding;
+use readiness::ReadinessMonitor;
 
 /// How long the lease of a stopping node may be expired before the node checks whether others can still take its shards.
 const SHARDS_GRACE: Duration = Duration::from_millis(100);
@@ -63,8 +63,8 @@ pub struct Node {
     store: Arc<SqlStore>,
     threads: Vec<JoinHandle<()>>,
     background: Background,
-    keeper: tokio::task::JoinHandle<()>,
-    observers: Observers,
+    readiness_monitor: tokio::task::JoinHandle<()>,
+    observers: Monitoring,
     /// Cancelled to send callers to other nodes. The gateway stops accepting connections and new requests.
     closing: CancellationToken,
     /// Cancelled at the start of shutdown, when the node stops reporting that it is ready.
@@ -105,9 +105,11 @@ impl Node {
         telemetry::metrics();
         let (stop, mut background) = (CancellationToken::new(), Background::default());
         // Serve probes from the start. Otherwise a supervisor would kill a node that is waiting for its database.
-        let mut observers = match Observers::listen(config, &stop, &mut background) {
+        let mut observers = match Monitoring::listen(config, &stop, &mut background) {
             Ok(observers) => observers,
-            Err(error) => return Err(Box::pin(folder_in_use(config)).await.unwrap_or(error)),
+            Err(error) => {
+                return Err(Box::pin(data_directory_error(config)).await.unwrap_or(error));
+            }
         };
         // The future is boxed because it contains every component of the node, which would otherwise be on the caller's
         // stack.
@@ -117,7 +119,8 @@ impl Node {
             // Lock the data directory first, so that the following steps have exclusive access to it.
             let store = Arc::new(membership::open_store(config).await?);
             let started =
-                Self::start_over(config, &store, &mut observers, &stop, &mut background).await;
+                Self::start_components(config, &store, &mut observers, &stop, &mut background)
+                    .await;
             Ok::<_, Error>((store, started))
         }));
         match starting.await? {
@@ -132,20 +135,23 @@ impl Node {
     }
 
     /// Starts all components that depend on the store.
-    async fn start_over(
+    async fn start_components(
         config: &Config,
         store: &Arc<SqlStore>,
-        observers: &mut Observers,
+        observers: &mut Monitoring,
         stop: &CancellationToken,
         background: &mut Background,
     ) -> Result<Parts, Error> {
-        membership::patiently(|| store.check_whole()).await?;
+        membership::retry_while_unavailable(|| store.check_restore_finished()).await?;
         // Bind the ports first, because the control plane advertises the bound addresses. No connection is accepted
         // yet.
         let listeners = Listeners::bind(config)?;
         let addresses = listeners.addresses();
         let identity = listeners.secrets.as_ref().map(Secrets::identity);
-        listeners.certificates.into_iter().for_each(|read| background.spawn(files::follow(read)));
+        listeners
+            .certificates
+            .into_iter()
+            .for_each(|read| background.spawn(reload::reload_periodically(read)));
         if let Some(secrets) = listeners.secrets {
             startup::report("waiting for a node of the cluster to accept the join token");
             secrets.start(background).await?;
@@ -186,35 +192,35 @@ impl Node {
         observers.open(&data, &control_handle, cluster, store, background).await;
         forwarding.open(data.forward_service());
 
-        let process = process::Process::new(&config.log.filter, identity);
-        let door = access::door_of(config, &control_handle, background).await?;
+        let process = node_service::NodeControl::new(&config.log.filter, identity);
+        let authenticator = auth::build_authenticator(config, &control_handle, background).await?;
         let (health, routes) = gateway::routes(&data, &control_handle, store, process).await;
-        let origins = config.origins().map_err(|error| settings(&error))?;
-        let front = Front::new(data.gateway.clone(), door, routes, origins);
+        let origins = config.origins().map_err(|error| config_error(&error))?;
+        let router = HttpRouter::new(data.gateway.clone(), authenticator, routes, origins);
         let closing = stop.child_token();
-        let ends = gateway::Ends { closing: closing.clone(), stop: stop.clone() };
+        let ends = gateway::ShutdownSignals { closing: closing.clone(), stop: stop.clone() };
         let workers = plane.workers.into_iter().zip(listeners.gateway.1);
-        let threads = gateway::spawn(workers, plane.store_tasks, &front, &ends, &alarm);
+        let threads = gateway::spawn(workers, plane.store_tasks, &router, &ends, &alarm);
         let threads = threads.map_err(Error::Thread)?;
         background.spawn(gateway::accept_until(listeners.gateway.0, closing.clone(), alarm));
 
         let leaving = CancellationToken::new();
-        let keeper = Keeper {
+        let readiness_monitor = ReadinessMonitor {
             data: data.clone(),
             control: control_handle.clone(),
             health,
             ready: observers.readiness.clone(),
             leaving: leaving.clone(),
         };
-        keeper.look().await;
-        let keeper = tokio::spawn(keeper.run());
+        readiness_monitor.initial_check().await;
+        let readiness_monitor = tokio::spawn(readiness_monitor.run());
         Ok(Parts {
             addresses,
             control,
             control_handle,
             data,
             threads,
-            keeper,
+            readiness_monitor,
             leaving,
             closing,
             failed,
@@ -265,33 +271,37 @@ impl Node {
     /// calls, waits for running calls, saves all state and stops its components. Returns true if every call completed
     /// in time.
     pub async fn stop(self) -> bool {
-        let patience = self.drain;
-        Box::pin(self.stop_within(patience)).await
+        let timeout = self.drain;
+        Box::pin(self.stop_within(timeout)).await
     }
 
     /// Like [`stop`](Self::stop), but waits at most `timeout` in total for shard moves and running calls.
     #[boxed]
-    pub async fn stop_within(self, patience: Duration) -> bool {
+    pub async fn stop_within(self, timeout: Duration) -> bool {
         let begun = tokio::time::Instant::now();
         self.leaving.cancel();
-        let _ = self.keeper.await;
+        let _ = self.readiness_monitor.await;
         self.data.start_draining();
         let control = &self.control_handle;
         let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
         // Reserve half of the time for calls on shards that cannot be moved.
-        let moving = Box::pin(self.control_handle.drain_self(patience / 2));
+        let moving = Box::pin(self.control_handle.drain_self(timeout / 2));
         match isolation.interrupts(SHARDS_GRACE, moving).await {
             Some(true) => {}
             Some(false) => {
-                tracing::info!("some shards could not be moved; other nodes will take them over later");
+                tracing::info!(
+                    "some shards could not be moved; other nodes will take them over later"
+                );
             }
             None => {
-                tracing::warn!("cannot reach a majority of the cluster; shutting down without moving shards");
+                tracing::warn!(
+                    "cannot reach a majority of the cluster; shutting down without moving shards"
+                );
             }
         }
         // Send callers to other nodes, or a busy gateway would never become idle.
         self.closing.cancel();
-        let ending = Box::pin(self.data.drain(patience.saturating_sub(begun.elapsed())));
+        let ending = Box::pin(self.data.drain(timeout.saturating_sub(begun.elapsed())));
         let drained = match isolation.interrupts(CALLS_GRACE, ending).await {
             Some(drained) => drained,
             // Disconnect hosts and callers immediately.
@@ -321,7 +331,7 @@ struct Parts {
     control_handle: ControlHandle,
     data: DataHandle,
     threads: Vec<JoinHandle<()>>,
-    keeper: tokio::task::JoinHandle<()>,
+    readiness_monitor: tokio::task::JoinHandle<()>,
     leaving: CancellationToken,
     closing: CancellationToken,
     failed: watch::Receiver<Option<String>>,
@@ -332,7 +342,7 @@ impl Parts {
         self,
         config: &Config,
         store: Arc<SqlStore>,
-        observers: Observers,
+        observers: Monitoring,
         stop: CancellationToken,
         background: Background,
     ) -> Node {
@@ -346,7 +356,7 @@ impl Parts {
             store,
             threads: self.threads,
             background,
-            keeper: self.keeper,
+            readiness_monitor: self.readiness_monitor,
             observers,
             leaving: self.leaving,
             closing: self.closing,
@@ -359,7 +369,7 @@ impl Parts {
 
 /// Returns the error from opening a SQLite store that another node has locked. A second node with the same settings
 /// fails to bind the admin port first, but this error is more useful.
-async fn folder_in_use(config: &Config) -> Option<Error> {
+async fn data_directory_error(config: &Config) -> Option<Error> {
     if config.store.is_shared() || !config.node.data.exists() {
         return None;
     }
@@ -382,6 +392,6 @@ fn data_options(config: &Config, identity: Option<PeerIdentity>) -> DataOptions 
     }
 }
 
-pub(crate) fn settings(error: &crate::config::Error) -> Error {
+pub(crate) fn config_error(error: &crate::config::Error) -> Error {
     Error::Cluster(error.to_string())
 }

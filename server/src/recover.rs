@@ -11,9 +11,9 @@ use async_recursion::async_recursion as boxed;
 use callboard_control_plane::{
     ControlPlane, FirstStart,
     machine::command::EPOCH_MAX,
-    recover::{PLACE, inspect},
+    recover::{ENCRYPTION_CONTEXT, inspect},
 };
-use callboard_statestore::{Claimed, ShardClaim, StateStore as _};
+use callboard_statestore::{ClaimResult, ShardClaim, StateStore as _};
 use callboard_statestore_sql::SqlStore;
 use callboard_types::{Cipher as _, Epoch, NodeId, ShardId};
 
@@ -45,7 +45,7 @@ const BATCH: usize = 1_000;
 /// unchanged.
 #[boxed]
 pub async fn run(config: &Config, backup: Option<Vec<u8>>) -> Result<Recovered, Error> {
-    check_folder(&config.node.data, config.store.is_shared())?;
+    check_data_directory(&config.node.data, config.store.is_shared())?;
     let opened = backup.map(|sealed| open_backup(config, sealed)).transpose()?;
     let (backup, made_of) = opened.unzip();
     let store = node::open_store(config).await?;
@@ -56,7 +56,7 @@ pub async fn run(config: &Config, backup: Option<Vec<u8>>) -> Result<Recovered, 
 
 /// Decrypts and validates a backup of the cluster metadata. Returns it with the id of its cluster.
 pub(crate) fn open_backup(config: &Config, sealed: Vec<u8>) -> Result<(Vec<u8>, String), Error> {
-    let backup = node::encryption_keys(config)?.open(PLACE, sealed);
+    let backup = node::encryption_keys(config)?.open(ENCRYPTION_CONTEXT, sealed);
     let backup =
         backup.map_err(|error| Error::Cluster(format!("failed to read the backup: {error}")))?;
     let made_of = inspect(&backup)?.cluster_id;
@@ -65,7 +65,7 @@ pub(crate) fn open_backup(config: &Config, sealed: Vec<u8>) -> Result<(Vec<u8>, 
 
 /// Rejects a data directory that another node may have used. Unless `must_be_empty` is set, it may contain the node's
 /// own SQLite database.
-pub(crate) fn check_folder(data: &Path, must_be_empty: bool) -> Result<(), Error> {
+pub(crate) fn check_data_directory(data: &Path, must_be_empty: bool) -> Result<(), Error> {
     let shown = data.display();
     if data.join("control/identity.json").exists() {
         return Err(Error::Cluster(format!(
@@ -100,15 +100,15 @@ async fn fence(
         )));
     }
     // No node has id 0, so this claim cannot be mistaken for a node's claim.
-    let nobodys = |(shard, epoch): (ShardId, Epoch)| ShardClaim {
+    let unowned = |(shard, epoch): (ShardId, Epoch)| ShardClaim {
         shard,
         epoch: epoch.next(),
         node: NodeId::ZERO,
     };
-    let claims: Vec<ShardClaim> = stored.into_iter().map(nobodys).collect();
+    let claims: Vec<ShardClaim> = stored.into_iter().map(unowned).collect();
     for batch in claims.chunks(BATCH) {
         let answers = store.claim(batch).await?;
-        if answers.iter().any(|answer| matches!(answer, Claimed::Lost { .. })) {
+        if answers.iter().any(|answer| matches!(answer, ClaimResult::Lost { .. })) {
             return Err(Error::Cluster(
                 "a node is still running and has just claimed a shard; stop every node, then try again"
                     .to_owned(),
@@ -124,7 +124,7 @@ async fn rebuild(
     made_of: Option<String>,
     store: &SqlStore,
 ) -> Result<Recovered, Error> {
-    store.check_whole().await?;
+    store.check_restore_finished().await?;
     let Some(cluster_id) = store.cluster_id().await? else {
         return Err(Error::Cluster(
             "the store does not belong to a cluster, so there is nothing to recover. Restore the database \
@@ -137,11 +137,11 @@ async fn rebuild(
             "the backup is from cluster {made_of}, but the state store belongs to cluster {cluster_id}"
         )));
     }
-    begin_anew(config, backup, cluster_id, store).await
+    create_control_plane(config, backup, cluster_id, store).await
 }
 
 /// Creates a new control plane for a store that is known to belong to `cluster_id`.
-pub(crate) async fn begin_anew(
+pub(crate) async fn create_control_plane(
     config: &Config,
     backup: Option<Vec<u8>>,
     cluster_id: String,
@@ -159,8 +159,8 @@ pub(crate) async fn begin_anew(
         true => advertised(&listen.advertise_peer, listen.peer),
         false => String::new(),
     };
-    let secrets = node::Secrets::load(config).map_err(|error| node::settings(&error))?;
-    let mut options = node::timings(config, address)?;
+    let secrets = node::Secrets::load(config).map_err(|error| node::config_error(&error))?;
+    let mut options = node::base_options(config, address)?;
     if let Some(secrets) = secrets {
         (options.peer, options.peer_address) = (secrets.identity(), peer);
     }

@@ -8,7 +8,7 @@ mod snapshot;
 
 use std::sync::{Arc, OnceLock};
 
-use callboard_transport::door::AUDIT;
+use callboard_transport::auth::AUDIT;
 use tracing_subscriber::{
     EnvFilter, Layer as _, Registry,
     filter::LevelFilter,
@@ -54,7 +54,7 @@ pub fn log_to_stderr(config: &LogConfig) -> Result<(), String> {
 ///
 /// # Errors
 /// Fails if the filter is invalid or logging was not set up by [`log_to_stderr`].
-pub(crate) fn filter_log(filter: &str) -> Result<(), String> {
+pub(crate) fn set_log_filter(filter: &str) -> Result<(), String> {
     let filter = read(filter)?;
     let log = FILTER.get().ok_or("the log filter cannot be changed, because the program that embeds this node controls logging")?;
     log.reload(filter).map_err(|error| error.to_string())
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_are_written_unless_somebody_says_a_level_for_them() {
+    fn warnings_are_logged_unless_the_filter_sets_a_default_level() {
         let most = |filter| read(filter).expect("a filter").max_level_hint();
         assert_eq!(most("off"), Some(LevelFilter::INFO), "the audit log alone");
         let shown = |filter: &str| read(filter).expect("a filter").to_string();

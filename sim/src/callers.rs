@@ -5,8 +5,8 @@ use std::rc::Rc;
 use callboard_types::Retry;
 
 use crate::{
-    history::{Actor, End, History, Operation},
-    message::{Ended, Request},
+    history::{Actor, History, Operation, OperationResult},
+    message::{CallResult, Request},
     rng::Rng,
     state,
 };
@@ -14,11 +14,11 @@ use crate::{
 /// The time after which a caller tries another gateway, in microseconds.
 pub(crate) const TRY_TIMEOUT: u64 = 1_200_000;
 /// The total time for which a caller retries, in microseconds.
-const PATIENCE: u64 = 9_000_000;
+const CALL_TIMEOUT: u64 = 9_000_000;
 
 /// An operation in progress.
 #[derive(Debug)]
-pub(crate) struct UnderWay {
+pub(crate) struct PendingOperation {
     /// The request to send.
     pub(crate) request: Rc<Request>,
     /// The index of the caller.
@@ -31,7 +31,7 @@ pub(crate) struct UnderWay {
 #[derive(Debug, Default)]
 pub(crate) struct Callers {
     /// The operations in progress, by operation number.
-    pub(crate) under_way: std::collections::BTreeMap<u32, UnderWay>,
+    pub(crate) pending: std::collections::BTreeMap<u32, PendingOperation>,
 }
 
 /// The actors: (type id, shards of the type, key).
@@ -65,33 +65,35 @@ impl Callers {
             key,
             reads,
             created_at: wall,
-            deadline: now + PATIENCE,
+            deadline: now + CALL_TIMEOUT,
         });
-        self.under_way.insert(operation, UnderWay { request, caller, due: now });
+        self.pending.insert(operation, PendingOperation { request, caller, due: now });
         operation
     }
 
     /// Handles a gateway's result for an operation. Returns the caller's index if the result is final.
-    pub(crate) fn told(
+    pub(crate) fn on_result(
         &mut self,
         now: u64,
         operation: u32,
-        end: Ended,
+        end: CallResult,
         rng: &mut Rng,
         history: &mut History,
     ) -> Option<usize> {
-        let under_way = self.under_way.get_mut(&operation)?;
+        let pending = self.pending.get_mut(&operation)?;
         let end = match end {
-            Ended::Replied(data) if under_way.request.reads => End::Read(state::decode(&data)),
-            Ended::Replied(data) => End::Added(state::decode(&data)[0] as usize),
-            Ended::Failed(kind) if kind.retry() == Retry::Never => End::Failed,
-            Ended::Failed(_) | Ended::Redirected { .. } => {
-                under_way.due = under_way.due.min(now + rng.between(50_000, 200_000));
+            CallResult::Replied(data) if pending.request.reads => {
+                OperationResult::Read(state::decode(&data))
+            }
+            CallResult::Replied(data) => OperationResult::Added(state::decode(&data)[0] as usize),
+            CallResult::Failed(kind) if kind.retry() == Retry::Never => OperationResult::Failed,
+            CallResult::Failed(_) | CallResult::Redirected { .. } => {
+                pending.due = pending.due.min(now + rng.between(50_000, 200_000));
                 return None;
             }
         };
-        let caller = under_way.caller;
-        self.under_way.remove(&operation);
+        let caller = pending.caller;
+        self.pending.remove(&operation);
         history.operations[operation as usize].ended = Some((now, end));
         Some(caller)
     }
@@ -104,15 +106,16 @@ impl Callers {
         history: &mut History,
     ) -> (Vec<Rc<Request>>, Vec<usize>) {
         let (mut again, mut free) = (Vec::new(), Vec::new());
-        self.under_way.retain(|operation, under_way| {
-            if now >= under_way.request.deadline {
-                history.operations[*operation as usize].ended = Some((now, End::Unknown));
-                free.push(under_way.caller);
+        self.pending.retain(|operation, pending| {
+            if now >= pending.request.deadline {
+                history.operations[*operation as usize].ended =
+                    Some((now, OperationResult::Unknown));
+                free.push(pending.caller);
                 return false;
             }
-            if now >= under_way.due {
-                under_way.due = now + TRY_TIMEOUT;
-                again.push(Rc::clone(&under_way.request));
+            if now >= pending.due {
+                pending.due = now + TRY_TIMEOUT;
+                again.push(Rc::clone(&pending.request));
             }
             true
         });

@@ -44,7 +44,7 @@ kinds! {
     /// No node could reach the store.
     StoreDown = "fault: store down";
     /// Responses from the store were lost.
-    LostVerdicts = "fault: lost store responses";
+    LostStoreResponses = "fault: lost store responses";
     /// Commits arrived very late.
     LateCommits = "fault: late commits";
     /// Messages between nodes were lost.
@@ -103,7 +103,7 @@ pub struct Coverage(BTreeMap<Seen, u64>);
 
 impl Coverage {
     /// Records one occurrence.
-    pub fn saw(&mut self, what: Seen) {
+    pub fn record(&mut self, what: Seen) {
         *self.0.entry(what).or_default() += 1;
     }
 

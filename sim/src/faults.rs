@@ -28,7 +28,7 @@ const KINDS: [(Seen, u64, u64, u64); 21] = [
     (Seen::Lag, 4, 2_500, 5_000),
     (Seen::StoreCut, 3, 300, 3_000),
     (Seen::StoreDown, 1, 300, 2_000),
-    (Seen::LostVerdicts, 3, 300, 2_000),
+    (Seen::LostStoreResponses, 3, 300, 2_000),
     (Seen::LateCommits, 3, 500, 3_000),
     (Seen::Loss, 3, 500, 3_000),
     (Seen::Delay, 3, 500, 3_000),
@@ -43,7 +43,7 @@ const KINDS: [(Seen, u64, u64, u64); 21] = [
 ];
 
 /// Generates random faults between two times.
-pub(crate) fn draw(rng: &mut Rng, nodes: usize, from: u64, to: u64) -> Vec<Fault> {
+pub(crate) fn generate(rng: &mut Rng, nodes: usize, from: u64, to: u64) -> Vec<Fault> {
     let count = rng.between(3, 10);
     let weights: u64 = KINDS.iter().map(|(_, weight, ..)| weight).sum();
     let mut faults: Vec<Fault> = (0..count)

@@ -11,7 +11,7 @@ pub(crate) type Actor = (u32, u32);
 
 /// The result of an operation, as its caller saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum OperationResult {
     /// An add was acknowledged as the actor's n-th, counted from 1.
     Added(usize),
     /// A read returned these adds, in order.
@@ -34,7 +34,7 @@ pub(crate) struct Operation {
     /// When it was first sent.
     pub(crate) invoked: u64,
     /// The completion time and result.
-    pub(crate) ended: Option<(u64, End)>,
+    pub(crate) ended: Option<(u64, OperationResult)>,
 }
 
 /// A commit that the store accepted.
@@ -54,7 +54,7 @@ pub(crate) struct Commit {
 
 /// A reply that is not backed by a commit, so that only the lease protects it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Uncovered {
+pub(crate) struct UncommittedReply {
     /// When it was sent.
     pub(crate) at: u64,
     /// The node that sent the reply.
@@ -73,7 +73,7 @@ pub(crate) struct History {
     /// The commits, in the order in which they became visible.
     pub(crate) commits: Vec<Commit>,
     /// The replies without a commit, in true-time order.
-    pub(crate) uncovered: Vec<Uncovered>,
+    pub(crate) uncovered: Vec<UncommittedReply>,
     /// Each change of an owner or epoch, in the order of the log: (shard, owner, epoch).
     pub(crate) owners: Vec<(Shard, NodeId, Epoch)>,
     /// The number of redirects of each completed attempt.

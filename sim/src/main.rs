@@ -45,7 +45,7 @@ struct Arguments {
 
 /// The totals over all seeds of a run.
 #[derive(Debug, Default)]
-struct Sum {
+struct Totals {
     coverage: Coverage,
     events: u64,
     simulated: u64,
@@ -54,7 +54,7 @@ struct Sum {
     failed: Option<(u64, Report)>,
 }
 
-impl Sum {
+impl Totals {
     fn add(&mut self, seed: u64, report: Report) {
         self.coverage.add(&report.coverage);
         self.events += report.events;
@@ -68,8 +68,8 @@ impl Sum {
 }
 
 /// Runs seeds in parallel, and stops early if one fails.
-fn run_all(from: u64, seeds: u64, jobs: usize, arguments: &Arguments) -> Sum {
-    let (next, sum) = (AtomicU64::new(from), Mutex::new(Sum::default()));
+fn run_all(from: u64, seeds: u64, jobs: usize, arguments: &Arguments) -> Totals {
+    let (next, sum) = (AtomicU64::new(from), Mutex::new(Totals::default()));
     let work = || loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= from + seeds {
@@ -97,7 +97,7 @@ fn main() -> ExitCode {
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = arguments.jobs.unwrap_or_else(processors).max(1);
     let sum = run_all(from, seeds, jobs, &arguments);
-    let Sum { coverage, events, simulated, operations, failed } = sum;
+    let Totals { coverage, events, simulated, operations, failed } = sum;
     if let Some((seed, report)) = failed {
         print_failure(seed, &arguments, &report);
         return ExitCode::FAILURE;

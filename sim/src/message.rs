@@ -3,14 +3,14 @@
 use std::rc::Rc;
 
 use callboard_control_plane::machine::Command;
-use callboard_data_plane::activation::machine::TurnEnd;
+use callboard_data_plane::activation::machine::TurnCompletion;
 use callboard_types::{ErrorKind, SessionId};
 
 use crate::{
     history::Shard,
-    net::Place,
+    net::Endpoint,
     raft::RaftMessage,
-    store::{Answer, Envelope},
+    store::{Envelope, Response},
 };
 
 /// The request for a caller's operation. All attempts send the same request.
@@ -36,13 +36,13 @@ pub(crate) struct Request {
 #[derive(Clone, Debug)]
 pub(crate) struct Attempt {
     /// The id of the call in the gateway's forwarding queue.
-    pub(crate) custody: u64,
+    pub(crate) call_id: u64,
     /// The attempt's number for that call.
     pub(crate) number: u32,
     /// The gateway.
     pub(crate) gateway: usize,
     /// The gateway's incarnation.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// The forwarded request.
     pub(crate) request: Rc<Request>,
     /// The log index that the gateway had applied.
@@ -51,7 +51,7 @@ pub(crate) struct Attempt {
 
 /// The result of an attempt at an owner, or of a call at a gateway.
 #[derive(Clone, Debug)]
-pub(crate) enum Ended {
+pub(crate) enum CallResult {
     /// A reply with these bytes.
     Replied(bytes::Bytes),
     /// The receiver does not serve the shard.
@@ -71,21 +71,27 @@ pub(crate) enum Message {
     /// A command for the leader.
     Propose(Rc<Command>),
     /// A lease renewal for the leader.
-    Renew { life: u64, number: u64 },
+    Renew { incarnation: u64, number: u64 },
     /// The leader's confirmation of a renewal.
-    Renewed { life: u64, number: u64, index: u64 },
+    Renewed { incarnation: u64, number: u64, index: u64 },
     /// A call from a caller to a gateway.
     Call { request: Rc<Request> },
     /// A call that a gateway forwards to an owner.
     Forward(Box<Attempt>),
     /// An owner's response to a forwarded call.
-    Forwarded { life: u64, custody: u64, number: u32, end: Ended },
+    Forwarded { incarnation: u64, call_id: u64, number: u32, end: CallResult },
     /// A request to the store.
-    Ask(Box<Envelope>),
+    StoreRequest(Box<Envelope>),
     /// A response from the store.
-    Answered { life: u64, shard: Shard, answer: Box<Answer> },
+    StoreResponse { incarnation: u64, shard: Shard, answer: Box<Response> },
     /// A host's results for a run.
-    Results { life: u64, shard: Shard, key: u32, session: SessionId, ends: Vec<(u64, TurnEnd)> },
+    Results {
+        incarnation: u64,
+        shard: Shard,
+        key: u32,
+        session: SessionId,
+        ends: Vec<(u64, TurnCompletion)>,
+    },
 }
 
 /// An output of a node.
@@ -94,7 +100,7 @@ pub(crate) enum Outgoing {
     /// Sends a message over the network.
     Send {
         /// The recipient.
-        to: Place,
+        to: Endpoint,
         /// The message.
         message: Message,
     },
@@ -106,10 +112,10 @@ pub(crate) enum Outgoing {
         message: Message,
     },
     /// Reports a result to a caller.
-    Tell {
+    Respond {
         /// The operation.
         operation: u32,
         /// The result.
-        end: Ended,
+        end: CallResult,
     },
 }

@@ -6,7 +6,7 @@ use crate::rng::Rng;
 
 /// A sender or recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
+pub(crate) enum Endpoint {
     /// A node.
     Node(usize),
     /// The store.
@@ -17,7 +17,7 @@ pub(crate) enum Place {
 #[derive(Clone, Debug)]
 pub(crate) struct Net {
     /// The links that are cut, as (from, to).
-    pub(crate) cut: BTreeSet<(Place, Place)>,
+    pub(crate) cut: BTreeSet<(Endpoint, Endpoint)>,
     /// The message loss rate, per thousand.
     pub(crate) loss: u64,
     /// The maximum message delay, in microseconds.
@@ -27,7 +27,7 @@ pub(crate) struct Net {
     /// The nodes that receive log entries late, each with the time at which that ends.
     pub(crate) lagging: BTreeMap<usize, u64>,
     /// The nodes that lose half of the store's responses.
-    pub(crate) deaf: BTreeSet<usize>,
+    pub(crate) lossy_store: BTreeSet<usize>,
 }
 
 /// The maximum delay of an ordinary message.
@@ -45,14 +45,14 @@ impl Default for Net {
             delay: DELAY,
             late: BTreeSet::new(),
             lagging: BTreeMap::new(),
-            deaf: BTreeSet::new(),
+            lossy_store: BTreeSet::new(),
         }
     }
 }
 
 impl Net {
     /// Returns a message's delay, or `None` if the message is lost.
-    pub(crate) fn travel(&self, from: Place, to: Place, rng: &mut Rng) -> Option<u64> {
+    pub(crate) fn travel(&self, from: Endpoint, to: Endpoint, rng: &mut Rng) -> Option<u64> {
         if from == to {
             return Some(1);
         }
@@ -60,17 +60,19 @@ impl Net {
             return None;
         }
         match (from, to) {
-            (Place::Store, Place::Node(node)) if self.deaf.contains(&node) && rng.chance(500) => {
+            (Endpoint::Store, Endpoint::Node(node))
+                if self.lossy_store.contains(&node) && rng.chance(500) =>
+            {
                 None
             }
-            (Place::Store, _) | (_, Place::Store) => Some(rng.between(300, DELAY)),
+            (Endpoint::Store, _) | (_, Endpoint::Store) => Some(rng.between(300, DELAY)),
             _ if rng.chance(self.loss) => None,
             _ => Some(rng.between(100, self.delay)),
         }
     }
 
     /// Cuts or restores a link in both directions.
-    pub(crate) fn set(&mut self, a: Place, b: Place, cut: bool) {
+    pub(crate) fn set(&mut self, a: Endpoint, b: Endpoint, cut: bool) {
         for way in [(a, b), (b, a)] {
             if cut {
                 self.cut.insert(way);

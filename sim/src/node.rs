@@ -19,8 +19,8 @@ use crate::{
     clock::Clock,
     coverage::Coverage,
     history::History,
-    message::{Attempt, Ended, Message, Outgoing},
-    net::Place,
+    message::{Attempt, CallResult, Message, Outgoing},
+    net::Endpoint,
     raft::{Entry, Raft},
     rng::Rng,
 };
@@ -28,7 +28,7 @@ use control::Control;
 use gateway::Gateway;
 use owner::Owner;
 
-pub(crate) use control::life_of;
+pub(crate) use control::first_incarnation;
 pub(crate) use control::{joins, started};
 
 /// The interval of a node's periodic work, in microseconds.
@@ -36,7 +36,7 @@ pub(crate) const TICK: u64 = 50_000;
 
 /// The shared simulation state that a node can use while it handles an event.
 #[derive(Debug)]
-pub(crate) struct Stage<'a> {
+pub(crate) struct SimContext<'a> {
     /// True time, in microseconds.
     pub(crate) now: u64,
     /// The random number generator.
@@ -48,18 +48,18 @@ pub(crate) struct Stage<'a> {
     /// The coverage counters.
     pub(crate) coverage: &'a mut Coverage,
     /// The state machine after each log index, as computed by the first node that applied the index.
-    pub(crate) agreed: &'a mut Vec<Machine>,
+    pub(crate) committed: &'a mut Vec<Machine>,
     /// The node's pending outputs.
     pub(crate) out: &'a mut Vec<Outgoing>,
 }
 
 /// The state that a node's components share.
 #[derive(Debug)]
-pub(crate) struct Facts {
+pub(crate) struct NodeInfo {
     /// The node's index, counted from 0.
     pub(crate) me: usize,
     /// The node's incarnation.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// The node's clocks.
     pub(crate) clock: Clock,
     /// The sessions of the node's hosts.
@@ -72,7 +72,7 @@ pub(crate) struct Facts {
 #[derive(Debug)]
 pub(crate) struct Node {
     /// The state that the node's components share.
-    pub(crate) facts: Facts,
+    pub(crate) facts: NodeInfo,
     /// False while its process is dead.
     pub(crate) alive: bool,
     /// The node's control plane.
@@ -82,7 +82,7 @@ pub(crate) struct Node {
     next_session: u64,
 }
 
-impl Facts {
+impl NodeInfo {
     /// Returns the node's id in the cluster.
     #[must_use]
     pub(crate) fn id(&self) -> NodeId {
@@ -99,7 +99,7 @@ pub(crate) fn node_id(node: usize) -> NodeId {
 impl Node {
     /// Creates a node that starts with the same committed log as all other nodes.
     #[must_use]
-    pub(crate) fn new(facts: Facts, raft: (usize, usize, Vec<Entry>), machine: Machine) -> Self {
+    pub(crate) fn new(facts: NodeInfo, raft: (usize, usize, Vec<Entry>), machine: Machine) -> Self {
         let (voters, nodes, log) = raft;
         let applied = log.len();
         let raft = Raft::new(facts.me, voters, nodes, log);
@@ -107,7 +107,7 @@ impl Node {
             alive: true,
             control: Control::new(raft, machine, applied),
             owner: Owner::default(),
-            gateway: Gateway::new(facts.life),
+            gateway: Gateway::new(facts.incarnation),
             next_session: 1,
             facts,
         }
@@ -123,8 +123,8 @@ impl Node {
     /// Restarts the process as a new incarnation.
     pub(crate) fn start(&mut self, hosts: usize) {
         self.alive = true;
-        self.facts.life += 1;
-        self.gateway = Gateway::new(self.facts.life);
+        self.facts.incarnation += 1;
+        self.gateway = Gateway::new(self.facts.incarnation);
         self.facts.hosts.clear();
         self.connect_hosts(hosts);
     }
@@ -138,7 +138,7 @@ impl Node {
     }
 
     /// Disconnects one host. Its turns are run again, but its results may still arrive.
-    pub(crate) fn lose_host(&mut self, stage: &mut Stage<'_>) {
+    pub(crate) fn lose_host(&mut self, stage: &mut SimContext<'_>) {
         if let Some(session) = self.facts.hosts.pop() {
             self.owner.session_lost(&self.facts, session, stage);
             self.settle(stage);
@@ -146,37 +146,39 @@ impl Node {
     }
 
     /// Runs the node's periodic work.
-    pub(crate) fn tick(&mut self, stage: &mut Stage<'_>) {
-        self.control.tick(&self.facts, &self.owner.wishes(), stage);
+    pub(crate) fn tick(&mut self, stage: &mut SimContext<'_>) {
+        self.control.tick(&self.facts, &self.owner.intents(), stage);
         self.owner.tick(&self.facts, stage);
         self.settle(stage);
     }
 
     /// Handles a message.
-    pub(crate) fn receive(&mut self, from: Place, message: Message, stage: &mut Stage<'_>) {
-        let life = self.facts.life;
+    pub(crate) fn receive(&mut self, from: Endpoint, message: Message, stage: &mut SimContext<'_>) {
+        let incarnation = self.facts.incarnation;
         match message {
             Message::Raft(message) => {
-                let Place::Node(from) = from else { return };
+                let Endpoint::Node(from) = from else { return };
                 self.control.on_raft(&self.facts, from, message, stage);
             }
             Message::Propose(command) => self.control.on_propose(command, stage),
-            Message::Renew { life, number } => {
-                let Place::Node(from) = from else { return };
-                self.control.on_renew(&self.facts, from, life, number, stage);
+            Message::Renew { incarnation, number } => {
+                let Endpoint::Node(from) = from else { return };
+                self.control.on_renew(&self.facts, from, incarnation, number, stage);
             }
-            Message::Renewed { life: of, number, index } if of == life => {
+            Message::Renewed { incarnation: of, number, index } if of == incarnation => {
                 self.control.on_renewed(number, index, stage);
             }
             Message::Call { request } => self.gateway.take(request),
             Message::Forward(attempt) => self.owner.take(*attempt),
-            Message::Forwarded { life: of, custody, number, end } if of == life => {
-                self.gateway.on_end(custody, number, end, stage);
+            Message::Forwarded { incarnation: of, call_id, number, end } if of == incarnation => {
+                self.gateway.on_end(call_id, number, end, stage);
             }
-            Message::Answered { life: of, shard, answer } if of == life => {
+            Message::StoreResponse { incarnation: of, shard, answer } if of == incarnation => {
                 self.owner.on_stored(&self.facts, shard, *answer, stage);
             }
-            Message::Results { life: of, shard, key, session, ends } if of == life => {
+            Message::Results { incarnation: of, shard, key, session, ends }
+                if of == incarnation =>
+            {
                 self.owner.on_results(&self.facts, shard, key, session, ends, stage);
             }
             _ => {}
@@ -185,7 +187,7 @@ impl Node {
     }
 
     /// Passes work between the node's components until none remains.
-    fn settle(&mut self, stage: &mut Stage<'_>) {
+    fn settle(&mut self, stage: &mut SimContext<'_>) {
         if self.control.take_changed() {
             self.owner.follow(&self.facts, &self.control, stage);
         }
@@ -206,22 +208,22 @@ impl Node {
         }
     }
 
-    fn forward(&mut self, to: usize, attempt: Attempt, stage: &mut Stage<'_>) {
+    fn forward(&mut self, to: usize, attempt: Attempt, stage: &mut SimContext<'_>) {
         if to == self.facts.me {
             self.owner.take(attempt);
         } else {
             let message = Message::Forward(Box::new(attempt));
-            stage.out.push(Outgoing::Send { to: Place::Node(to), message });
+            stage.out.push(Outgoing::Send { to: Endpoint::Node(to), message });
         }
     }
 
-    fn answer(&mut self, attempt: &Attempt, end: Ended, stage: &mut Stage<'_>) {
-        let Attempt { custody, number, gateway, life, .. } = *attempt;
+    fn answer(&mut self, attempt: &Attempt, end: CallResult, stage: &mut SimContext<'_>) {
+        let Attempt { call_id, number, gateway, incarnation, .. } = *attempt;
         if gateway != self.facts.me {
-            let message = Message::Forwarded { life, custody, number, end };
-            stage.out.push(Outgoing::Send { to: Place::Node(gateway), message });
-        } else if life == self.facts.life {
-            self.gateway.on_end(custody, number, end, stage);
+            let message = Message::Forwarded { incarnation, call_id, number, end };
+            stage.out.push(Outgoing::Send { to: Endpoint::Node(gateway), message });
+        } else if incarnation == self.facts.incarnation {
+            self.gateway.on_end(call_id, number, end, stage);
         }
     }
 }

@@ -43,7 +43,7 @@ pub(crate) struct ReadTag {
     /// The node that sent the renewal.
     pub(crate) node: usize,
     /// That node's incarnation.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// The renewal's number.
     pub(crate) number: u64,
 }
@@ -77,7 +77,7 @@ pub(crate) struct Raft {
     commit: usize,
     role: Role,
     leader: Option<usize>,
-    heard_at: u64,
+    leader_contact_at: u64,
     election_at: u64,
     /// The outgoing messages, each with its recipient.
     pub(crate) out: Vec<(usize, RaftMessage)>,
@@ -101,7 +101,7 @@ impl Raft {
             log,
             role: Role::Follower,
             leader: None,
-            heard_at: 0,
+            leader_contact_at: 0,
             election_at: 0,
             out: Vec::new(),
         }
@@ -155,7 +155,7 @@ impl Raft {
     }
 
     /// Runs the heartbeat and election timers. `random` determines the next election timeout.
-    pub(crate) fn tick(&mut self, now: u64, draw: u64) {
+    pub(crate) fn tick(&mut self, now: u64, random: u64) {
         if let Role::Leader(leading) = &mut self.role {
             if now >= leading.heartbeat_at {
                 leading.heartbeat_at = now + HEARTBEAT;
@@ -164,10 +164,10 @@ impl Raft {
             return;
         }
         if self.election_at == 0 {
-            self.election_at = now + ELECTION_MIN + draw % ELECTION_SPAN;
+            self.election_at = now + ELECTION_MIN + random % ELECTION_SPAN;
         }
         if self.me < self.voters && now >= self.election_at {
-            self.election_at = now + ELECTION_MIN + draw % ELECTION_SPAN;
+            self.election_at = now + ELECTION_MIN + random % ELECTION_SPAN;
             self.term += 1;
             self.voted_for = Some(self.me);
             self.leader = None;
@@ -269,11 +269,11 @@ impl Raft {
     }
 
     /// Handles a message from another node.
-    pub(crate) fn receive(&mut self, from: usize, message: RaftMessage, now: u64, draw: u64) {
+    pub(crate) fn receive(&mut self, from: usize, message: RaftMessage, now: u64, random: u64) {
         match message {
             RaftMessage::Vote { term, last_term, last_index } => {
                 // A node with a live leader ignores vote requests.
-                let content = self.leads() || now < self.heard_at + ELECTION_MIN;
+                let content = self.leads() || now < self.leader_contact_at + ELECTION_MIN;
                 if content && self.leader.is_some() {
                     return;
                 }
@@ -283,7 +283,7 @@ impl Raft {
                 let granted = term == self.term && fits && free;
                 if granted {
                     self.voted_for = Some(from);
-                    self.election_at = now + ELECTION_MIN + draw % ELECTION_SPAN;
+                    self.election_at = now + ELECTION_MIN + random % ELECTION_SPAN;
                 }
                 self.out.push((from, RaftMessage::Voted { term: self.term, granted }));
             }
@@ -305,8 +305,8 @@ impl Raft {
                     acked = round;
                     self.role = Role::Follower;
                     self.leader = Some(from);
-                    self.heard_at = now;
-                    self.election_at = now + ELECTION_MIN + draw % ELECTION_SPAN;
+                    self.leader_contact_at = now;
+                    self.election_at = now + ELECTION_MIN + random % ELECTION_SPAN;
                     matched = self.append(before, before_term, entries, commit);
                 }
                 // On a mismatch, the leader can resend from the commit index, because committed entries always match.

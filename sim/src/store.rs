@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use callboard_data_plane::activation::outcome::LookedUp;
+use callboard_data_plane::activation::outcome::StoreLookup;
 use callboard_statestore::{ActorCommit, ActorRecord, SpillPack};
 use callboard_types::{Epoch, Millis};
 
@@ -34,22 +34,22 @@ pub(crate) enum Request {
 
 /// A response from the store.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// The fence row holds the epoch, or a higher one.
     Claimed { epoch: Epoch, stored: Epoch },
     /// The row.
     Loaded { key: u32, record: Option<Box<ActorRecord>> },
     /// The outcome.
-    LookedUp { key: u32, request_id: String, looked: Box<LookedUp> },
+    LookedUp { key: u32, request_id: String, looked: Box<StoreLookup> },
     /// The result of a commit.
-    Committed { number: u64, verdict: Verdict },
+    Committed { number: u64, result: CommitResult },
     /// The status of an earlier commit. `stored` is the epoch in the fence row.
     Resolved { number: u64, committed: bool, stored: Epoch },
 }
 
 /// The result of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum CommitResult {
     /// The commit is durable.
     Done,
     /// Another epoch holds the shard.
@@ -62,7 +62,7 @@ pub(crate) enum Verdict {
 #[derive(Clone, Debug)]
 pub(crate) struct Envelope {
     /// The sender's incarnation, which is unique across nodes.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     /// The sender's session. Newer sessions have higher numbers.
     pub(crate) session: u64,
     /// The shard that the request is about.
@@ -91,50 +91,50 @@ impl Store {
         envelope: Envelope,
         bug: Option<Bug>,
         (history, coverage): (&mut History, &mut Coverage),
-    ) -> Option<Answer> {
-        let Envelope { life, session, shard, .. } = envelope;
+    ) -> Option<Response> {
+        let Envelope { incarnation, session, shard, .. } = envelope;
         match envelope.request {
             Request::Claim { epoch } => {
                 let stored = self.fences.entry(shard).or_default();
                 *stored = epoch.max(*stored);
                 if *stored > epoch {
-                    coverage.saw(Seen::ClaimLost);
+                    coverage.record(Seen::ClaimLost);
                 }
-                Some(Answer::Claimed { epoch, stored: *stored })
+                Some(Response::Claimed { epoch, stored: *stored })
             }
             Request::Load { key } => {
                 let record = self.rows.get(&(shard.0, key)).cloned().map(Box::new);
-                Some(Answer::Loaded { key, record })
+                Some(Response::Loaded { key, record })
             }
             Request::LookUp { key, request_id, created_at } => {
-                coverage.saw(Seen::LookedUp);
+                coverage.record(Seen::LookedUp);
                 let looked = self.look_up((shard.0, key), &request_id, created_at);
-                Some(Answer::LookedUp { key, request_id, looked: Box::new(looked) })
+                Some(Response::LookedUp { key, request_id, looked: Box::new(looked) })
             }
             Request::Commit { number, key, commit } => {
-                if session < self.shut_out.get(&(life, shard)).copied().unwrap_or_default() {
+                if session < self.shut_out.get(&(incarnation, shard)).copied().unwrap_or_default() {
                     return None;
                 }
-                let verdict = self.commit(shard, (shard.0, key), &commit, bug);
-                match verdict {
-                    Verdict::FenceLost => coverage.saw(Seen::Fenced),
-                    Verdict::Mismatch => {}
-                    Verdict::Done => {
-                        self.committed.insert((life, number));
+                let result = self.commit(shard, (shard.0, key), &commit, bug);
+                match result {
+                    CommitResult::FenceLost => coverage.record(Seen::Fenced),
+                    CommitResult::Mismatch => {}
+                    CommitResult::Done => {
+                        self.committed.insert((incarnation, number));
                         let adds = state::adds(commit.record.state.as_ref());
                         let (epoch, actor) = (commit.epoch, (shard.0, key));
                         history.commits.push(Commit { at: now, epoch, shard, actor, adds });
                     }
                 }
-                Some(Answer::Committed { number, verdict })
+                Some(Response::Committed { number, result })
             }
             Request::Resolve { number } => {
-                coverage.saw(Seen::UnknownCommit);
-                let lowest = self.shut_out.entry((life, shard)).or_default();
+                coverage.record(Seen::UnknownCommit);
+                let lowest = self.shut_out.entry((incarnation, shard)).or_default();
                 *lowest = session.max(*lowest);
-                let committed = self.committed.contains(&(life, number));
+                let committed = self.committed.contains(&(incarnation, number));
                 let stored = self.fences.get(&shard).copied().unwrap_or_default();
-                Some(Answer::Resolved { number, committed, stored })
+                Some(Response::Resolved { number, committed, stored })
             }
         }
     }
@@ -145,7 +145,7 @@ impl Store {
         actor: Actor,
         commit: &ActorCommit,
         bug: Option<Bug>,
-    ) -> Verdict {
+    ) -> CommitResult {
         let stored = self.fences.get(&shard).copied().unwrap_or_default();
         let is_fenced = match bug {
             Some(Bug::SkipFenceCheck) => false,
@@ -154,11 +154,11 @@ impl Store {
             _ => stored != commit.epoch,
         };
         if is_fenced {
-            return Verdict::FenceLost;
+            return CommitResult::FenceLost;
         }
         let known = self.rows.get(&actor).map(|row| row.revision).unwrap_or_default();
         if known != commit.previous {
-            return Verdict::Mismatch;
+            return CommitResult::Mismatch;
         }
         let mut record = commit.record.clone();
         if bug == Some(Bug::NoStoredOutcome) {
@@ -167,16 +167,16 @@ impl Store {
             self.spilled.entry(actor).or_default().extend(commit.spill.iter().cloned());
         }
         self.rows.insert(actor, record);
-        Verdict::Done
+        CommitResult::Done
     }
 
-    fn look_up(&self, actor: Actor, request_id: &str, created_at: i64) -> LookedUp {
+    fn look_up(&self, actor: Actor, request_id: &str, created_at: i64) -> StoreLookup {
         let packs = self.spilled.get(&actor).map_or(&[][..], Vec::as_slice);
         let near = packs.iter().filter(|pack| {
             created_at == 0 || (pack.from.0 <= created_at && created_at <= pack.until.0)
         });
         let packs: Vec<_> = near.map(|pack| pack.data.clone()).collect();
-        LookedUp::in_packs(&packs, request_id, Millis(created_at))
+        StoreLookup::in_packs(&packs, request_id, Millis(created_at))
             .expect("it was written by an activation")
     }
 }

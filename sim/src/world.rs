@@ -1,7 +1,7 @@
 //! One simulation. It runs the nodes, network, store, callers and faults as events in true-time order.
 
+mod inject;
 mod setup;
-mod strike;
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 
@@ -13,9 +13,9 @@ use crate::{
     coverage::{Coverage, Seen},
     faults::Fault,
     history::History,
-    message::{Ended, Message, Outgoing},
-    net::{LAG, LATE, Net, Place},
-    node::{Node, Stage, TICK},
+    message::{CallResult, Message, Outgoing},
+    net::{Endpoint, LAG, LATE, Net},
+    node::{Node, SimContext, TICK},
     raft::RaftMessage,
     rng::Rng,
     store::{Request as Asked, Store},
@@ -32,9 +32,9 @@ const CALLERS: usize = 4;
 
 /// The kind of an event.
 #[derive(Debug)]
-enum What {
+enum EventKind {
     /// A message arrives.
-    Arrives { from: Place, to: Place, message: Message },
+    Arrives { from: Endpoint, to: Endpoint, message: Message },
     /// A node runs its periodic work.
     Tick(usize),
     /// Callers send the attempts that are due.
@@ -42,9 +42,9 @@ enum What {
     /// A caller makes its next call.
     Next(usize),
     /// A fault begins.
-    Strike(usize),
+    FaultStart(usize),
     /// A fault ends.
-    Mend(usize),
+    FaultEnd(usize),
     /// Probes are sent.
     Probe,
 }
@@ -53,7 +53,7 @@ enum What {
 struct Event {
     at: u64,
     order: u64,
-    what: What,
+    what: EventKind,
 }
 
 /// A running simulation.
@@ -71,10 +71,10 @@ pub(crate) struct World {
     store: Store,
     nodes: Vec<Node>,
     /// For each node: the end of its pause, and the events that are waiting for it.
-    paused: Vec<(u64, Vec<What>)>,
+    paused: Vec<(u64, Vec<EventKind>)>,
     callers: Callers,
     faults: Vec<Fault>,
-    agreed: Vec<Machine>,
+    committed: Vec<Machine>,
     /// The history that the invariants check.
     pub(crate) history: History,
     /// The coverage counters.
@@ -123,42 +123,44 @@ impl World {
     }
 
     fn is_done(&self, at: u64) -> bool {
-        at > PROBES_AT && self.callers.under_way.is_empty()
+        at > PROBES_AT && self.callers.pending.is_empty()
     }
 
-    fn schedule(&mut self, at: u64, what: What) {
+    fn schedule(&mut self, at: u64, what: EventKind) {
         self.order += 1;
         self.queue.push(Event { at, order: self.order, what });
     }
 
-    fn happen(&mut self, what: What) {
+    fn happen(&mut self, what: EventKind) {
         if self.trace {
             self.print(&what);
         }
         match what {
-            What::Arrives { from, to: Place::Store, message } => self.at_store(from, message),
-            What::Arrives { from, to: Place::Node(node), message } => {
+            EventKind::Arrives { from, to: Endpoint::Store, message } => {
+                self.at_store(from, message)
+            }
+            EventKind::Arrives { from, to: Endpoint::Node(node), message } => {
                 if self.is_paused(node) {
-                    let what = What::Arrives { from, to: Place::Node(node), message };
+                    let what = EventKind::Arrives { from, to: Endpoint::Node(node), message };
                     self.paused[node].1.push(what);
                 } else if self.nodes[node].alive {
                     self.on_node(node, |node, stage| node.receive(from, message, stage));
                 }
             }
-            What::Tick(node) => {
+            EventKind::Tick(node) => {
                 if self.is_paused(node) {
-                    return self.paused[node].1.push(What::Tick(node));
+                    return self.paused[node].1.push(EventKind::Tick(node));
                 }
-                self.schedule(self.now + TICK, What::Tick(node));
+                self.schedule(self.now + TICK, EventKind::Tick(node));
                 if self.nodes[node].alive {
                     self.on_node(node, Node::tick);
                 }
             }
-            What::Callers => self.on_callers(),
-            What::Next(caller) => self.next_call(caller),
-            What::Strike(fault) => self.strike(fault),
-            What::Mend(fault) => self.mend(fault),
-            What::Probe => {
+            EventKind::Callers => self.on_callers(),
+            EventKind::Next(caller) => self.next_call(caller),
+            EventKind::FaultStart(fault) => self.start_fault(fault),
+            EventKind::FaultEnd(fault) => self.end_fault(fault),
+            EventKind::Probe => {
                 for actor in ACTORS {
                     for reads in [false, true] {
                         self.begin(CALLERS, (actor, reads), true);
@@ -174,47 +176,47 @@ impl World {
     }
 
     /// Runs `act` on a node, and processes the node's outputs.
-    fn on_node(&mut self, node: usize, act: impl FnOnce(&mut Node, &mut Stage<'_>)) {
+    fn on_node(&mut self, node: usize, act: impl FnOnce(&mut Node, &mut SimContext<'_>)) {
         let mut out = std::mem::take(&mut self.out);
-        let mut stage = Stage {
+        let mut stage = SimContext {
             now: self.now,
             rng: &mut self.rng,
             bug: self.bug,
             history: &mut self.history,
             coverage: &mut self.coverage,
-            agreed: &mut self.agreed,
+            committed: &mut self.committed,
             out: &mut out,
         };
         act(&mut self.nodes[node], &mut stage);
         for outgoing in out.drain(..) {
             match outgoing {
-                Outgoing::Send { to, message } => self.send(Place::Node(node), to, message),
+                Outgoing::Send { to, message } => self.send(Endpoint::Node(node), to, message),
                 Outgoing::Later { after, message } => {
-                    let (from, to) = (Place::Node(node), Place::Node(node));
-                    self.schedule(self.now + after, What::Arrives { from, to, message });
+                    let (from, to) = (Endpoint::Node(node), Endpoint::Node(node));
+                    self.schedule(self.now + after, EventKind::Arrives { from, to, message });
                 }
-                Outgoing::Tell { operation, end } => {
-                    let is_first = self.callers.under_way.contains_key(&operation);
-                    if !is_first && matches!(end, Ended::Replied(_)) {
-                        self.coverage.saw(Seen::Repeated);
+                Outgoing::Respond { operation, end } => {
+                    let is_first = self.callers.pending.contains_key(&operation);
+                    if !is_first && matches!(end, CallResult::Replied(_)) {
+                        self.coverage.record(Seen::Repeated);
                     }
-                    let told = self.callers.told(
+                    let idle_caller = self.callers.on_result(
                         self.now,
                         operation,
                         end,
                         &mut self.rng,
                         &mut self.history,
                     );
-                    self.free(told);
+                    self.free(idle_caller);
                 }
             }
         }
         self.out = out;
     }
 
-    fn send(&mut self, from: Place, to: Place, message: Message) {
+    fn send(&mut self, from: Endpoint, to: Endpoint, message: Message) {
         let Some(mut takes) = self.net.travel(from, to, &mut self.rng) else { return };
-        if let (Place::Node(node), Message::Ask(envelope)) = (from, &message) {
+        if let (Endpoint::Node(node), Message::StoreRequest(envelope)) = (from, &message) {
             let is_commit = matches!(envelope.request, Asked::Commit { .. });
             if is_commit && self.net.late.contains(&node) {
                 takes = self.rng.between(takes, LATE);
@@ -224,26 +226,26 @@ impl World {
                 takes += 1_000_000;
             }
         }
-        if let (Place::Node(node), Message::Raft(RaftMessage::Append { .. })) = (to, &message)
+        if let (Endpoint::Node(node), Message::Raft(RaftMessage::Append { .. })) = (to, &message)
             && self.net.lagging.get(&node).is_some_and(|until| self.now < *until)
         {
             takes = self.rng.between(takes, LAG);
         }
-        self.schedule(self.now + takes, What::Arrives { from, to, message });
+        self.schedule(self.now + takes, EventKind::Arrives { from, to, message });
     }
 
-    fn at_store(&mut self, from: Place, message: Message) {
-        let Message::Ask(envelope) = message else { return };
-        let (life, shard) = (envelope.life, envelope.shard);
+    fn at_store(&mut self, from: Endpoint, message: Message) {
+        let Message::StoreRequest(envelope) = message else { return };
+        let (incarnation, shard) = (envelope.incarnation, envelope.shard);
         let observed = (&mut self.history, &mut self.coverage);
         if let Some(answer) = self.store.handle(self.now, *envelope, self.bug, observed) {
             let answer = Box::new(answer);
-            self.send(Place::Store, from, Message::Answered { life, shard, answer });
+            self.send(Endpoint::Store, from, Message::StoreResponse { incarnation, shard, answer });
         }
     }
 
     fn on_callers(&mut self) {
-        self.schedule(self.now + TICK, What::Callers);
+        self.schedule(self.now + TICK, EventKind::Callers);
         self.on_callers_once();
     }
 
@@ -256,8 +258,8 @@ impl World {
                 let message = Message::Call { request: request.clone() };
                 let takes = self.rng.between(200, 2_000);
                 // Network faults do not affect callers, because the test is about how the nodes behave.
-                let (from, to) = (Place::Node(node), Place::Node(node));
-                self.schedule(self.now + takes, What::Arrives { from, to, message });
+                let (from, to) = (Endpoint::Node(node), Endpoint::Node(node));
+                self.schedule(self.now + takes, EventKind::Arrives { from, to, message });
             }
         }
         free.into_iter().for_each(|caller| self.free(Some(caller)));
@@ -272,7 +274,7 @@ impl World {
     fn free(&mut self, caller: Option<usize>) {
         if let Some(caller) = caller.filter(|caller| *caller < CALLERS) {
             let pause = self.rng.between(1_000, 120_000);
-            self.schedule(self.now + pause, What::Next(caller));
+            self.schedule(self.now + pause, EventKind::Next(caller));
         }
     }
 
@@ -292,12 +294,12 @@ impl World {
     }
 
     #[expect(clippy::print_stdout, reason = "the user asked for a trace")]
-    fn print(&self, what: &What) {
+    fn print(&self, what: &EventKind) {
         let quiet = matches!(
             what,
-            What::Tick(_)
-                | What::Callers
-                | What::Arrives { message: Message::Raft(_) | Message::Renew { .. }, .. }
+            EventKind::Tick(_)
+                | EventKind::Callers
+                | EventKind::Arrives { message: Message::Raft(_) | Message::Renew { .. }, .. }
         );
         if !quiet {
             println!("{:>10.3} ms  {what:?}", self.now as f64 / 1_000.0);

@@ -8,11 +8,11 @@
 
 pub mod actors;
 pub mod alarms;
-pub mod cast;
 pub mod client;
 pub mod clock;
 pub mod cluster;
 pub mod database;
+pub mod dead_letters;
 pub mod disk;
 pub mod failover;
 pub mod full_database;
@@ -20,17 +20,17 @@ pub mod history;
 pub mod host;
 pub mod hunt;
 pub mod ledgers;
-pub mod letters;
 pub mod marks;
 pub mod nemesis;
 pub mod node;
 pub mod plan;
 pub mod process;
+pub mod report;
 pub mod rolling;
 pub mod run;
 pub mod self_test;
-pub mod talk;
-pub mod verdict;
+pub mod side_effects;
+pub mod testbed;
 pub mod writes;
 
 use std::{path::PathBuf, time::Duration};
@@ -62,7 +62,7 @@ pub struct Options {
     /// Calls per second, over all clients.
     pub rate: u32,
     /// The percentage of calls that trigger side effects.
-    pub talk: u32,
+    pub side_effect_percent: u32,
     /// True to send all calls without side effects to counters, which most directly reveal two owners of one actor.
     pub counters_only: bool,
     /// The kinds of faults to inject.
@@ -105,4 +105,4 @@ pub const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
 /// How long a client retries one call. This exceeds the duration of a test suite's faults, because a node that starts
 /// slowly may not stay up long enough to complete a chain of calls until the faults stop.
-pub const GIVE_UP: Duration = Duration::from_secs(120);
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);

@@ -136,9 +136,9 @@ pub enum Violation {
         /// The add.
         add: u64,
         /// The state that the reply reported.
-        said: Receipt,
+        reported: Receipt,
         /// The state according to the final ledger.
-        is: Receipt,
+        actual: Receipt,
     },
     /// A ledger's total is not the sum of its adds.
     WrongTotal {
@@ -174,12 +174,20 @@ impl fmt::Display for Violation {
                 write!(f, "add {add} was refused ({reason}) but applied")
             }
             Self::AnswersDiffer { add } => write!(f, "attempts of add {add} got different replies"),
-            Self::WrongReceipt { add, said, is } => {
-                write!(f, "add {add} got the reply {said:?}, but its position in the ledger is {is:?}")
+            Self::WrongReceipt { add, reported, actual: is } => {
+                write!(
+                    f,
+                    "add {add} got the reply {reported:?}, but its position in the ledger is {is:?}"
+                )
             }
-            Self::WrongTotal { ledger } => write!(f, "the total of {ledger} is not the sum of its adds"),
+            Self::WrongTotal { ledger } => {
+                write!(f, "the total of {ledger} is not the sum of its adds")
+            }
             Self::OutOfOrder { add } => {
-                write!(f, "add {add} was applied after an add that was sent after its acknowledgement")
+                write!(
+                    f,
+                    "add {add} was applied after an add that was sent after its acknowledgement"
+                )
             }
             Self::BadRead { ledger, seen, why } => {
                 write!(f, "a read of {ledger} showed {seen:?}: {why}")
@@ -273,8 +281,12 @@ fn check_answers(number: u64, add: &Add, place: Option<Receipt>, violations: &mu
         (Outcome::Applied(_) | Outcome::Accepted, None) => {
             violations.push(Violation::Lost { add: number });
         }
-        (Outcome::Applied(said), Some(is)) if *said != is => {
-            violations.push(Violation::WrongReceipt { add: number, said: *said, is });
+        (Outcome::Applied(reported), Some(is)) if *reported != is => {
+            violations.push(Violation::WrongReceipt {
+                add: number,
+                reported: *reported,
+                actual: is,
+            });
         }
         (Outcome::Refused(reason), Some(_)) => {
             violations.push(Violation::RefusedButApplied { add: number, reason: reason.clone() });

@@ -40,7 +40,7 @@ mod versions;
 mod workflow;
 
 use futures::{StreamExt as _, stream};
-use stage::{Playing, Stage};
+use stage::{ScenarioFuture, Stage};
 use summary::{Outcome, Summary};
 use tokio::time::Instant;
 
@@ -52,7 +52,7 @@ pub struct Scenario {
     /// A sentence that states the tested behaviour.
     pub name: &'static str,
     /// The function that runs the scenario.
-    pub play: fn(Stage) -> Playing,
+    pub run_scenario: fn(Stage) -> ScenarioFuture,
     /// True if the scenario measures timing, and must therefore run alone.
     pub alone: bool,
 }
@@ -72,7 +72,7 @@ macro_rules! scenarios {
         &[$($crate::conformance::Scenario {
             group: $group,
             name: $name,
-            play: |stage| Box::pin($play(stage)),
+            run_scenario: |stage| Box::pin($play(stage)),
             alone: $crate::conformance::scenarios!(@alone $($alone)?),
         },)+]
     };
@@ -127,7 +127,7 @@ pub async fn run(
     let chosen = all().into_iter().filter(|scenario| scenario.title().contains(only));
     let (alone, together): (Vec<_>, Vec<_>) = chosen.partition(|scenario| scenario.alone);
     for (scenarios, jobs) in [(together, jobs), (alone, 1)] {
-        let plays = scenarios.into_iter().map(|scenario| play(scenario, command));
+        let plays = scenarios.into_iter().map(|scenario| run_scenario(scenario, command));
         let mut plays = stream::iter(plays).buffer_unordered(jobs.max(1));
         while let Some(outcome) = plays.next().await {
             print(&outcome.to_string());
@@ -137,12 +137,12 @@ pub async fn run(
     Ok(summary)
 }
 
-async fn play(scenario: Scenario, command: &[String]) -> Outcome {
+async fn run_scenario(scenario: Scenario, command: &[String]) -> Outcome {
     let start = Instant::now();
     let (outcome, log) = match Stage::new(command) {
         Ok(stage) => {
             let log = stage.log();
-            ((scenario.play)(stage).await, log)
+            ((scenario.run_scenario)(stage).await, log)
         }
         Err(failure) => (Err(failure), program::Log::default()),
     };
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn scenarios_can_be_told_apart() {
+    fn scenario_names_are_unique() {
         let mut names: Vec<&str> = all().iter().map(|scenario| scenario.name).collect();
         let count = names.len();
         names.sort_unstable();

@@ -8,10 +8,10 @@
 //! The node is real, and the hosts are SDK programs in `hosts/`. Every call has a number, which its actor records. At
 //! the end, each actor must have the number of every acknowledged call exactly once, and no other number.
 
-pub mod book;
+pub mod call_log;
 pub mod load;
-pub mod story;
-pub mod verdict;
+pub mod phases;
+pub mod verify;
 
 use std::{path::PathBuf, time::Duration};
 

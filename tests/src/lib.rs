@@ -17,7 +17,7 @@ pub use callboard_test_support::{daemon, mysql, postgres};
 pub use error::Error;
 
 /// The timeout for events that must happen. Even on a slow and busy machine, only a bug takes this long.
-pub const PATIENCE: std::time::Duration = std::time::Duration::from_secs(600);
+pub const TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 
 /// Returns the monotonic time that histories use.
 #[expect(

@@ -32,13 +32,13 @@ const JOBS_MAX: usize = 1_024;
 const BATCH_MAX: usize = 256;
 
 /// The capacity of the send buffer, in messages.
-const OUTBOX_MESSAGES: usize = 64;
+const SEND_BUFFER_MESSAGES: usize = 64;
 
 /// Pause between attempts to connect.
 const RECONNECT: Duration = Duration::from_millis(20);
 
 /// The client-side timeout of an attempt, which is longer than the deadline that the server enforces.
-const SILENCE_MAX: Duration = Duration::from_secs(8);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 
 struct Job {
     call: InvokeRequest,
@@ -73,12 +73,12 @@ impl Link {
     pub async fn stream(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let (reply, answer) = oneshot::channel();
         if self.jobs.send(Job { call, reply }).await.is_err() {
-            return Err(broken("the link is closed"));
+            return Err(outcome_unknown("the link is closed"));
         }
-        match tokio::time::timeout(SILENCE_MAX, answer).await {
+        match tokio::time::timeout(REPLY_TIMEOUT, answer).await {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(broken("the stream broke")),
-            Err(_) => Err(broken("timed out waiting for a reply")),
+            Ok(Err(_)) => Err(outcome_unknown("the stream broke")),
+            Err(_) => Err(outcome_unknown("timed out waiting for a reply")),
         }
     }
 
@@ -86,28 +86,28 @@ impl Link {
     pub async fn unary(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let mut client = GatewayServiceClient::new(self.unary.clone());
         let answer = client.invoke(call);
-        unary_answer(tokio::time::timeout(SILENCE_MAX, answer).await)
+        unary_answer(tokio::time::timeout(REPLY_TIMEOUT, answer).await)
     }
 
     /// Reads the committed state of an actor.
     pub async fn get_state(&self, request: GetStateRequest) -> Result<GetStateResponse, CallError> {
         let mut client = GatewayServiceClient::new(self.unary.clone());
         let answer = client.get_state(request);
-        unary_answer(tokio::time::timeout(SILENCE_MAX, answer).await)
+        unary_answer(tokio::time::timeout(REPLY_TIMEOUT, answer).await)
     }
 
     /// Returns the first page of dead letters.
     pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, CallError> {
         let mut client = DeadLettersServiceClient::new(self.unary.clone());
         let answer = client.list_dead_letters(ListDeadLettersRequest::default());
-        Ok(unary_answer(tokio::time::timeout(SILENCE_MAX, answer).await)?.letters)
+        Ok(unary_answer(tokio::time::timeout(REPLY_TIMEOUT, answer).await)?.letters)
     }
 
     /// Retries a dead letter.
     pub async fn retry_dead_letter(&self, id: String) -> Result<(), CallError> {
         let mut client = DeadLettersServiceClient::new(self.unary.clone());
         let answer = client.retry_dead_letter(RetryDeadLetterRequest { id });
-        unary_answer(tokio::time::timeout(SILENCE_MAX, answer).await).map(drop)
+        unary_answer(tokio::time::timeout(REPLY_TIMEOUT, answer).await).map(drop)
     }
 }
 
@@ -117,21 +117,21 @@ fn unary_answer<T>(
     match answer {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(status::from_status(&status)),
-        Err(_) => Err(broken("timed out waiting for a reply")),
+        Err(_) => Err(outcome_unknown("timed out waiting for a reply")),
     }
 }
 
 /// Returns an error for an attempt whose outcome is unknown.
-fn broken(what: &str) -> CallError {
+fn outcome_unknown(what: &str) -> CallError {
     CallError::new(ErrorKind::OutcomeUnknown, what)
 }
 
 /// Keeps a stream open, reconnecting as needed, until the link is dropped.
 async fn keep_streaming(endpoint: Endpoint, mut waiting: mpsc::Receiver<Job>) {
     while !waiting.is_closed() || !waiting.is_empty() {
-        if let Some((outbox, inbox)) = open(&endpoint).await {
+        if let Some((send_buffer, inbox)) = open(&endpoint).await {
             // Dropping the stream drops its calls in flight, which fails them for their callers.
-            Stream::new(outbox, inbox).run(&mut waiting).await;
+            Stream::new(send_buffer, inbox).run(&mut waiting).await;
         }
         tokio::time::sleep(RECONNECT).await;
     }
@@ -141,17 +141,17 @@ async fn open(
     endpoint: &Endpoint,
 ) -> Option<(mpsc::Sender<InvokeStreamRequest>, Streaming<InvokeStreamResponse>)> {
     let channel = endpoint.connect().await.ok()?;
-    let (outbox, requests) = mpsc::channel(OUTBOX_MESSAGES);
+    let (send_buffer, requests) = mpsc::channel(SEND_BUFFER_MESSAGES);
     let inbox = GatewayServiceClient::new(channel)
         .invoke_stream(ReceiverStream::new(requests))
         .await
         .ok()?
         .into_inner();
-    Some((outbox, inbox))
+    Some((send_buffer, inbox))
 }
 
 struct Stream {
-    outbox: mpsc::Sender<InvokeStreamRequest>,
+    send_buffer: mpsc::Sender<InvokeStreamRequest>,
     inbox: Streaming<InvokeStreamResponse>,
     next_id: u64,
     in_flight: HashMap<u64, oneshot::Sender<Result<InvokeResponse, CallError>>>,
@@ -159,10 +159,10 @@ struct Stream {
 
 impl Stream {
     fn new(
-        outbox: mpsc::Sender<InvokeStreamRequest>,
+        send_buffer: mpsc::Sender<InvokeStreamRequest>,
         inbox: Streaming<InvokeStreamResponse>,
     ) -> Self {
-        Self { outbox, inbox, next_id: 0, in_flight: HashMap::new() }
+        Self { send_buffer, inbox, next_id: 0, in_flight: HashMap::new() }
     }
 
     /// Sends calls and dispatches replies until the stream breaks or the link is dropped.
@@ -190,7 +190,7 @@ impl Stream {
             self.in_flight.insert(self.next_id, job.reply);
             message.calls.push(StreamCall { stream_id: self.next_id, call: Some(job.call) });
         }
-        self.outbox.send(message).await.is_ok()
+        self.send_buffer.send(message).await.is_ok()
     }
 
     fn take(&mut self, message: InvokeStreamResponse) {
@@ -198,7 +198,7 @@ impl Stream {
             let answer = match reply.outcome {
                 Some(Outcome::Response(response)) => Ok(response),
                 Some(Outcome::Error(error)) => Err(status::from_proto(error)),
-                None => Err(broken("the reply has no outcome")),
+                None => Err(outcome_unknown("the reply has no outcome")),
             };
             if let Some(caller) = self.in_flight.remove(&reply.stream_id) {
                 // Ignore the error, because the caller may have stopped waiting.

@@ -14,10 +14,7 @@ use std::{
     time::Duration,
 };
 
-use callboard_data_plane::{
-    plane::{DataPlane, Handle, Options},
-    ports::Directory as _,
-};
+use callboard_data_plane::plane::{DataPlane, Handle, Options};
 use callboard_proto::{
     control::v1::{
         actors_service_server::ActorsServiceServer,
@@ -30,7 +27,7 @@ use callboard_proto::{
 use callboard_statestore::{StateStore, memory::MemoryStore};
 use callboard_transport::{
     accept,
-    door::Door,
+    auth::Authenticator,
     peer::{PeerDialer, PeerGuard, PeerIdentity},
     server::configure,
 };
@@ -220,7 +217,7 @@ impl Drop for Mesh {
 
 fn identity(node: NodeId) -> PeerIdentity {
     let identity = PeerIdentity::new(SECRET);
-    identity.settle(CLUSTER, node);
+    identity.set_membership(CLUSTER, node);
     identity
 }
 
@@ -241,7 +238,7 @@ fn start_node(
         peers: Some(PeerDialer::new(identity.clone())),
     };
     let directory = Arc::new(ScriptedDirectory::new(node, script));
-    let door = Door::open();
+    let authenticator = Authenticator::disabled();
     let plane = DataPlane::new(&options, node, store, directory);
     let handle = plane.handle.clone();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -250,22 +247,22 @@ fn start_node(
         let local = tokio::task::LocalSet::new();
         local.block_on(&runtime, async move {
             let data = plane.handle;
-            let (acceptor, mut lanes) = ports.gateway;
+            let (acceptor, mut incoming) = ports.gateway;
             let gateway = configure(Server::builder())
-                .layer(door)
+                .layer(authenticator)
                 .add_service(GatewayServiceServer::new(data.gateway.clone()))
                 .add_service(HostServiceServer::new(data.hosts.clone()))
                 .add_service(ActorsServiceServer::new(data.actors.clone()))
                 .add_service(HostsServiceServer::new(data.actors.clone()))
                 .add_service(InsightServiceServer::new(data.insight.clone()))
                 .add_service(DeadLettersServiceServer::new(data.dead_letters.clone()))
-                .serve_with_incoming(lanes.pop().expect("one connection stream"));
-            let (peer_acceptor, mut peer_lanes) = ports.peers;
+                .serve_with_incoming(incoming.pop().expect("one connection stream"));
+            let (peer_acceptor, mut peer_incoming) = ports.peers;
             let peers = configure(Server::builder())
                 .layer(PeerGuard::new(identity.clone()))
                 .add_service(identity.handshake_service())
                 .add_service(data.forward_service())
-                .serve_with_incoming(peer_lanes.pop().expect("one connection stream"));
+                .serve_with_incoming(peer_incoming.pop().expect("one connection stream"));
             tokio::task::spawn_local(acceptor.run(stop.clone()));
             tokio::task::spawn_local(peer_acceptor.run(stop.clone()));
             tokio::task::spawn_local(gateway);

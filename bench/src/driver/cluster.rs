@@ -11,17 +11,17 @@ use tokio::time::{Duration, sleep, timeout};
 use crate::{
     driver::{
         Bench,
-        process::{Node, Peer, free_port},
+        process::{ChildProcess, Node, free_port},
     },
     error::Error,
     wire,
 };
 
 /// The time allowed for the cluster to reach an expected state, including node startup.
-const AGREE: Duration = Duration::from_secs(60);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The interval between cluster status checks.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Nodes that share one store. Dropping the cluster kills all of them.
 pub(crate) struct Cluster {
@@ -126,9 +126,9 @@ impl Cluster {
     }
 
     /// Drains the node in a slot and shuts it down gracefully.
-    pub(crate) async fn end_in_order(&mut self, at: usize) -> Result<(), Error> {
+    pub(crate) async fn shut_down(&mut self, at: usize) -> Result<(), Error> {
         match self.slots[at].node.take() {
-            Some(node) => node.end_in_order().await,
+            Some(node) => node.shut_down().await,
             None => Err(Error::failed("the node is not running")),
         }
     }
@@ -147,16 +147,16 @@ impl Cluster {
         what: &str,
         wanted: impl Fn(&GetClusterStatusResponse) -> bool,
     ) -> Result<GetClusterStatusResponse, Error> {
-        let looking = async {
+        let polling = async {
             loop {
                 let status = self.status(at).await?;
                 if wanted(&status) {
                     return Ok(status);
                 }
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        timeout(AGREE, looking)
+        timeout(CONVERGE_TIMEOUT, polling)
             .await
             .unwrap_or_else(|_| Err(Error::failed(format!("timed out waiting for {what}"))))
     }
@@ -175,13 +175,18 @@ impl Cluster {
     pub(crate) async fn leader(&self, ask: usize) -> Result<usize, Error> {
         let status = self.until(ask, "an election", |status| status.leader_id != 0).await?;
         let leader = status.nodes.iter().find(|node| node.node_id == status.leader_id);
-        let leader = leader.ok_or_else(|| Error::failed("the leader is not in the cluster's node list"))?;
+        let leader =
+            leader.ok_or_else(|| Error::failed("the leader is not in the cluster's node list"))?;
         let at = self.addresses().iter().position(|address| *address == leader.address);
         at.ok_or_else(|| Error::failed("the leader is not one of the benchmark's nodes"))
     }
 
     /// Starts a bench host at each of the given nodes.
-    pub(crate) async fn hosts(&self, bench: &Bench, at: &[usize]) -> Result<Vec<Peer>, Error> {
+    pub(crate) async fn hosts(
+        &self,
+        bench: &Bench,
+        at: &[usize],
+    ) -> Result<Vec<ChildProcess>, Error> {
         let mut hosts = Vec::new();
         for at in at {
             hosts.push(bench.host(&self.address(*at)).await?);

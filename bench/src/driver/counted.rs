@@ -13,7 +13,7 @@ use callboard_proto::{
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    driver::{Bench, Measured, Stage},
+    driver::{Bench, Fixture, LoadResult},
     error::Error,
     host::{
         actors::{CHANNEL, TALLY, VOLATILE},
@@ -23,23 +23,23 @@ use crate::{
 };
 
 /// The interval between reads of the host's tally.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The maximum time to wait for the host's tally to increase.
-const STILL_MAX: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long CPU time is still measured after the last call, to include the node's cleanup after deliveries.
 const SETTLE: Duration = Duration::from_secs(1);
 
 /// The result of a load, with the node's CPU cost until all resulting work was done.
-pub(crate) struct Spent {
+pub(crate) struct CountedLoadResult {
     /// The load generator's result.
-    pub(crate) measured: Measured,
+    pub(crate) measured: LoadResult,
     /// The node's CPU time per counted turn, in microseconds.
     pub(crate) us: f64,
 }
 
-impl Stage {
+impl Fixture {
     /// Returns the host's tally.
     pub(crate) async fn tally(&self) -> Result<Tally, Error> {
         let channel = wire::connect(self.node.address()).await?;
@@ -65,13 +65,16 @@ impl Stage {
             let still = seen.count;
             let moving = async {
                 while seen.count == still && seen.count < count {
-                    sleep(LOOK).await;
+                    sleep(POLL_INTERVAL).await;
                     seen = self.tally().await?;
                 }
                 Ok::<(), Error>(())
             };
-            if timeout(STILL_MAX, moving).await.is_err() {
-                let text = format!("the host received {} of {count} calls, and no more are arriving", seen.count);
+            if timeout(STALL_TIMEOUT, moving).await.is_err() {
+                let text = format!(
+                    "the host received {} of {count} calls, and no more are arriving",
+                    seen.count
+                );
                 return Err(Error::failed(text));
             }
             if seen.count >= count {
@@ -81,20 +84,20 @@ impl Stage {
     }
 
     /// Runs a load of `calls` calls, each of which increments the host's tally once.
-    pub(crate) async fn spend(
+    pub(crate) async fn counted_load(
         &self,
         bench: &Bench,
         line: &str,
         calls: u64,
-    ) -> Result<Spent, Error> {
+    ) -> Result<CountedLoadResult, Error> {
         let line = format!(
             "--mode stream --calls {calls} --warmup 0 --seconds 600 --ready-seconds 0 {line}"
         );
         let counted = self.tally().await?.count;
         let before = self.node.cpu()?;
         let measured = self.load(bench, &line).await?;
-        let us = self.until_spent(counted, before, calls).await?;
-        Ok(Spent { measured, us })
+        let us = self.cpu_us_per_call(counted, before, calls).await?;
+        Ok(CountedLoadResult { measured, us })
     }
 
     /// Publishes `messages` messages in sequence, each of which increments the host's tally once per subscriber.
@@ -111,10 +114,15 @@ impl Stage {
             };
             client.publish(request).await?;
         }
-        self.until_spent(counted, before, messages * subscribers).await
+        self.cpu_us_per_call(counted, before, messages * subscribers).await
     }
 
-    async fn until_spent(&self, counted: u64, before: Duration, calls: u64) -> Result<f64, Error> {
+    async fn cpu_us_per_call(
+        &self,
+        counted: u64,
+        before: Duration,
+        calls: u64,
+    ) -> Result<f64, Error> {
         self.until_counted(counted + calls).await?;
         sleep(SETTLE).await;
         let spent = self.node.cpu()? - before;

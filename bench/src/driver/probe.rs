@@ -24,10 +24,10 @@ const CALLERS: u64 = 48;
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Pause before a call is retried.
-const REPEAT: Duration = Duration::from_millis(5);
+const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// The time limit for one call, including retries.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One logical call.
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +44,7 @@ pub(crate) struct Probe {
 
 /// The calls that the callers recorded.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ProbeResults {
     calls: Vec<Call>,
 }
 
@@ -67,17 +67,17 @@ impl Probe {
     }
 
     /// Stops the callers and returns their results. Fails if any call never succeeded.
-    pub(crate) async fn stop(mut self) -> Result<Seen, Error> {
+    pub(crate) async fn stop(mut self) -> Result<ProbeResults, Error> {
         self.stop.cancel();
         let mut calls = Vec::new();
         while let Some(ended) = self.callers.join_next().await {
             calls.extend(ended.map_err(|_| Error::failed("a caller panicked"))??);
         }
-        Ok(Seen { calls })
+        Ok(ProbeResults { calls })
     }
 }
 
-impl Seen {
+impl ProbeResults {
     /// Returns the number of calls.
     pub(crate) fn count(&self) -> usize {
         self.calls.len()
@@ -129,11 +129,11 @@ async fn call_until(
             let mut client = GatewayServiceClient::new(channels[at].clone());
             match client.invoke(request.clone()).await {
                 Ok(_) => break,
-                Err(status) if begun.elapsed() > PATIENCE => return Err(status.into()),
+                Err(status) if begun.elapsed() > TIMEOUT => return Err(status.into()),
                 Err(_) => {
                     repeated = true;
                     at = (at + 1) % channels.len();
-                    sleep(REPEAT).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
         }

@@ -26,10 +26,10 @@ use crate::{
 };
 
 /// The time that a process gets to exit before it is killed.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time allowed for a node to become ready, enough to load a million schedules.
-const NODE_PATIENCE: Duration = Duration::from_secs(300);
+const NODE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The range searched for free ports. It is below the kernel's ephemeral port range, so that a process polling a port
 /// cannot connect to itself.
@@ -39,14 +39,14 @@ const PORTS: std::ops::Range<u16> = 18_000..32_000;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A child process of this binary, which reports its progress as events.
-pub(crate) struct Peer {
+pub(crate) struct ChildProcess {
     child: Child,
     /// Closing stdin asks the process to exit.
     stdin: Option<ChildStdin>,
     events: Lines<BufReader<ChildStdout>>,
 }
 
-impl Peer {
+impl ChildProcess {
     /// Starts this binary with arguments.
     pub(crate) fn start(exe: &Path, arguments: &[&str]) -> Result<Self, Error> {
         let mut child = Command::new(exe)
@@ -63,7 +63,7 @@ impl Peer {
     /// Waits for the first event for which `pick` returns a value, and skips the others.
     pub(crate) async fn wait_for<T>(
         &mut self,
-        patience: Duration,
+        time_limit: Duration,
         mut pick: impl FnMut(Event) -> Option<T>,
     ) -> Result<T, Error> {
         let picked = async {
@@ -74,7 +74,7 @@ impl Peer {
             }
             Err(Error::failed("a child process exited early; see its message above"))
         };
-        timeout(patience, picked)
+        timeout(time_limit, picked)
             .await
             .unwrap_or_else(|_| Err(Error::failed("timed out waiting for a child process")))
     }
@@ -82,7 +82,7 @@ impl Peer {
     /// Asks the process to exit, and kills it if it does not.
     pub(crate) async fn stop(mut self) -> Result<(), Error> {
         drop(self.stdin.take());
-        if timeout(STOP_PATIENCE, self.child.wait()).await.is_err() {
+        if timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             self.child.kill().await?;
         }
         Ok(())
@@ -145,7 +145,7 @@ impl Node {
     pub(crate) async fn until_ready(mut self, data: &Path) -> Result<Self, Error> {
         let log = data.with_extension("log");
         tokio::select! {
-            ready = timeout(NODE_PATIENCE, wait_until_ready(&self.address)) => {
+            ready = timeout(NODE_TIMEOUT, wait_until_ready(&self.address)) => {
                 if ready.is_err() {
                     return Err(node_failed("the node was not ready in time", &log));
                 }
@@ -157,10 +157,10 @@ impl Node {
     }
 
     /// Sends SIGTERM and waits for the node to shut down gracefully.
-    pub(crate) async fn end_in_order(mut self) -> Result<(), Error> {
+    pub(crate) async fn shut_down(mut self) -> Result<(), Error> {
         let pid = self.child.id().ok_or_else(|| Error::failed("the node has exited"))?;
         let asked = Command::new("kill").args(["-TERM", &pid.to_string()]).status().await?;
-        let ended = timeout(NODE_PATIENCE, self.child.wait()).await;
+        let ended = timeout(NODE_TIMEOUT, self.child.wait()).await;
         match ended {
             Ok(Ok(status)) if asked.success() && status.success() => Ok(()),
             _ => Err(Error::failed("the node did not shut down cleanly")),

@@ -4,16 +4,16 @@ mod cluster;
 mod data;
 mod databases;
 mod durable;
+mod idle;
 mod insight;
 mod joins;
+mod messaging;
 mod quota;
-mod resting;
 mod schedules;
 mod sdk;
 mod secure;
 mod services;
 mod start;
-mod talk;
 mod volatile;
 
 use crate::{
@@ -107,14 +107,14 @@ impl Group {
             Kind::DurableThroughput => durable::measure_throughput(bench).await,
             Kind::DurableLatency => durable::measure_latency(bench).await,
             Kind::HotKey => durable::measure_hot_key(bench).await,
-            Kind::Resting => resting::measure(bench).await,
+            Kind::Resting => idle::measure(bench).await,
             Kind::Sdk => sdk::measure(bench).await,
             Kind::Forwarding => cluster::measure_forwarding(bench).await,
             Kind::ClusterDurable => cluster::measure_durable(bench).await,
             Kind::Databases => databases::measure(bench).await,
-            Kind::Effects => talk::measure_effects(bench).await,
-            Kind::Pipe => talk::measure_pipe(bench).await,
-            Kind::Broadcast => talk::measure_broadcast(bench).await,
+            Kind::Effects => messaging::measure_effects(bench).await,
+            Kind::Pipe => messaging::measure_pipe(bench).await,
+            Kind::Broadcast => messaging::measure_broadcast(bench).await,
             Kind::Data => data::measure(bench).await,
             Kind::Insight => insight::measure(bench).await,
             Kind::Quota => quota::measure(bench).await,

@@ -11,7 +11,7 @@ use tokio::{
 use crate::error::Error;
 
 /// The time that a host gets to drain before it is killed.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,7 +47,10 @@ pub(crate) fn read(path: &Path) -> Result<Vec<SdkHost>, Error> {
     let list: List = toml::from_str(&text)
         .map_err(|error| Error::failed(format!("{}: {error}", path.display())))?;
     if let Some(host) = list.host.iter().find(|host| host.json.contains(char::is_whitespace)) {
-        return Err(Error::failed(format!("{}: the JSON argument must not contain white space", host.name)));
+        return Err(Error::failed(format!(
+            "{}: the JSON argument must not contain white space",
+            host.name
+        )));
     }
     Ok(list.host)
 }
@@ -86,7 +89,7 @@ impl RunningHost {
             return Ok(());
         };
         signal_group("-TERM", pid).await?;
-        if timeout(STOP_PATIENCE, self.child.wait()).await.is_err() {
+        if timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             signal_group("-KILL", pid).await?;
             self.child.wait().await?;
         }

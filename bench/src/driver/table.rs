@@ -9,7 +9,7 @@ use crate::{error::Error, measure::Report};
 /// Whether a row meets its target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Verdict {
+pub(crate) enum RowStatus {
     /// The target is met.
     Met,
     /// The target is missed.
@@ -38,7 +38,7 @@ pub(crate) struct Row {
     /// CPU time of the node in microseconds per call.
     pub(crate) node_us: Option<f64>,
     /// Whether the target is met.
-    pub(crate) verdict: Verdict,
+    pub(crate) verdict: RowStatus,
 }
 
 impl Row {
@@ -52,7 +52,7 @@ impl Row {
             p50_us: None,
             p99_us: None,
             node_us: None,
-            verdict: Verdict::Info,
+            verdict: RowStatus::Info,
         }
     }
 
@@ -78,9 +78,9 @@ impl Row {
     }
 
     /// Adds the target and whether it is met.
-    pub(crate) fn asks(mut self, asked: impl Into<String>, met: bool) -> Self {
+    pub(crate) fn with_target(mut self, asked: impl Into<String>, met: bool) -> Self {
         self.asked = asked.into();
-        self.verdict = if met { Verdict::Met } else { Verdict::Missed };
+        self.verdict = if met { RowStatus::Met } else { RowStatus::Missed };
         self
     }
 }
@@ -99,12 +99,12 @@ impl Table {
 
     /// Adds a row for a measurement that failed.
     pub(crate) fn fail(&mut self, name: &str, error: &Error) {
-        self.rows.push(Row { verdict: Verdict::Failed, ..Row::figure(name, error.to_string()) });
+        self.rows.push(Row { verdict: RowStatus::Failed, ..Row::figure(name, error.to_string()) });
     }
 
     /// Returns true if any row could not be measured.
     pub(crate) fn has_failures(&self) -> bool {
-        self.rows.iter().any(|row| row.verdict == Verdict::Failed)
+        self.rows.iter().any(|row| row.verdict == RowStatus::Failed)
     }
 
     /// Formats the table as text.
@@ -137,7 +137,9 @@ impl Table {
             text.push_str(&format!("\n{}:\n{}\n", row.name, row.measured));
         }
         if quick {
-            text.push_str("\nQuick run: these measurements are too short and too small to publish.\n");
+            text.push_str(
+                "\nQuick run: these measurements are too short and too small to publish.\n",
+            );
         }
         text
     }
@@ -154,10 +156,10 @@ fn cells_of(row: &Row) -> [String; 8] {
         number(row.p99_us),
         row.node_us.map(|us| format!("{us:.1}")).unwrap_or_default(),
         match row.verdict {
-            Verdict::Met => "met",
-            Verdict::Missed => "MISSED",
-            Verdict::Info => "",
-            Verdict::Failed => "FAILED",
+            RowStatus::Met => "met",
+            RowStatus::Missed => "MISSED",
+            RowStatus::Info => "",
+            RowStatus::Failed => "FAILED",
         }
         .into(),
     ]
@@ -195,8 +197,8 @@ mod tests {
     fn the_table_says_what_was_missed_and_what_failed() {
         let mut table = Table::default();
         table.extend(vec![
-            Row::figure("fast", "10/s").asks("≥ 5/s", true),
-            Row::figure("slow", "3/s").asks("≥ 5/s", false),
+            Row::figure("fast", "10/s").with_target("≥ 5/s", true),
+            Row::figure("slow", "3/s").with_target("≥ 5/s", false),
         ]);
         assert!(!table.has_failures());
         table.fail("broken", &Error::failed("the node ended\nits log"));

@@ -69,7 +69,7 @@ pub(crate) fn definitions(idle_timeout_ms: u64) -> Vec<ActorTypeDefinition> {
         mailbox_limit: MAILBOX_LIMIT,
         ..callboard_host::definition(name, durability, &actions)
     };
-    let hears = ChannelSubscription {
+    let subscription = ChannelSubscription {
         channel: CHANNEL.into(),
         action: COUNT.into(),
         deliver: Deliver::Every as i32,
@@ -78,7 +78,7 @@ pub(crate) fn definitions(idle_timeout_ms: u64) -> Vec<ActorTypeDefinition> {
         definition(VOLATILE, Durability::Volatile),
         definition(DURABLE, Durability::Durable),
         ActorTypeDefinition {
-            subscriptions: vec![hears],
+            subscriptions: vec![subscription],
             ..definition(SUBSCRIBER, Durability::Durable)
         },
     ]
@@ -149,13 +149,13 @@ mod tests {
 
     #[test]
     fn a_turn_that_is_run_again_tells_the_same_actor() {
-        let told = |turn_id| {
+        let target_of = |turn_id| {
             let (action, request_id) = (TELL.into(), "one".into());
             let tell = Turn { turn_id, action, request_id, ..Default::default() };
             let context = Context { actor: &ActorId::default(), epoch: 1, state: None };
             let workflow = act(tell, context).workflow.expect("it tells");
             workflow.effects[0].target.clone().expect("it has a target")
         };
-        assert_eq!(told(1), told(2));
+        assert_eq!(target_of(1), target_of(2));
     }
 }

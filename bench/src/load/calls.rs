@@ -101,12 +101,12 @@ impl Calls {
 fn stride(keys: u64) -> u64 {
     // A step near the golden ratio keeps successive numbers far apart.
     let near = (keys as f64 * 0.618) as u64;
-    (near.max(1)..).find(|step| divisor(*step, keys) <= 1).unwrap_or(1)
+    (near.max(1)..).find(|step| gcd(*step, keys) <= 1).unwrap_or(1)
 }
 
 /// Returns the greatest common divisor.
-fn divisor(a: u64, b: u64) -> u64 {
-    if b == 0 { a } else { divisor(b, a % b) }
+fn gcd(a: u64, b: u64) -> u64 {
+    if b == 0 { a } else { gcd(b, a % b) }
 }
 
 #[cfg(test)]

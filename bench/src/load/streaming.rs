@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The capacity of the send buffer, in messages. One message may contain all in-flight calls.
-const OUTBOX_MESSAGES: usize = 16;
+const SEND_BUFFER_MESSAGES: usize = 16;
 
 /// The maximum number of reply messages that are read before new calls are sent.
 const INBOX_MESSAGES_MAX: usize = 64;
@@ -69,7 +69,7 @@ async fn join(streams: &mut JoinSet<()>) {
 struct Caller {
     calls: Calls,
     shared: Shared,
-    outbox: mpsc::Sender<InvokeStreamRequest>,
+    send_buffer: mpsc::Sender<InvokeStreamRequest>,
     inbox: Streaming<InvokeStreamResponse>,
     started: Vec<Option<Instant>>,
     free: Vec<usize>,
@@ -80,7 +80,7 @@ struct Caller {
 
 impl Caller {
     async fn open(args: &LoadArgs, channel: &Channel, shared: Shared) -> Result<Self, Error> {
-        let (outbox, requests) = mpsc::channel(OUTBOX_MESSAGES);
+        let (send_buffer, requests) = mpsc::channel(SEND_BUFFER_MESSAGES);
         let inbox = gateway(args, channel)?
             .invoke_stream(ReceiverStream::new(requests))
             .await?
@@ -88,7 +88,7 @@ impl Caller {
         Ok(Self {
             calls: Calls::new(args),
             shared,
-            outbox,
+            send_buffer,
             inbox,
             started: vec![None; args.concurrency],
             free: (0..args.concurrency).collect(),
@@ -164,7 +164,7 @@ impl Caller {
         if message.calls.is_empty() {
             return Ok(());
         }
-        self.outbox
+        self.send_buffer
             .send(message)
             .await
             .map_err(|_| Error::failed("the stream was closed while calls were in flight"))
@@ -194,11 +194,10 @@ impl Caller {
 
     fn take_reply(&mut self, reply: StreamReply, now: Instant) -> Result<(), Error> {
         let slot = reply.stream_id as usize;
-        let started = self
-            .started
-            .get_mut(slot)
-            .and_then(Option::take)
-            .ok_or_else(|| Error::failed("received a reply for a call that is not in flight"))?;
+        let started =
+            self.started.get_mut(slot).and_then(Option::take).ok_or_else(|| {
+                Error::failed("received a reply for a call that is not in flight")
+            })?;
         self.free.push(slot);
         let mut recorder = self.shared.recorder();
         match reply.outcome {

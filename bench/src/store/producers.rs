@@ -105,9 +105,9 @@ impl Actor {
             spill: spill.into_iter().collect(),
             inbox_done: Vec::new(),
             outbox: Vec::new(),
-            letters: Vec::new(),
+            dead_letters: Vec::new(),
             history: Vec::new(),
-            forget: None,
+            history_cutoff: None,
         }
     }
 }

@@ -4,8 +4,8 @@ mod actor;
 mod get;
 mod history;
 mod list;
+mod manage;
 mod pending;
-mod tools;
 
 use clap::Subcommand;
 
@@ -19,19 +19,19 @@ pub(crate) enum ActorsCommand {
     /// Show an actor's location, current activity and queued calls
     Get(get::GetArgs),
     /// Save the state of a snapshot actor immediately
-    Checkpoint(tools::ToolArgs),
+    Checkpoint(manage::ActorArgs),
     /// Remove an actor from memory once its mailbox is empty
-    Deactivate(tools::ToolArgs),
+    Deactivate(manage::ActorArgs),
     /// Cancel a running or queued call, a named timer or a delayed tell, without retrying it
-    Cancel(tools::CancelArgs),
+    Cancel(manage::CancelArgs),
     /// Delete an actor's state, tags and history
-    Delete(tools::ToolArgs),
+    Delete(manage::ActorArgs),
     /// List the stored revisions of an actor
     History(history::HistoryArgs),
     /// Print a past state of an actor
     StateAt(history::StateAtArgs),
     /// Restore a past state of an actor as a new revision
-    Restore(tools::RestoreArgs),
+    Restore(manage::RestoreArgs),
 }
 
 // === impl ActorsCommand ===

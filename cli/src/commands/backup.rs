@@ -46,10 +46,10 @@ impl BackupArgs {
         let mut part = tempfile::Builder::new()
             .prefix("backup-")
             .suffix(".part")
-            .tempfile_in(new_file::folder(path))
+            .tempfile_in(new_file::parent_dir(path))
             .map_err(wrong)?;
         let connection = global.connect().await?;
-        let mut pieces = self.pieces(&connection).await?;
+        let mut pieces = self.chunks(&connection).await?;
         let mut bytes = 0;
         loop {
             let next = async { Ok(pieces.try_next().await?) };
@@ -58,34 +58,36 @@ impl BackupArgs {
                 break;
             };
             if !piece.warning.is_empty() {
-                global.talk().warn(&piece.warning);
+                global.reporter().warn(&piece.warning);
             }
             bytes += piece.chunk.len();
             part.write_all(&piece.chunk).map_err(wrong)?;
         }
         if self.full {
             let whole = callboard_server::backup::verify(part.path());
-            whole.map_err(|error| Failure::from(error).at("the backup failed verification and was discarded"))?;
+            whole.map_err(|error| {
+                Failure::from(error).at("the backup failed verification and was discarded")
+            })?;
         }
         new_file::finish(part.path(), path)?;
-        let holds = if self.full { "" } else { "; it contains no actors, use --full to include them" };
-        global.talk().note(&format!("wrote {} ({bytes} bytes, with a checksum){holds}", path.display()));
+        let holds =
+            if self.full { "" } else { "; it contains no actors, use --full to include them" };
+        global
+            .reporter()
+            .note(&format!("wrote {} ({bytes} bytes, with a checksum){holds}", path.display()));
         Ok(())
     }
 
-    async fn pieces(
+    async fn chunks(
         &self,
         connection: &Connection,
     ) -> Result<BoxStream<'static, Result<CreateBackupResponse, Status>>, Failure> {
         if self.full {
             let request = CreateBackupRequest {};
-            return Ok(connection
-                .answer(connection.backups().create_backup(request))
-                .await?
-                .boxed());
+            return Ok(connection.call(connection.backups().create_backup(request)).await?.boxed());
         }
         let request = BackupControlPlaneRequest {};
-        let pieces = connection.answer(connection.cluster().backup_control_plane(request)).await?;
+        let pieces = connection.call(connection.cluster().backup_control_plane(request)).await?;
         Ok(pieces
             .map_ok(|piece| CreateBackupResponse { chunk: piece.chunk, warning: String::new() })
             .boxed())

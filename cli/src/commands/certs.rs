@@ -13,7 +13,7 @@ use std::{
 use clap::Args;
 use serde::Serialize;
 
-use crate::{args::Global, failure::Failure, output::Noun};
+use crate::{args::Global, failure::Failure, output::Printable};
 use ca::Ca;
 use leaf::Leaf;
 
@@ -59,7 +59,7 @@ struct Certificates {
     clients: Vec<PathBuf>,
 }
 
-impl Noun for Certificates {
+impl Printable for Certificates {
     const KIND: &'static str = "Certificates";
     const COLUMNS: &'static [&'static str] = &["WRITTEN"];
 
@@ -119,7 +119,7 @@ impl CertsArgs {
             }
         }
         fs::create_dir_all(folder).map_err(|error| unwritable(folder, &error))?;
-        let (ca, mut written) = Ca::of(folder)?;
+        let (ca, mut written) = Ca::load_or_create(folder)?;
         for leaf in &leaves {
             written.extend(ca.issue(leaf, folder)?);
         }
@@ -132,9 +132,9 @@ impl CertsArgs {
             Certificates { written, ca: folder.join(ca::CERTIFICATE), cert, key, hosts, clients };
         global.printer().one(&made)?;
         if made.written.iter().any(|path| path.ends_with(ca::KEY)) {
-            global
-                .talk()
-                .paragraph("\nKeep ca.key secret: it can sign certificates, and nodes do not need it.");
+            global.reporter().paragraph(
+                "\nKeep ca.key secret: it can sign certificates, and nodes do not need it.",
+            );
         }
         Ok(())
     }
@@ -142,7 +142,7 @@ impl CertsArgs {
     fn leaves(&self) -> Result<Vec<Leaf>, Failure> {
         let mut leaves = Vec::new();
         if self.renew {
-            leaves = Leaf::all_of(&self.folder)?;
+            leaves = Leaf::read_all(&self.folder)?;
         }
         for name in &self.client {
             let leaf = Leaf::client(name)?;
@@ -168,7 +168,7 @@ fn unwritable(path: &Path, error: &io::Error) -> Failure {
 }
 
 /// Removes duplicates and preserves the order.
-fn once(texts: impl IntoIterator<Item = String>) -> Vec<String> {
+fn deduplicate(texts: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     texts.into_iter().filter(|text| seen.insert(text.clone())).collect()
 }

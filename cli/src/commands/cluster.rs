@@ -3,12 +3,12 @@
 mod join;
 mod leader;
 mod log;
+mod maintenance;
 mod node;
 pub(super) mod recover;
 mod status;
 mod token;
 mod watch;
-mod work;
 
 use std::process::ExitCode;
 
@@ -55,8 +55,8 @@ impl ClusterCommand {
             Self::Drain(args) => client(args.run(global)),
             Self::Undrain(args) => client(args.run(global)),
             Self::Remove(args) => client(args.run(global)),
-            Self::Rebalance => client(work::rebalance(global)),
-            Self::Snapshot => client(work::snapshot(global)),
+            Self::Rebalance => client(maintenance::rebalance(global)),
+            Self::Snapshot => client(maintenance::snapshot(global)),
             Self::TransferLeader(args) => client(args.run(global)),
             Self::Log(args) => client(args.run(global)),
             Self::Recover(args) => args.run(global),

@@ -44,16 +44,15 @@ pub(super) fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Load
         }
     }
     config::load(file, environment(), flags).map_err(|error| {
-        Failure::usage(error.to_string()).advice(
-            "list all settings and their sources with `callboard config view --origin`",
-        )
+        Failure::usage(error.to_string())
+            .advice("list all settings and their sources with `callboard config view --origin`")
     })
 }
 
 /// Prints the warnings about settings on stderr.
 pub(super) fn warn(loaded: &Loaded, global: &Global) {
     for warning in &loaded.warnings {
-        global.talk().warn(warning);
+        global.reporter().warn(warning);
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     args::Global,
     contexts::{Context, Contexts},
     failure::{Exit, Failure},
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 /// The subcommands of `callboard context`.
@@ -22,18 +22,18 @@ pub(crate) enum ContextCommand {
              context add shop --server https://shop.example:7070 --ca certs/ca.pem\n  CALLBOARD_TOKEN=$(cat \
              web.key) callboard context add web --server https://shop.example:7070"
     )]
-    Add(Named),
+    Add(NameArgs),
     /// Set the current context, which commands use when no server is given
-    Use(Named),
+    Use(NameArgs),
     /// List the contexts by name
     List,
     /// Delete a context
-    Delete(Named),
+    Delete(NameArgs),
 }
 
 /// The argument that selects a context.
 #[derive(Args)]
-pub(crate) struct Named {
+pub(crate) struct NameArgs {
     /// Name of the context
     #[arg(value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,
@@ -42,7 +42,7 @@ pub(crate) struct Named {
 /// A context in its output form, which never includes the token.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Shown {
+struct ContextOutput {
     name: String,
     current: bool,
     server: String,
@@ -52,7 +52,7 @@ struct Shown {
     shows: Vec<&'static str>,
 }
 
-impl Shown {
+impl ContextOutput {
     fn new(name: &str, context: &Context, current: &str) -> Self {
         Self {
             name: name.to_owned(),
@@ -60,12 +60,12 @@ impl Shown {
             server: context.server.clone(),
             system: context.system.clone().unwrap_or_else(|| "default".to_owned()),
             ca: context.security.ca.clone().unwrap_or_default(),
-            shows: context.security.shows(),
+            shows: context.security.credential_kinds(),
         }
     }
 }
 
-impl Noun for Shown {
+impl Printable for ContextOutput {
     const KIND: &'static str = "Context";
     const COLUMNS: &'static [&'static str] = &["NAME", "CURRENT", "SERVER", "SYSTEM", "SHOWS"];
 
@@ -94,11 +94,11 @@ impl ContextCommand {
         match self {
             Self::List => {
                 let shown = contexts.contexts.iter();
-                let shown =
-                    shown.map(|(name, context)| Shown::new(name, context, &contexts.current));
+                let shown = shown
+                    .map(|(name, context)| ContextOutput::new(name, context, &contexts.current));
                 return Ok(global.printer().list(&shown.collect::<Vec<_>>(), false)?);
             }
-            Self::Add(Named { name }) => {
+            Self::Add(NameArgs { name }) => {
                 // Reject invalid connection settings now, instead of at every later use.
                 global.security.route(&global.server)?;
                 let system = (global.system != "default").then(|| global.system.clone());
@@ -108,16 +108,16 @@ impl ContextCommand {
                     contexts.current.clone_from(&name);
                 }
                 contexts.save()?;
-                let shown = Shown::new(&name, contexts.find(&name)?, &contexts.current);
+                let shown = ContextOutput::new(&name, contexts.find(&name)?, &contexts.current);
                 global.printer().one(&shown)?;
             }
-            Self::Use(Named { name }) => {
+            Self::Use(NameArgs { name }) => {
                 contexts.find(&name)?;
                 contexts.current.clone_from(&name);
                 contexts.save()?;
-                global.talk().note(&format!("the current context is {name}"));
+                global.reporter().note(&format!("the current context is {name}"));
             }
-            Self::Delete(Named { name }) => {
+            Self::Delete(NameArgs { name }) => {
                 if contexts.contexts.remove(&name).is_none() {
                     let text = format!("context {name:?} not found");
                     return Err(Failure::new(Exit::NotFound, "UNKNOWN_CONTEXT", text));
@@ -126,7 +126,7 @@ impl ContextCommand {
                     contexts.current.clear();
                 }
                 contexts.save()?;
-                global.talk().note(&format!("deleted context {name}"));
+                global.reporter().note(&format!("deleted context {name}"));
             }
         }
         Ok(())

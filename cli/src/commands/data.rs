@@ -15,32 +15,32 @@ pub(crate) use purge::PurgeArgs;
 pub(crate) use selection::{check_tags, tag};
 use tokio::time::Instant;
 
-use crate::{failure::Failure, output::Talk};
+use crate::{failure::Failure, output::Reporter};
 
 /// Returns the item of `batch` that the node's error refers to, if the error has an index.
-fn culprit<'a, T>(failure: &Failure, batch: &'a [T]) -> Option<&'a T> {
-    batch.get(failure.fact("index")?.parse::<usize>().ok()?)
+fn failed_item<'a, T>(failure: &Failure, batch: &'a [T]) -> Option<&'a T> {
+    batch.get(failure.metadata_value("index")?.parse::<usize>().ok()?)
 }
 
 /// Prints the progress of a long-running command at intervals.
 struct Progress {
-    talk: Talk,
+    reporter: Reporter,
     last: Instant,
 }
 
 impl Progress {
-    const EVERY: Duration = Duration::from_secs(5);
+    const INTERVAL: Duration = Duration::from_secs(5);
 
-    fn new(talk: Talk) -> Self {
-        Self { talk, last: Instant::now() }
+    fn new(reporter: Reporter) -> Self {
+        Self { reporter, last: Instant::now() }
     }
 
-    fn say(&mut self, text: &str) {
-        if self.last.elapsed() >= Self::EVERY {
+    fn report(&mut self, text: &str) {
+        if self.last.elapsed() >= Self::INTERVAL {
             self.last = Instant::now();
-            self.talk.note(text);
+            self.reporter.note(text);
         } else {
-            self.talk.detail(text);
+            self.reporter.detail(text);
         }
     }
 }

@@ -13,13 +13,13 @@ use callboard_proto::{
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use self::{bulk::Verb, filter::FilterArgs};
+use self::{bulk::BulkAction, filter::FilterArgs};
 use crate::{
     actor_ref::name_of,
     args::Global,
     connection::Connection,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
     payload,
 };
 
@@ -33,7 +33,7 @@ pub(crate) enum DeadLettersCommand {
     List(ListArgs),
     /// Retry one dead letter, or all that match a filter. Each is deleted once its retry is accepted
     #[command(override_usage = "callboard dead-letters retry <ID | --all | FILTER OPTIONS...>")]
-    Retry(LetterArgs),
+    Retry(SelectArgs),
     /// Delete one dead letter, or all that match a filter
     #[command(
         override_usage = "callboard dead-letters drop <ID | --all --yes | FILTER OPTIONS... --yes>"
@@ -56,7 +56,7 @@ pub(crate) struct ListArgs {
 
 /// Selects one dead letter by id, or many by filter.
 #[derive(Args)]
-pub(crate) struct LetterArgs {
+pub(crate) struct SelectArgs {
     /// Id of the dead letter, as shown by `list`
     #[arg(value_name = "ID", conflicts_with_all = ["FilterArgs", "all"])]
     #[arg(required_unless_present_any = ["FilterArgs", "all"])]
@@ -72,7 +72,7 @@ pub(crate) struct LetterArgs {
 #[derive(Args)]
 pub(crate) struct DropArgs {
     #[command(flatten)]
-    letters: LetterArgs,
+    letters: SelectArgs,
     /// Confirm the deletion of all matching dead letters
     #[arg(long, short)]
     yes: bool,
@@ -80,7 +80,7 @@ pub(crate) struct DropArgs {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Letter {
+struct DeadLetterOutput {
     id: String,
     source: String,
     target: String,
@@ -96,7 +96,7 @@ struct Letter {
     argument: Json,
 }
 
-impl From<DeadLetter> for Letter {
+impl From<DeadLetter> for DeadLetterOutput {
     fn from(letter: DeadLetter) -> Self {
         let error = letter.error.unwrap_or_default();
         Self {
@@ -111,14 +111,14 @@ impl From<DeadLetter> for Letter {
             attempts: letter.attempts,
             created_at_ms: letter.created_at_ms,
             died_at_ms: letter.died_at_ms,
-            argument: payload::readable(&letter.payload.unwrap_or_default(), &[]),
+            argument: payload::to_display_json(&letter.payload.unwrap_or_default(), &[]),
         }
     }
 }
 
-impl Letter {
+impl DeadLetterOutput {
     /// Returns the target actor or channel for display.
-    fn whom(&self) -> String {
+    fn recipient(&self) -> String {
         if self.channel.is_empty() {
             self.target.clone()
         } else {
@@ -127,7 +127,7 @@ impl Letter {
     }
 }
 
-impl Noun for Letter {
+impl Printable for DeadLetterOutput {
     const KIND: &'static str = "DeadLetter";
     const COLUMNS: &'static [&'static str] =
         &["ID", "SOURCE", "TARGET", "ACTION", "REASON", "ATTEMPTS", "DIED"];
@@ -136,7 +136,7 @@ impl Noun for Letter {
         vec![
             self.id.clone(),
             self.source.clone(),
-            self.whom(),
+            self.recipient(),
             if self.action.is_empty() { "-".into() } else { self.action.clone() },
             self.reason.clone(),
             self.attempts.to_string(),
@@ -157,21 +157,21 @@ impl DeadLettersCommand {
         let connection = global.connect().await?;
         match self {
             Self::List(args) => args.run(global, &connection).await,
-            Self::Retry(LetterArgs { id: Some(id), .. }) => {
+            Self::Retry(SelectArgs { id: Some(id), .. }) => {
                 let request = RetryDeadLetterRequest { id: id.clone() };
-                connection.answer(connection.dead_letters().retry_dead_letter(request)).await?;
-                global.talk().note(&format!("the retry of {id} was accepted"));
+                connection.call(connection.dead_letters().retry_dead_letter(request)).await?;
+                global.reporter().note(&format!("the retry of {id} was accepted"));
                 Ok(())
             }
-            Self::Drop(DropArgs { letters: LetterArgs { id: Some(id), .. }, .. }) => {
+            Self::Drop(DropArgs { letters: SelectArgs { id: Some(id), .. }, .. }) => {
                 let request = DropDeadLetterRequest { id: id.clone() };
-                connection.answer(connection.dead_letters().drop_dead_letter(request)).await?;
-                global.talk().note(&format!("dropped {id}"));
+                connection.call(connection.dead_letters().drop_dead_letter(request)).await?;
+                global.reporter().note(&format!("dropped {id}"));
                 Ok(())
             }
-            Self::Retry(args) => Verb::Retry.run(global, &connection, &args.filter).await,
+            Self::Retry(args) => BulkAction::Retry.run(global, &connection, &args.filter).await,
             Self::Drop(DropArgs { letters, yes: true }) => {
-                Verb::Drop.run(global, &connection, &letters.filter).await
+                BulkAction::Drop.run(global, &connection, &letters.filter).await
             }
             Self::Drop(_) => {
                 Err(Failure::usage("this permanently deletes all matching dead letters")
@@ -193,9 +193,9 @@ impl ListArgs {
         let (mut client, mut letters) = (connection.dead_letters(), Vec::new());
         // With a filter, the node may return partial pages, so keep fetching until the limit is reached.
         loop {
-            let page = connection.answer(client.list_dead_letters(request.clone())).await?;
+            let page = connection.call(client.list_dead_letters(request.clone())).await?;
             let count = u32::try_from(page.letters.len()).unwrap_or(u32::MAX);
-            letters.extend(page.letters.into_iter().map(Letter::from));
+            letters.extend(page.letters.into_iter().map(DeadLetterOutput::from));
             request.page_size = request.page_size.saturating_sub(count);
             request.page_token = page.next_page_token;
             if request.page_size == 0 || request.page_token.is_empty() {

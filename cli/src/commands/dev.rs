@@ -66,12 +66,12 @@ impl DevArgs {
         }
         config::warn(&loaded, global);
         config::set_log_filter(&mut loaded, global, LOG_LEVELS);
-        let talk = global.talk();
+        let talk = global.reporter();
         let (ephemeral, has_tls) =
             (self.ephemeral, !loaded.config.listen.tls_cert.as_os_str().is_empty());
         node::run(&loaded.config, global, node::Role::Dev(&self.command), |ready| {
             if talk.level >= 0 {
-                output::say(&welcome(ready, ephemeral, has_tls));
+                output::print_stderr(&welcome(ready, ephemeral, has_tls));
             }
         })
     }

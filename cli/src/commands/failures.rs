@@ -40,14 +40,14 @@ impl FailuresArgs {
             limit: self.limit + 1,
             request_id: self.request_id.trim().to_owned(),
         };
-        let answer = connection.answer(connection.insight().list_failures(request)).await?;
-        global.talk().silent_nodes(&answer.silent_nodes);
+        let answer = connection.call(connection.insight().list_failures(request)).await?;
+        global.reporter().warn_unresponsive_nodes(&answer.silent_nodes);
         let truncated = answer.failures.len() > self.limit as usize;
         let turns: Vec<Turn> =
             answer.failures.into_iter().take(self.limit as usize).map(Turn::from).collect();
         if turns.is_empty() {
             connection.check_system(&global.system).await?;
-            global.talk().note(match self.request_id.as_str() {
+            global.reporter().note(match self.request_id.as_str() {
                 "" => "no recent failures",
                 _ => "no recent failure has this request id; search the nodes' logs for it",
             });

@@ -12,7 +12,7 @@ use serde::Serialize;
 use crate::{
     args::Global,
     failure::{Exit, Failure},
-    output::{Noun, visible},
+    output::{Printable, visible},
 };
 
 #[derive(Serialize)]
@@ -23,7 +23,7 @@ struct Generation {
     removed: Vec<String>,
 }
 
-impl Noun for Generation {
+impl Printable for Generation {
     const KIND: &'static str = "Generation";
     const COLUMNS: &'static [&'static str] = &["WRITTEN", "UNCHANGED", "REMOVED"];
 
@@ -54,14 +54,14 @@ impl Noun for Generation {
 
 /// Generates code. With `--check`, only compares it with the existing files.
 pub(super) fn run(args: &GenArgs, global: &Global) -> Result<(), Failure> {
-    let report = cli::run(args).map_err(|error| refused(&error))?;
-    global.talk().paragraph(&report.to_string());
+    let report = cli::run(args).map_err(|error| to_failure(&error))?;
+    global.reporter().paragraph(&report.to_string());
     let Report { written, unchanged, removed, .. } = report;
     Ok(global.printer().one(&Generation { written, unchanged, removed })?)
 }
 
 /// Converts an error of the code generator to a failure.
-pub(super) fn refused(error: &Error) -> Failure {
+pub(super) fn to_failure(error: &Error) -> Failure {
     let message = error.to_string();
     let failure = match error {
         Error::Usage(_) => Failure::usage(message),

@@ -7,7 +7,7 @@ use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus}
 use crate::{
     args::Global,
     failure::{Exit, Failure, Retry},
-    output::Noun,
+    output::Printable,
 };
 
 /// The arguments of `callboard health`.
@@ -26,7 +26,7 @@ struct Health {
     server: String,
 }
 
-impl Noun for Health {
+impl Printable for Health {
     const KIND: &'static str = "Health";
     const COLUMNS: &'static [&'static str] = &["SERVICE", "STATUS", "SERVER"];
 
@@ -47,7 +47,7 @@ impl HealthArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = HealthCheckRequest { service: self.service.clone() };
-        let answer = connection.answer(connection.health().check(request)).await?;
+        let answer = connection.call(connection.health().check(request)).await?;
         let status = answer.status();
         global.printer().one(&Health {
             service: self.service,

@@ -28,7 +28,7 @@ use crate::{
     commands::types::descriptor_set,
     connection::Connection,
     failure::Failure,
-    output::{Format, Noun},
+    output::{Format, Printable},
     payload,
 };
 
@@ -94,7 +94,7 @@ struct Invocation {
     metadata: BTreeMap<String, String>,
 }
 
-impl Noun for Invocation {
+impl Printable for Invocation {
     const KIND: &'static str = "Invocation";
     const COLUMNS: &'static [&'static str] = &["ACTOR", "ACTION", "REQUEST ID", "REPLY"];
 
@@ -132,14 +132,15 @@ impl InvokeArgs {
             return Ok(global.printer().text(&format!("{command}\n"))?);
         }
         let connection = global.connect().await?;
-        global.talk().detail(&format!("request id {}", request.request_id));
+        global.reporter().detail(&format!("request id {}", request.request_id));
         let actor = request.actor.clone().unwrap_or_default();
         let request_id = request.request_id.clone();
-        let mut replies = Replies { connection: &connection, actor: &actor, descriptors: None };
+        let mut replies =
+            ReplyDecoder { connection: &connection, actor: &actor, descriptors: None };
         let answer = if self.stream {
             stream::print(global, &mut replies, request).await
         } else {
-            connection.answer(request::invoke(connection.line(), request)).await
+            connection.call(request::invoke(connection.channel(), request)).await
         };
         let answer = answer.map_err(|failure| retry_with_same_id(failure, &request_id))?;
         self.comment(global, &answer);
@@ -182,11 +183,11 @@ impl InvokeArgs {
             return;
         }
         if self.asynchronous && answer.durable {
-            global.talk().note("accepted and stored: the call will run even after a crash");
+            global.reporter().note("accepted and stored: the call will run even after a crash");
         } else if self.asynchronous {
-            global.talk().note("accepted in memory: a crash of the node loses the call");
+            global.reporter().note("accepted in memory: a crash of the node loses the call");
         } else if answer.reply.is_none() && !self.stream {
-            global.talk().note("done; the action has no reply");
+            global.reporter().note("done; the action has no reply");
         }
     }
 }
@@ -217,14 +218,14 @@ pub(super) fn retry_with_same_id(failure: Failure, request_id: &str) -> Failure 
 }
 
 /// Decodes an actor's replies to JSON for display.
-struct Replies<'a> {
+struct ReplyDecoder<'a> {
     connection: &'a Connection,
     actor: &'a ActorId,
     /// The descriptors of the actor's type, fetched on first use.
     descriptors: Option<Vec<u8>>,
 }
 
-impl Replies<'_> {
+impl ReplyDecoder<'_> {
     async fn readable(&mut self, reply: Option<Reply>) -> Result<Json, Failure> {
         match reply {
             None => Ok(Json::Null),
@@ -235,7 +236,10 @@ impl Replies<'_> {
                     let ActorId { system, r#type, .. } = self.actor;
                     self.descriptors = Some(descriptor_set(self.connection, system, r#type).await?);
                 }
-                Ok(payload::readable(&reply, self.descriptors.as_deref().unwrap_or_default()))
+                Ok(payload::to_display_json(
+                    &reply,
+                    self.descriptors.as_deref().unwrap_or_default(),
+                ))
             }
         }
     }
@@ -259,7 +263,7 @@ mod tests {
             reply: if accepted {
                 Json::Null
             } else {
-                payload::typed(r#"{"total": "12"}"#).expect("JSON")
+                payload::parse_inline(r#"{"total": "12"}"#).expect("JSON")
             },
         };
         let mut out = Vec::new();

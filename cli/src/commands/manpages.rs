@@ -22,7 +22,7 @@ impl ManpagesArgs {
         let written = std::fs::create_dir_all(&self.folder)
             .and_then(|()| clap_mangen::generate_to(Cli::command(), &self.folder));
         written.map_err(|error| new_file::unwritable(&self.folder, &error))?;
-        global.talk().note(&format!(
+        global.reporter().note(&format!(
             "read the pages with `man -l {}`",
             self.folder.join("callboard.1").display()
         ));

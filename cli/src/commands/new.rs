@@ -66,7 +66,11 @@ impl NewArgs {
             TEMPLATES.get_file(templates.path().join("NEXT")).and_then(|file| file.contents_utf8());
         let into = format!("cd {}", crate::shell::word(&self.folder.to_string_lossy()));
         let next = fill(&next.unwrap_or_default().replace("cd {{name}}", &into));
-        global.talk().paragraph(&format!("created {}\n\n{}", self.folder.display(), next.trim_end()));
+        global.reporter().paragraph(&format!(
+            "created {}\n\n{}",
+            self.folder.display(),
+            next.trim_end()
+        ));
         Ok(())
     }
 }

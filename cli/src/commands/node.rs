@@ -4,7 +4,7 @@ pub(super) mod child;
 
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf, process::ExitCode};
 
-use callboard_server::{Config, Node, config::otlp_passed_over, node::Error, telemetry};
+use callboard_server::{Config, Node, config::otlp_endpoint_ignored, node::Error, telemetry};
 use callboard_types::clock::Tick;
 use serde::Serialize;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -13,7 +13,7 @@ use crate::{
     args::Global,
     commands::config::environment,
     failure::{Exit, Failure, Retry},
-    output::{Format, Noun},
+    output::{Format, Printable},
 };
 use child::Child;
 
@@ -37,7 +37,7 @@ pub(super) struct Ready {
     pub(super) started_in_ms: u64,
 }
 
-impl Noun for Ready {
+impl Printable for Ready {
     const KIND: &'static str = "Node";
     const COLUMNS: &'static [&'static str] = &["ADDRESS", "ADMIN", "DATA"];
 
@@ -73,9 +73,11 @@ pub(super) fn run(
     let begun = Tick::now();
     telemetry::log_to_stderr(&config.log).map_err(Failure::usage)?;
     if config.otlp.endpoint.is_empty()
-        && let Some(why) = otlp_passed_over(&environment().collect::<Vec<_>>())
+        && let Some(why) = otlp_endpoint_ignored(&environment().collect::<Vec<_>>())
     {
-        global.talk().warn(&format!("no telemetry is sent to OTEL_EXPORTER_OTLP_ENDPOINT: {why}"));
+        global
+            .reporter()
+            .warn(&format!("no telemetry is sent to OTEL_EXPORTER_OTLP_ENDPOINT: {why}"));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
@@ -113,17 +115,17 @@ pub(super) fn run(
             error = node.failed() => Err(died(&error)),
             code = child.ended() => {
                 let code = code?;
-                Box::pin(leave(node, global, &mut signals)).await?;
+                Box::pin(shut_down(node, global, &mut signals)).await?;
                 Ok(code)
             }
             () = signals.next() => {
-                global.talk().note("stopping: waiting for running calls to finish; send the signal again to stop immediately");
+                global.reporter().note("stopping: waiting for running calls to finish; send the signal again to stop immediately");
                 // Stop the host first, so that it finishes its turns while the node can still accept their results.
                 tokio::select! {
                     () = child.stop() => {}
                     () = signals.next() => return Err(interrupted()),
                 }
-                Box::pin(leave(node, global, &mut signals)).await?;
+                Box::pin(shut_down(node, global, &mut signals)).await?;
                 Ok(ExitCode::SUCCESS)
             }
         }
@@ -134,11 +136,11 @@ pub(super) fn run(
 }
 
 /// Stops the node gracefully. Another signal ends the process immediately.
-async fn leave(node: Node, global: &Global, signals: &mut Signals) -> Result<(), Failure> {
+async fn shut_down(node: Node, global: &Global, signals: &mut Signals) -> Result<(), Failure> {
     tokio::select! {
         drained = node.stop() => {
             if !drained {
-                global.talk().note("some calls did not finish in time; their callers will retry");
+                global.reporter().note("some calls did not finish in time; their callers will retry");
             }
             Ok(())
         }
@@ -178,19 +180,25 @@ fn interrupted() -> Failure {
 fn not_started(config: &Config, error: &Error) -> Failure {
     let message = format!("the node cannot start: {error}");
     let (reason, advice) = match error {
-        Error::Listen { .. } => ("LISTEN", "choose another port, or stop the process that uses this one"),
-        Error::Store(_) if config.store.is_shared() => {
-            ("STORE", "check that the database at store.url is reachable and belongs to this cluster")
+        Error::Listen { .. } => {
+            ("LISTEN", "choose another port, or stop the process that uses this one")
         }
+        Error::Store(_) if config.store.is_shared() => (
+            "STORE",
+            "check that the database at store.url is reachable and belongs to this cluster",
+        ),
         Error::Store(_)
             if !config.store.url.is_empty() && !config.store.url.starts_with("sqlite:") =>
         {
             ("STORE", "set store.url to only the URL, as in postgres://user:password@host/database")
         }
-        Error::Store(_) => {
-            ("STORE", "only one node can use a data directory at a time; choose another with --data")
+        Error::Store(_) => (
+            "STORE",
+            "only one node can use a data directory at a time; choose another with --data",
+        ),
+        Error::Certificate(_) => {
+            ("CERTIFICATE", "create a CA and certificates with `callboard certs`")
         }
-        Error::Certificate(_) => ("CERTIFICATE", "create a CA and certificates with `callboard certs`"),
         Error::Cluster(_) => {
             ("CLUSTER", "compare cluster.* and store.url with those of the other nodes")
         }
@@ -203,7 +211,11 @@ fn not_started(config: &Config, error: &Error) -> Failure {
 }
 
 fn died(error: &Error) -> Failure {
-    Failure::new(Exit::Other, "NODE_FAILED", format!("the node stopped after a fatal error: {error}"))
-        .retry(Retry::Safe)
-        .advice("restart the node; all acknowledged calls are stored")
+    Failure::new(
+        Exit::Other,
+        "NODE_FAILED",
+        format!("the node stopped after a fatal error: {error}"),
+    )
+    .retry(Retry::Safe)
+    .advice("restart the node; all acknowledged calls are stored")
 }

@@ -11,7 +11,7 @@ use crate::{
     args::Global,
     commands::invoke::{age_ms, created_at_ms, milliseconds, name_and_value, retry_with_same_id},
     failure::Failure,
-    output::{Format, Noun},
+    output::{Format, Printable},
     payload,
 };
 
@@ -46,7 +46,7 @@ struct Publication {
     types: u32,
 }
 
-impl Noun for Publication {
+impl Printable for Publication {
     const KIND: &'static str = "Publication";
     const COLUMNS: &'static [&'static str] = &["CHANNEL", "REQUEST ID", "TYPES"];
 
@@ -82,7 +82,7 @@ impl PublishArgs {
         };
         let connection = global.connect().await?;
         let answer = connection
-            .answer(connection.gateway().publish(request))
+            .call(connection.gateway().publish(request))
             .await
             .map_err(|failure| retry_with_same_id(failure, &request_id))?;
         if global.output == Format::Table {
@@ -91,7 +91,7 @@ impl PublishArgs {
                 1 => "published; one actor type subscribes".to_owned(),
                 types => format!("published; {types} actor types subscribe"),
             };
-            global.talk().note(&text);
+            global.reporter().note(&text);
         }
         let (channel, request_id, types) = (self.channel, answer.request_id, answer.types);
         Ok(global.printer().one(&Publication { channel, request_id, types })?)

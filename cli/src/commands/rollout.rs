@@ -17,9 +17,11 @@ use crate::{
 #[derive(Subcommand)]
 pub(crate) enum RolloutCommand {
     /// Set the percentage of a type's actors that each host version runs
-    #[command(after_help = "Examples:\n  callboard rollout set Cart v2=10\n  callboard rollout set Cart v1=50 v2=50\n\nThe \
+    #[command(
+        after_help = "Examples:\n  callboard rollout set Cart v2=10\n  callboard rollout set Cart v1=50 v2=50\n\nThe \
          remaining percentage runs on the versions that are not listed. A host's version is its \
-         CALLBOARD_HOST_VERSION.")]
+         CALLBOARD_HOST_VERSION."
+    )]
     Set {
         /// Name of the type
         #[arg(value_name = "TYPE")]

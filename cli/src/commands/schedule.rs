@@ -1,12 +1,12 @@
 //! `callboard schedule …`.
 
-mod change;
+mod create;
+mod display;
 mod list;
-mod make;
 mod named;
 mod preview;
-mod shown;
 mod times;
+mod update;
 
 use callboard_proto::control::v1::{GetActorTypeRequest, ScheduleSpec};
 use callboard_types::definition::DEFAULT_READS;
@@ -23,9 +23,9 @@ use crate::{
 pub(crate) enum ScheduleCommand {
     /// Create a schedule that calls an action once or repeatedly
     // Boxed because these arguments are much larger than those of the other variants.
-    Create(Box<make::CreateArgs>),
+    Create(Box<create::CreateArgs>),
     /// Change the times or the call of a schedule; it keeps its counters and the options that you leave out
-    Update(Box<change::UpdateArgs>),
+    Update(Box<update::UpdateArgs>),
     /// List the schedules of the system by name
     List(list::ListArgs),
     /// Show a schedule, when it is due next, and how often it fired
@@ -67,7 +67,7 @@ async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleS
     let (name, action) = (&target.r#type, spec.action.as_str());
     let system = if target.system.is_empty() { &global.system } else { &target.system };
     let request = GetActorTypeRequest { system: system.clone(), r#type: name.clone() };
-    let problem = match connection.answer(connection.types().get_actor_type(request)).await {
+    let problem = match connection.call(connection.types().get_actor_type(request)).await {
         Ok(found) => {
             let definition = found.r#type.and_then(|it| it.definition).unwrap_or_default();
             let known: Vec<_> = definition.actions.iter().map(|it| it.name.as_str()).collect();
@@ -83,5 +83,7 @@ async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleS
         // Ignore other errors: the schedule is already stored, and its creator may lack permission to view types.
         Err(_) => return,
     };
-    global.talk().warn(&format!("{problem}; the scheduled calls fail until a host registers it"));
+    global
+        .reporter()
+        .warn(&format!("{problem}; the scheduled calls fail until a host registers it"));
 }

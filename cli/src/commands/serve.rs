@@ -168,7 +168,7 @@ impl Settings {
     /// Runs a node with these settings.
     pub(super) fn serve(self, global: &Global) -> Result<ExitCode, Failure> {
         let loaded = self.load(global)?;
-        let talk = global.talk();
+        let talk = global.reporter();
         node::run(&loaded.config, global, node::Role::Service, |ready| {
             if talk.level >= 0 {
                 let peers = match ready.peer_address {
@@ -176,7 +176,7 @@ impl Settings {
                     None => String::new(),
                 };
                 let has_tls = !loaded.config.listen.tls_cert.as_os_str().is_empty();
-                output::say(&format!(
+                output::print_stderr(&format!(
                     "callboard {} serves at {}{}, health and metrics at http://{}{peers}",
                     env!("CARGO_PKG_VERSION"),
                     if has_tls { "https://" } else { "" },

@@ -19,7 +19,7 @@ use crate::{
     actor_ref::name_of,
     args::Global,
     failure::{Exit, Failure, Retry},
-    output::{self, Format, Noun},
+    output::{self, Format, Printable},
     payload,
 };
 
@@ -44,7 +44,7 @@ pub(crate) struct SubscribeArgs {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Heard {
+struct ReceivedMessage {
     channel: String,
     id: String,
     message: Json,
@@ -55,7 +55,7 @@ struct Heard {
     resume_token: String,
 }
 
-impl Noun for Heard {
+impl Printable for ReceivedMessage {
     const KIND: &'static str = "ChannelMessage";
     const COLUMNS: &'static [&'static str] = &["TIME", "CHANNEL", "MESSAGE"];
 
@@ -79,7 +79,7 @@ struct Missed {
     messages: u64,
 }
 
-impl Noun for Missed {
+impl Printable for Missed {
     const KIND: &'static str = "MissedMessages";
     const COLUMNS: &'static [&'static str] = &["MISSED"];
 
@@ -110,7 +110,7 @@ impl SubscribeArgs {
             resume_token: token.clone(),
             as_json_text: true,
         };
-        let mut stream = connection.answer(connection.gateway().subscribe(request)).await?;
+        let mut stream = connection.call(connection.gateway().subscribe(request)).await?;
         let mut printer = global.printer();
         let mut left = self.count.unwrap_or(u64::MAX);
         while left > 0 {
@@ -125,12 +125,12 @@ impl SubscribeArgs {
             };
             match item {
                 Some(Item::Subscribed(subscribed)) => {
-                    global.talk().note("listening; end with Ctrl-C");
+                    global.reporter().note("listening; end with Ctrl-C");
                     token = subscribed.resume_token;
                 }
                 Some(Item::Missed(missed)) => {
                     let missed = Missed { messages: missed.messages };
-                    global.talk().note(&match missed.messages {
+                    global.reporter().note(&match missed.messages {
                         0 => "an unknown number of messages were missed".to_owned(),
                         count => format!("{count} messages were missed"),
                     });
@@ -140,9 +140,9 @@ impl SubscribeArgs {
                 }
                 Some(Item::Message(message)) => {
                     left -= 1;
-                    let heard = Heard::from(message);
-                    printer.one(&heard)?;
-                    token = heard.resume_token;
+                    let received = ReceivedMessage::from(message);
+                    printer.one(&received)?;
+                    token = received.resume_token;
                 }
                 None => {}
             }
@@ -151,7 +151,7 @@ impl SubscribeArgs {
     }
 }
 
-impl From<ChannelMessage> for Heard {
+impl From<ChannelMessage> for ReceivedMessage {
     fn from(message: ChannelMessage) -> Self {
         Self {
             channel: message.channel,
@@ -160,7 +160,7 @@ impl From<ChannelMessage> for Heard {
                 Some(Body::JsonText(text)) => Json::parse(&text).unwrap_or(Json::String(text)),
                 // Older nodes send this form.
                 Some(Body::Json(json)) => payload::from_value(json),
-                Some(Body::Payload(bytes)) => payload::readable(&bytes, &[]),
+                Some(Body::Payload(bytes)) => payload::to_display_json(&bytes, &[]),
                 None => Json::Null,
             },
             metadata: message.metadata.into_iter().collect(),
@@ -182,10 +182,10 @@ mod tests {
     use super::*;
 
     fn printed(format: Format) -> String {
-        let heard = Heard::from(ChannelMessage {
+        let received = ReceivedMessage::from(ChannelMessage {
             channel: "news".into(),
             id: "1".into(),
-            body: payload::typed(r#"{"title": "It rains"}"#)
+            body: payload::parse_inline(r#"{"title": "It rains"}"#)
                 .ok()
                 .map(|json| Body::Json(json.into_value())),
             metadata: [("colour".to_owned(), "red".to_owned())].into(),
@@ -194,7 +194,7 @@ mod tests {
             resume_token: "a-1-2".into(),
         });
         let mut out = Vec::new();
-        Printer::new(format, &mut out).one(&heard).expect("writing to a Vec cannot fail");
+        Printer::new(format, &mut out).one(&received).expect("writing to a Vec cannot fail");
         String::from_utf8(out).expect("output is text")
     }
 

@@ -17,7 +17,7 @@ use crate::{
     args::Global,
     commands::trace::node_gone,
     failure::{Exit, Failure},
-    output::{self, Format, Noun},
+    output::{self, Format, Printable},
 };
 
 /// The maximum rows per table on a terminal, so that the first rows do not scroll off the screen.
@@ -96,21 +96,21 @@ impl TopArgs {
             system: global.system.clone(),
             r#type: self.actor_type.unwrap_or_default(),
         };
-        let look = async || {
+        let sample = async || {
             let counters =
-                connection.answer(connection.insight().get_activity(request.clone())).await?;
+                connection.call(connection.insight().get_activity(request.clone())).await?;
             Ok::<_, Failure>((counters, Instant::now()))
         };
         let is_screen = global.output == Format::Table && io::stdout().is_terminal();
         let count = self.count.unwrap_or(if is_screen { u64::MAX } else { 1 });
         let wipes = is_screen && count > 1;
-        let (mut printer, mut before) = (global.printer(), look().await?);
+        let (mut printer, mut before) = (global.printer(), sample().await?);
         if before.0.types.is_empty() {
             connection.check_system(&global.system).await?;
         }
         for _ in 0..count {
             tokio::time::sleep(self.every).await;
-            let now = look().await.map_err(|failure| match failure.exit() {
+            let now = sample().await.map_err(|failure| match failure.exit() {
                 Exit::Unavailable => node_gone(&connection),
                 _ => failure,
             })?;
@@ -132,7 +132,7 @@ impl TopArgs {
                 }
                 _ => printer.one(&activity)?,
             }
-            global.talk().silent_nodes(&now.0.silent_nodes);
+            global.reporter().warn_unresponsive_nodes(&now.0.silent_nodes);
             before = now;
         }
         Ok(())
@@ -223,7 +223,7 @@ impl Percentiles {
     }
 }
 
-impl Noun for Activity {
+impl Printable for Activity {
     const KIND: &'static str = "Activity";
     const COLUMNS: &'static [&'static str] = &["TIME"];
 

@@ -110,20 +110,20 @@ impl TraceArgs {
             return Err(Failure::usage("--for is an hour at most"));
         }
         self.record.as_deref().map(new_file::check_free).transpose()?;
-        let (connection, talk) = (global.connect().await?, global.talk());
+        let (connection, talk) = (global.connect().await?, global.reporter());
         let request = self.request(&global.system);
         let (actor_type, count) = (request.r#type.clone(), request.count);
         if let Some(known) = other_actions(&connection, &request).await {
             talk.warn(&format!("{actor_type} has no action {:?}; it has {known}", request.action));
         }
         let ends = Tick::now().plus_millis(request.lasts_ms);
-        let mut messages = connection.answer(connection.insight().trace_turns(request)).await?;
+        let mut messages = connection.call(connection.insight().trace_turns(request)).await?;
         let mut recording = self.record.as_deref().map(recording).transpose()?;
         let lasts = humantime::format_duration(self.lasts);
         talk.note(&format!("tracing {actor_type} for {lasts} or {count} turns; Ctrl-C ends it"));
         let (mut printer, mut shown, mut dropped) = (global.printer(), 0, 0);
         while let Some(message) = messages.message().await? {
-            talk.silent_nodes(&message.silent_nodes);
+            talk.warn_unresponsive_nodes(&message.silent_nodes);
             if message.dropped > 0 {
                 dropped += message.dropped;
                 talk.note(&format!(
@@ -183,7 +183,7 @@ async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Op
     }
     let request =
         GetActorTypeRequest { system: asked.system.clone(), r#type: asked.r#type.clone() };
-    let found = connection.answer(connection.types().get_actor_type(request)).await.ok()?;
+    let found = connection.call(connection.types().get_actor_type(request)).await.ok()?;
     let names: Vec<String> =
         found.r#type?.definition?.actions.into_iter().map(|it| it.name).collect();
     (!names.contains(&asked.action)).then(|| names.join(", "))

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     actor_ref::ActorRef,
-    output::{self, Noun, visible},
+    output::{self, Printable, visible},
 };
 
 #[derive(Default, Serialize, Deserialize)]
@@ -114,7 +114,8 @@ impl Value {
     /// Decodes the value into a payload. An omitted value gives an empty payload.
     pub(super) fn payload(&self) -> Result<Payload, String> {
         let data = BASE64_STANDARD.decode(self.data.as_deref().unwrap_or_default());
-        let data = data.map_err(|error| format!("the data of a value is not valid base64: {error}"))?;
+        let data =
+            data.map_err(|error| format!("the data of a value is not valid base64: {error}"))?;
         let (content_type, type_url) = (self.content_type.clone(), self.type_url.clone());
         Ok(Payload { content_type, type_url, data: data.into() })
     }
@@ -178,7 +179,7 @@ impl Turn {
     }
 }
 
-impl Noun for Turn {
+impl Printable for Turn {
     const KIND: &'static str = "Turn";
     const COLUMNS: &'static [&'static str] = &["TIME", "ACTOR", "ACTION", "OUTCOME"];
 

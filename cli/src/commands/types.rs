@@ -56,6 +56,6 @@ pub(super) async fn descriptor_set(
     actor_type: &str,
 ) -> Result<Vec<u8>, Failure> {
     let request = GetActorTypeRequest { system: system.to_owned(), r#type: actor_type.to_owned() };
-    let answer = connection.answer(connection.types().get_actor_type(request)).await?;
+    let answer = connection.call(connection.types().get_actor_type(request)).await?;
     Ok(answer.descriptor_set.into())
 }

@@ -29,7 +29,7 @@ impl VacuumArgs {
             tokio::runtime::Runtime::new()?.block_on(callboard_server::vacuum(&self.folder));
         let (before, after) =
             sizes.map_err(|error| Failure::new(Exit::Conflict, "VACUUM", error.to_string()))?;
-        global.talk().note(&format!("the store had {before} bytes and has {after}"));
+        global.reporter().note(&format!("the store had {before} bytes and has {after}"));
         Ok(())
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::{args::Global, failure::Failure, output::Noun};
+use crate::{args::Global, failure::Failure, output::Printable};
 
 /// The versions of this binary.
 #[derive(Serialize)]
@@ -14,7 +14,7 @@ struct Version {
     time_zones: String,
 }
 
-impl Noun for Version {
+impl Printable for Version {
     const KIND: &'static str = "Version";
     const COLUMNS: &'static [&'static str] = &["CALLBOARD", "PROTOCOL", "TIME ZONES"];
 

@@ -36,15 +36,17 @@ pub(super) fn secure(endpoint: Endpoint, route: &Route) -> Result<Endpoint, Fail
         Trust::System => endpoint.tls_config(config.with_native_roots()),
         Trust::Ca(path) => {
             let mut roots = RootCertStore::empty();
-            for certificate in found(CA, path)? {
+            for certificate in read_certificates(CA, path)? {
                 let added = roots.add(certificate);
-                added.map_err(|error| unusable(CA, path, &format!("contains an invalid certificate: {error}")))?;
+                added.map_err(|error| {
+                    unusable(CA, path, &format!("contains an invalid certificate: {error}"))
+                })?;
             }
             endpoint.tls_config(config.trust_anchors(roots.roots))
         }
         Trust::Own(path) => {
-            let verifier = OneOf {
-                certificates: found("the node's own listen.tls_cert", path)?,
+            let verifier = PinnedCertVerifier {
+                certificates: read_certificates("the node's own listen.tls_cert", path)?,
                 algorithms: certificates::provider().signature_verification_algorithms,
             };
             endpoint.tls_config_with_verifier(config, Arc::new(verifier))
@@ -60,7 +62,7 @@ pub(super) fn secure(endpoint: Endpoint, route: &Route) -> Result<Endpoint, Fail
     })
 }
 
-fn found(what: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+fn read_certificates(what: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     certificates::certificates(&read(what, path)?).map_err(|reason| unusable(what, path, &reason))
 }
 
@@ -116,12 +118,12 @@ pub(super) fn advice(cause: &str) -> &'static str {
 
 /// A verifier that accepts only the listed certificates and does not check host names.
 #[derive(Debug)]
-struct OneOf {
+struct PinnedCertVerifier {
     certificates: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for OneOf {
+impl ServerCertVerifier for PinnedCertVerifier {
     fn verify_server_cert(
         &self,
         shown: &CertificateDer<'_>,

@@ -13,10 +13,10 @@ pub(crate) use callboard_types::text::is_hidden;
 /// Escapes all hidden characters, including line breaks, so that the result is a single line.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match is_hidden(letter) {
-            true => shown.extend(letter.escape_default()),
-            false => shown.push(letter),
+    for character in text.chars() {
+        match is_hidden(character) {
+            true => shown.extend(character.escape_default()),
+            false => shown.push(character),
         }
     }
     shown
@@ -31,10 +31,10 @@ pub(crate) fn visible_lines(text: &str) -> String {
 /// kept: the JSON serializer has already escaped those inside strings, so the remaining ones are indentation.
 pub(crate) fn visible_json(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match is_hidden(letter) && !matches!(letter, '\n' | '\t') {
-            true => _ = write!(shown, "\\u{:04x}", u32::from(letter)),
-            false => shown.push(letter),
+    for character in text.chars() {
+        match is_hidden(character) && !matches!(character, '\n' | '\t') {
+            true => _ = write!(shown, "\\u{:04x}", u32::from(character)),
+            false => shown.push(character),
         }
     }
     shown

@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         .lock()
         .read_to_end(&mut request)
         .map_err(|error| error.to_string())
-        .and_then(|_| plugin::answer(&request).map_err(|error| error.to_string()))
+        .and_then(|_| plugin::respond(&request).map_err(|error| error.to_string()))
         .and_then(|response| out.write_all(&response).map_err(|error| error.to_string()));
     match done {
         Ok(()) => ExitCode::SUCCESS,

@@ -64,7 +64,7 @@ pub(crate) fn pool(files: &[Vec<u8>]) -> Result<Pool, Error> {
         }
         waiting.push((file, bytes));
     }
-    Error::from_faults(faults)?;
+    Error::from_diagnostics(faults)?;
     let mut pool = Pool::default();
     // A file can be added to the pool only after its imports.
     while !waiting.is_empty() {
@@ -99,7 +99,7 @@ fn missing_imports(pool: &Pool, files: &[(prost_types::FileDescriptorProto, &Vec
             }
         }
     }
-    match Error::from_faults(faults) {
+    match Error::from_diagnostics(faults) {
         Err(error) => error,
         Ok(()) => Error::Descriptors("the files have an import cycle".to_owned()),
     }

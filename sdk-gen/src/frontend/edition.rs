@@ -5,7 +5,7 @@
 use callboard_schema::editions;
 use prost_types::{DescriptorProto, FileDescriptorProto};
 
-use super::text::pieces;
+use super::text::tokens;
 use crate::error::{Diagnostic, Position};
 
 /// The byte offset and text of a word, string or punctuation character.
@@ -17,7 +17,7 @@ pub(super) fn parse(
     text: &str,
     parser: impl Fn(&str) -> Result<FileDescriptorProto, Diagnostic>,
 ) -> Result<FileDescriptorProto, Diagnostic> {
-    let tokens: Vec<Token<'_>> = pieces(text).collect();
+    let tokens: Vec<Token<'_>> = tokens(text).collect();
     let [keyword @ (_, "edition"), (_, "="), year, body @ ..] = tokens.as_slice() else {
         return parser(text);
     };
@@ -76,13 +76,13 @@ impl<'a> Rewriter<'a> {
     }
 
     /// Returns the zero-based line and column of an offset.
-    fn place(&self, at: usize) -> (usize, usize) {
+    fn line_and_column(&self, at: usize) -> (usize, usize) {
         let line = self.lines.partition_point(|start| *start <= at) - 1;
         (line, at - self.lines[line])
     }
 
     fn position(&self, at: usize) -> Position {
-        let (line, column) = self.place(at);
+        let (line, column) = self.line_and_column(at);
         Position { file: self.name.to_owned(), line: line as u32 + 1, column: column as u32 + 1 }
     }
 
@@ -96,7 +96,7 @@ impl<'a> Rewriter<'a> {
     fn replace(&mut self, (at, old): Token<'_>, new: &str) {
         self.proto2.extend([&self.text[self.copied..at], new]);
         self.copied = at + old.len();
-        let (line, column) = self.place(at);
+        let (line, column) = self.line_and_column(at);
         self.growth[line].push((column, new.len() - old.len()));
     }
 
@@ -149,7 +149,10 @@ impl<'a> Rewriter<'a> {
             }
             _ if !matches!(block, "message" | "extend") => {}
             "optional" => {
-                return refuse("label 'optional'", "remove the label; use features.field_presence to control presence");
+                return refuse(
+                    "label 'optional'",
+                    "remove the label; use features.field_presence to control presence",
+                );
             }
             "required" => {
                 return refuse(

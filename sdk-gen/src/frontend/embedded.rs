@@ -66,9 +66,8 @@ fn compile(name: &str) -> Result<Vec<FileDescriptorProto>, Error> {
     resolver.add(EmbeddedFiles);
     resolver.add(GoogleFileResolver::new());
     let mut compiler = Compiler::with_file_resolver(resolver);
-    compiler
-        .include_imports(true)
-        .open_file(name)
-        .map_err(|error| Error::Descriptors(format!("failed to compile the embedded file {name}: {error:?}")))?;
+    compiler.include_imports(true).open_file(name).map_err(|error| {
+        Error::Descriptors(format!("failed to compile the embedded file {name}: {error:?}"))
+    })?;
     Ok(compiler.file_descriptor_set().file)
 }

@@ -33,7 +33,7 @@ pub(super) struct Loader<'a> {
     names: BTreeMap<String, Names>,
     /// The files that have errors or import a file with errors.
     broken: BTreeSet<String>,
-    pub(super) faults: Vec<Diagnostic>,
+    pub(super) diagnostics: Vec<Diagnostic>,
 }
 
 impl<'a> Loader<'a> {
@@ -44,7 +44,7 @@ impl<'a> Loader<'a> {
             pool: Pool::default(),
             names: BTreeMap::new(),
             broken: BTreeSet::new(),
-            faults: Vec::new(),
+            diagnostics: Vec::new(),
         }
     }
 
@@ -61,17 +61,17 @@ impl<'a> Loader<'a> {
             None => return false,
             Some(Ok(file)) => file,
             Some(Err(fault)) => {
-                self.faults.push(fault);
+                self.diagnostics.push(fault);
                 self.broken.insert(name.to_owned());
                 return true;
             }
         };
         importers.push(name.to_owned());
-        let before = self.faults.len();
+        let before = self.diagnostics.len();
         self.imports(&file, importers);
         importers.pop();
         let sound = file.dependency.iter().all(|import| self.names.contains_key(import));
-        if sound && self.faults.len() == before {
+        if sound && self.diagnostics.len() == before {
             self.add(file);
         }
         if !self.names.contains_key(name) {
@@ -93,12 +93,14 @@ impl<'a> Loader<'a> {
                 Some((format!("files import each other: {circle}"), help.to_owned()))
             } else if !self.load_within(import, importers) {
                 let searched = list(self.includes);
-                let help = format!("add the directory that contains it with -I (searched: {searched})");
+                let help =
+                    format!("add the directory that contains it with -I (searched: {searched})");
                 Some((format!("import '{import}' not found"), help))
             } else {
                 None
             };
-            self.faults.extend(fault.map(|(text, help)| Diagnostic::new(position, text, help)));
+            self.diagnostics
+                .extend(fault.map(|(text, help)| Diagnostic::new(position, text, help)));
         }
     }
 
@@ -131,18 +133,18 @@ impl<'a> Loader<'a> {
         let visible = self.visible(&file);
         let all: Vec<&Names> = self.names.values().collect();
         let source = Source::new(&file);
-        let faults = Vec::new();
-        let mut resolver = Resolver { visible: &visible, all: &all, source, faults };
+        let diagnostics = Vec::new();
+        let mut resolver = Resolver { visible: &visible, all: &all, source, diagnostics };
         resolver.file(&mut file);
-        let mut faults = resolver.faults;
-        if faults.is_empty()
+        let mut diagnostics = resolver.diagnostics;
+        if diagnostics.is_empty()
             && let Err(error) = self.pool.add(&file, &file.encode_to_vec())
         {
-            faults.push(refused(&file, &error));
+            diagnostics.push(pool_diagnostic(&file, &error));
         }
-        if !faults.is_empty() {
+        if !diagnostics.is_empty() {
             self.names.remove(&name);
-            self.faults.extend(faults);
+            self.diagnostics.extend(diagnostics);
         }
     }
 
@@ -175,7 +177,7 @@ fn parse(name: &str, bytes: &[u8]) -> Result<FileDescriptorProto, Diagnostic> {
     let parser = |text: &str| {
         File::from_source(name, text)
             .map(FileDescriptorProto::from)
-            .map_err(|error| misread(name, &error))
+            .map_err(|error| parse_diagnostic(name, &error))
     };
     let mut file = edition::parse(name, &text, parser)?;
     let methods = file.service.iter_mut().flat_map(|service| &mut service.method);
@@ -187,7 +189,7 @@ fn parse(name: &str, bytes: &[u8]) -> Result<FileDescriptorProto, Diagnostic> {
 
 /// Converts a parser error to a diagnostic. The position is extracted from the error's debug form,
 /// `file:line:column: message`, because the display form has only the message.
-fn misread(name: &str, error: &protox::Error) -> Diagnostic {
+fn parse_diagnostic(name: &str, error: &protox::Error) -> Diagnostic {
     let message = error.to_string();
     let whole = format!("{error:?}");
     let mut position = Position::file(name);
@@ -204,7 +206,7 @@ fn misread(name: &str, error: &protox::Error) -> Diagnostic {
 }
 
 /// Converts a descriptor pool error to a diagnostic that names the affected declaration.
-fn refused(file: &FileDescriptorProto, error: &DescriptorError) -> Diagnostic {
+fn pool_diagnostic(file: &FileDescriptorProto, error: &DescriptorError) -> Diagnostic {
     let number = |found: Option<usize>| found.map_or(0, |n| u32::try_from(n + 1).unwrap_or(0));
     let position = Position {
         file: error.file().unwrap_or(file.name()).to_owned(),
@@ -212,7 +214,7 @@ fn refused(file: &FileDescriptorProto, error: &DescriptorError) -> Diagnostic {
         column: number(error.column()),
     };
     let message = error.to_string();
-    let about = error.path().and_then(|path| owner(file, path));
+    let about = error.path().and_then(|path| describe_declaration(file, path));
     let message = match about {
         Some(about) if error.file() == Some(file.name()) => format!("{about}: {message}"),
         _ => message,
@@ -221,13 +223,13 @@ fn refused(file: &FileDescriptorProto, error: &DescriptorError) -> Diagnostic {
 }
 
 /// Describes the innermost declaration on a descriptor path, such as a field or an enum.
-fn owner(file: &FileDescriptorProto, path: &[i32]) -> Option<String> {
+fn describe_declaration(file: &FileDescriptorProto, path: &[i32]) -> Option<String> {
     let [kind, index, rest @ ..] = path else {
         return None;
     };
     let index = usize::try_from(*index).ok()?;
     match kind {
-        4 => within(file.message_type.get(index)?, rest),
+        4 => describe_in_message(file.message_type.get(index)?, rest),
         5 => Some(format!("enum {}", file.enum_type.get(index)?.name())),
         6 => Some(format!("service {}", file.service.get(index)?.name())),
         7 => Some(format!("extension '{}'", file.extension.get(index)?.name())),
@@ -235,16 +237,16 @@ fn owner(file: &FileDescriptorProto, path: &[i32]) -> Option<String> {
     }
 }
 
-fn within(message: &DescriptorProto, path: &[i32]) -> Option<String> {
+fn describe_in_message(message: &DescriptorProto, path: &[i32]) -> Option<String> {
     let name = message.name();
     let field = |kind: &str, field: &FieldDescriptorProto| {
-        Some(format!("{kind} '{}' of message {name}", pool::plain(field.name())))
+        Some(format!("{kind} '{}' of message {name}", pool::original_name(field.name())))
     };
     if let [kind, index, rest @ ..] = path {
         let index = usize::try_from(*index).ok()?;
         match kind {
             2 => return field("field", message.field.get(index)?),
-            3 => return within(message.nested_type.get(index)?, rest),
+            3 => return describe_in_message(message.nested_type.get(index)?, rest),
             4 => return Some(format!("enum {}", message.enum_type.get(index)?.name())),
             6 => return field("extension", message.extension.get(index)?),
             _ => {}
@@ -260,12 +262,13 @@ pub(super) fn import_path(proto: &Path, includes: &[PathBuf]) -> Option<String> 
         path.components().filter(|part| *part != Component::CurDir).collect()
     };
     includes.iter().find_map(|include| {
-        below(&plain(proto), &plain(include))
-            .or_else(|| below(&fs::canonicalize(proto).ok()?, &fs::canonicalize(include).ok()?))
+        relative_path(&plain(proto), &plain(include)).or_else(|| {
+            relative_path(&fs::canonicalize(proto).ok()?, &fs::canonicalize(include).ok()?)
+        })
     })
 }
 
-fn below(proto: &Path, include: &Path) -> Option<String> {
+fn relative_path(proto: &Path, include: &Path) -> Option<String> {
     let parts = proto.strip_prefix(include).ok()?.components().map(|part| match part {
         Component::Normal(name) => name.to_str(),
         _ => None,

@@ -69,7 +69,7 @@ const EDITION_PROTO2: i32 = 998;
 /// # Errors
 /// [`Error::Descriptors`] if the bytes are not a valid request. In that case the caller is not a protobuf compiler, and
 /// the plugin must exit with a failure instead of responding.
-pub fn answer(request: &[u8]) -> Result<Vec<u8>, Error> {
+pub fn respond(request: &[u8]) -> Result<Vec<u8>, Error> {
     let request = Request::decode(request).map_err(|error| {
         Error::Descriptors(format!("stdin is not a CodeGeneratorRequest: {error}"))
     })?;

@@ -33,7 +33,7 @@ pub(crate) struct Pool {
 }
 
 /// Returns the name as written in the proto file, without any [`MARK`] suffix.
-pub(crate) fn plain(name: &str) -> &str {
+pub(crate) fn original_name(name: &str) -> &str {
     name.trim_end_matches(MARK)
 }
 
@@ -80,14 +80,14 @@ impl Pool {
         }
         let bytes = bytes.as_slice();
         let hidden = self.hidden_imports(file);
-        if hidden.is_empty() && !file.message_type.iter().any(has_alike) {
+        if hidden.is_empty() && !file.message_type.iter().any(has_similar_field_names) {
             return self.descriptors.decode_file_descriptor_proto(bytes);
         }
         let descriptor = FileDescriptorProto::default().descriptor();
         let Ok(mut message) = DynamicMessage::decode(descriptor, bytes) else {
             return self.descriptors.decode_file_descriptor_proto(bytes);
         };
-        each(&mut message, "message_type", &mut tell_apart);
+        each(&mut message, "message_type", &mut disambiguate_fields);
         let imports = file.dependency.iter().chain(&hidden).cloned().map(Value::String);
         message.set_field_by_name("dependency", Value::List(imports.collect()));
         self.descriptors.decode_file_descriptor_proto(message.encode_to_vec().as_slice())?;
@@ -134,10 +134,10 @@ fn folded(name: &str) -> String {
     name.replace('_', "").to_ascii_lowercase()
 }
 
-fn has_alike(message: &DescriptorProto) -> bool {
+fn has_similar_field_names(message: &DescriptorProto) -> bool {
     let mut seen = BTreeSet::new();
     message.field.iter().any(|field| !seen.insert(folded(field.name())))
-        || message.nested_type.iter().any(has_alike)
+        || message.nested_type.iter().any(has_similar_field_names)
 }
 
 /// Calls `change` for each message in the repeated field `field`.
@@ -153,7 +153,7 @@ fn each(message: &mut DynamicMessage, field: &str, change: &mut dyn FnMut(&mut D
 
 /// Appends [`MARK`] to field names that differ from an earlier one only in case or underscores. Exact duplicates are
 /// left unchanged, so that the library rejects them.
-fn tell_apart(message: &mut DynamicMessage) {
+fn disambiguate_fields(message: &mut DynamicMessage) {
     let (mut names, mut seen) = (BTreeSet::new(), BTreeSet::new());
     each(message, "field", &mut |field| {
         let text = |name: &str| {
@@ -174,5 +174,5 @@ fn tell_apart(message: &mut DynamicMessage) {
             }
         }
     });
-    each(message, "nested_type", &mut tell_apart);
+    each(message, "nested_type", &mut disambiguate_fields);
 }

@@ -5,7 +5,7 @@ use prost_types::{
     ServiceDescriptorProto, UninterpretedOption,
 };
 
-use super::scope::{self, Names, Wanted};
+use super::scope::{self, LookupKind, Names};
 use crate::{
     error::{Diagnostic, Position},
     model::Source,
@@ -21,7 +21,7 @@ pub(super) struct Resolver<'a> {
     /// The names of all loaded files, used to suggest a missing import.
     pub(super) all: &'a [&'a Names],
     pub(super) source: Source,
-    pub(super) faults: Vec<Diagnostic>,
+    pub(super) diagnostics: Vec<Diagnostic>,
 }
 
 fn extend(path: &[i32], more: &[i32]) -> Vec<i32> {
@@ -142,7 +142,7 @@ impl Resolver<'_> {
     ) {
         for (index, option) in options.iter_mut().enumerate() {
             for part in option.name.iter_mut().filter(|part| part.is_extension) {
-                match scope::find(self.visible, scope, &part.name_part, Wanted::Anything) {
+                match scope::find(self.visible, scope, &part.name_part, LookupKind::Anything) {
                     Some(full_name) => part.name_part = format!(".{full_name}"),
                     None => {
                         let message = format!(
@@ -151,7 +151,7 @@ impl Resolver<'_> {
                         );
                         let position = self.position(&at(path, UNINTERPRETED, index));
                         let help = self.help(scope, &part.name_part);
-                        self.faults.push(Diagnostic::new(position, message, help));
+                        self.diagnostics.push(Diagnostic::new(position, message, help));
                     }
                 }
             }
@@ -159,18 +159,18 @@ impl Resolver<'_> {
     }
 
     fn name(&mut self, name: &mut String, scope: &str, what: &str, verb: &str, path: &[i32]) {
-        match scope::find(self.visible, scope, name, Wanted::Type) {
+        match scope::find(self.visible, scope, name, LookupKind::Type) {
             Some(full_name) => *name = format!(".{full_name}"),
             None => {
                 let message = format!("{what} {verb} {name}, which is not declared");
                 let help = self.help(scope, name);
-                self.faults.push(Diagnostic::new(self.position(path), message, help));
+                self.diagnostics.push(Diagnostic::new(self.position(path), message, help));
             }
         }
     }
 
     fn help(&self, scope: &str, name: &str) -> String {
-        match scope::declares(self.all, scope, name) {
+        match scope::declaring_file(self.all, scope, name) {
             Some(file) => format!("{file} declares it: import \"{file}\";"),
             None => "correct the name, or import the file that declares it".to_owned(),
         }

@@ -93,7 +93,7 @@ impl Names {
 
 /// The kinds of declarations that a lookup may match.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum LookupKind {
     /// Only messages and enums. Other declarations with the same name are skipped.
     Type,
     /// The first declaration with the name.
@@ -101,7 +101,12 @@ pub(super) enum Wanted {
 }
 
 /// Resolves `name` within `scope` to a full name, if a file in `visible` declares it.
-pub(super) fn find(visible: &[&Names], scope: &str, name: &str, wanted: Wanted) -> Option<String> {
+pub(super) fn find(
+    visible: &[&Names],
+    scope: &str,
+    name: &str,
+    wanted: LookupKind,
+) -> Option<String> {
     let look = |name: &str| visible.iter().find_map(|names| names.find(name));
     if let Some(full_name) = name.strip_prefix('.') {
         return look(full_name).map(|_| full_name.to_owned());
@@ -113,7 +118,7 @@ pub(super) fn find(visible: &[&Names], scope: &str, name: &str, wanted: Wanted) 
     for scope in outwards {
         match look(&join(scope, first)) {
             Some(Symbol::Type) if first == name => return Some(join(scope, name)),
-            Some(_) if first == name && wanted == Wanted::Anything => {
+            Some(_) if first == name && wanted == LookupKind::Anything => {
                 return Some(join(scope, name));
             }
             // The search stops at the first match of the name's first part, which shadows outer scopes.
@@ -129,7 +134,7 @@ pub(super) fn find(visible: &[&Names], scope: &str, name: &str, wanted: Wanted) 
 
 /// Returns the file that declares `name` in `scope` or an enclosing scope, even if the file is not imported. Used to
 /// suggest a missing import.
-pub(super) fn declares<'a>(all: &[&'a Names], scope: &str, name: &str) -> Option<&'a str> {
-    let full_name = find(all, scope, name, Wanted::Type)?;
+pub(super) fn declaring_file<'a>(all: &[&'a Names], scope: &str, name: &str) -> Option<&'a str> {
+    let full_name = find(all, scope, name, LookupKind::Type)?;
     all.iter().find(|names| names.symbols.contains_key(&full_name)).map(|names| names.file.as_str())
 }

@@ -39,10 +39,10 @@ pub fn compile(protos: &[PathBuf], includes: &[PathBuf]) -> Result<Model, Error>
                 loader.load(&name);
                 targets.insert(name);
             }
-            Err(fault) => loader.faults.push(fault),
+            Err(fault) => loader.diagnostics.push(fault),
         }
     }
-    Error::from_faults(loader.faults)?;
+    Error::from_diagnostics(loader.diagnostics)?;
     model::build(loader.pool, &targets)
 }
 
@@ -72,7 +72,10 @@ fn name_of(proto: &Path, includes: &[PathBuf]) -> Result<String, Diagnostic> {
         None => Ok(name),
         Some(first) => Err(Diagnostic::new(
             position(),
-            format!("import \"{name}\" resolves to {}, which comes first in the include path", first.display()),
+            format!(
+                "import \"{name}\" resolves to {}, which comes first in the include path",
+                first.display()
+            ),
             "put the -I option for the intended file first",
         )),
     }

@@ -2,7 +2,7 @@
 
 /// The reason that a file could not be decoded as text.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Unreadable {
+pub(super) struct DecodeError {
     /// The line, starting at 1, or 0 if the error applies to the whole file.
     pub(super) line: u32,
     pub(super) message: String,
@@ -13,8 +13,8 @@ pub(super) const SAVE_AS_UTF8: &str = "save the file as UTF-8";
 
 /// Decodes a file, removes its byte-order mark and converts all line endings to `\n`. The parser does not treat a lone
 /// carriage return as a line ending, so a comment that ends with one would extend to the end of the file.
-pub(super) fn decode(bytes: &[u8]) -> Result<String, Unreadable> {
-    let other = |encoding: &str| Unreadable {
+pub(super) fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
+    let other = |encoding: &str| DecodeError {
         line: 0,
         message: format!("the file is saved as {encoding}, but proto files must be UTF-8"),
     };
@@ -29,7 +29,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, Unreadable> {
             let before = &bytes[..error.valid_up_to()];
             let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
             let byte = bytes.get(error.valid_up_to()).copied().unwrap_or_default();
-            Unreadable {
+            DecodeError {
                 line: u32::try_from(line).unwrap_or(0),
                 message: format!(
                     "the file is not UTF-8: byte 0x{byte:02X} looks like Windows-1252 or Latin-1"
@@ -43,7 +43,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, Unreadable> {
 
 /// The kind of a token in a proto file.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Piece {
+enum TokenKind {
     /// White space and comments.
     Gap,
     /// A sequence of letters, digits and underscores.
@@ -53,20 +53,20 @@ enum Piece {
 }
 
 /// Returns the kind and length of the first token in `text`. An unterminated token extends to the end of the text.
-fn piece(text: &str) -> (Piece, usize) {
+fn token(text: &str) -> (TokenKind, usize) {
     let end = |found: Option<usize>| found.unwrap_or(text.len());
     let Some(first) = text.chars().next() else {
-        return (Piece::Gap, 0);
+        return (TokenKind::Gap, 0);
     };
     let is_word = |c: char| c == '_' || c.is_alphanumeric();
     if first.is_whitespace() {
-        (Piece::Gap, end(text.find(|c: char| !c.is_whitespace())))
+        (TokenKind::Gap, end(text.find(|c: char| !c.is_whitespace())))
     } else if text.starts_with("//") {
-        (Piece::Gap, end(text.find('\n')))
+        (TokenKind::Gap, end(text.find('\n')))
     } else if let Some(comment) = text.strip_prefix("/*") {
-        (Piece::Gap, end(comment.find("*/").map(|at| at + 4)))
+        (TokenKind::Gap, end(comment.find("*/").map(|at| at + 4)))
     } else if is_word(first) {
-        (Piece::Word, end(text.find(|c: char| !is_word(c))))
+        (TokenKind::Word, end(text.find(|c: char| !is_word(c))))
     } else if matches!(first, '"' | '\'') {
         let mut escaped = false;
         let close = text.char_indices().skip(1).find(|(_, c)| {
@@ -74,23 +74,23 @@ fn piece(text: &str) -> (Piece, usize) {
             escaped = !escaped && *c == '\\';
             closes
         });
-        (Piece::Other, end(close.map(|(at, _)| at + 1)))
+        (TokenKind::Other, end(close.map(|(at, _)| at + 1)))
     } else {
-        (Piece::Other, first.len_utf8())
+        (TokenKind::Other, first.len_utf8())
     }
 }
 
 /// Returns the words, strings and punctuation characters of a text, with their offsets.
-pub(super) fn pieces(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut at = 0;
     std::iter::from_fn(move || {
         loop {
-            let (kind, length) = piece(&text[at..]);
+            let (kind, length) = token(&text[at..]);
             if length == 0 {
                 return None;
             }
             at += length;
-            if kind != Piece::Gap {
+            if kind != TokenKind::Gap {
                 return Some((at - length, &text[at - length..at]));
             }
         }
@@ -101,7 +101,7 @@ pub(super) fn pieces(text: &str) -> impl Iterator<Item = (usize, &str)> {
 /// descriptors, but the parser does not.
 pub(super) fn rpc_blocks(text: &str) -> Vec<bool> {
     let mut blocks = Vec::new();
-    let mut pieces = pieces(text).map(|(_, piece)| piece).peekable();
+    let mut pieces = tokens(text).map(|(_, piece)| piece).peekable();
     while let Some(word) = pieces.next() {
         // `rpc` can also be a field name or type. In that case no parenthesis follows the next token.
         if word == "rpc" && pieces.next().is_some() && pieces.peek() == Some(&"(") {
@@ -115,7 +115,7 @@ pub(super) fn rpc_blocks(text: &str) -> Vec<bool> {
 /// not need them, and the parser rejects them after a single number.
 pub(super) fn without_range_options(text: &str) -> String {
     let mut result = text.to_owned();
-    let mut pieces = pieces(text).peekable();
+    let mut pieces = tokens(text).peekable();
     while let Some((_, word)) = pieces.next() {
         let is_range = word == "extensions"
             && pieces
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_and_line_ends_of_editors_are_no_part_of_the_text() {
+    fn byte_order_mark_is_removed_and_line_endings_are_normalised() {
         assert_eq!(decode(b"\xef\xbb\xbfa\r\nb\rc\n").expect("UTF-8"), "a\nb\nc\n");
         assert_eq!(decode("ä".as_bytes()).expect("UTF-8"), "ä");
     }

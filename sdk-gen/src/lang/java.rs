@@ -34,7 +34,7 @@ impl Language for Java {
         names::method(rpc)
     }
 
-    fn taken_actions(&self) -> &'static [(&'static str, &'static str)] {
+    fn reserved_action_names(&self) -> &'static [(&'static str, &'static str)] {
         // The base classes have only methods without parameters. An action always has a parameter, so it overloads them
         // without a conflict.
         &[]
@@ -59,35 +59,35 @@ impl Language for Java {
 
     fn generate(&self, model: &Model, options: &Options) -> Result<Vec<OutputFile>, Error> {
         let mut files = Vec::new();
-        let mut faults = Vec::new();
+        let mut diagnostics = Vec::new();
         for file in model.targets() {
             for service in &file.services {
                 if let ServiceKind::Actor(settings) = &service.kind
                     && options.layer.has_actors()
                 {
-                    check_futures(service, &mut faults);
-                    files.extend(Unit { model, file, service, settings }.files());
+                    check_async_names(service, &mut diagnostics);
+                    files.extend(ServiceGenerator { model, file, service, settings }.files());
                 }
                 if options.layer.has_messages() {
                     files.extend(methods::file(model, file, service));
                 }
             }
         }
-        Error::from_faults(faults)?;
+        Error::from_diagnostics(diagnostics)?;
         Ok(files)
     }
 }
 
 /// Reports a conflict between `addAsync`, generated for rpc `Add`, and the method for an rpc `AddAsync` that has the
 /// same request type.
-fn check_futures(service: &Service, faults: &mut Vec<Diagnostic>) {
+fn check_async_names(service: &Service, diagnostics: &mut Vec<Diagnostic>) {
     for method in &service.methods {
         let clash = service.methods.iter().find(|other| {
             names::method(&other.name) == format!("{}Async", names::method(&method.name))
                 && other.input == method.input
         });
         if let Some(other) = clash {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 &other.position,
                 format!(
                     "rpc {} and the async variant of rpc {} would both be called {}({}) in java",
@@ -104,14 +104,14 @@ fn check_futures(service: &Service, faults: &mut Vec<Diagnostic>) {
 
 /// An actor service with the context needed to generate its Java classes.
 #[derive(Debug, Clone, Copy)]
-struct Unit<'a> {
+struct ServiceGenerator<'a> {
     model: &'a Model,
     file: &'a File,
     service: &'a Service,
     settings: &'a ActorSettings,
 }
 
-impl Unit<'_> {
+impl ServiceGenerator<'_> {
     fn files(&self) -> Vec<OutputFile> {
         vec![
             self.output("Actor", actor::print),
@@ -124,7 +124,7 @@ impl Unit<'_> {
     fn output(
         &self,
         suffix: &str,
-        body: fn(&Unit<'_>, &mut Scope<'_>, &mut Printer),
+        body: fn(&ServiceGenerator<'_>, &mut Scope<'_>, &mut Printer),
     ) -> OutputFile {
         let mut scope = Scope::new(self.model, self.file);
         let mut printer = Printer::new("  ");
@@ -152,7 +152,7 @@ impl Unit<'_> {
     fn state(&self, scope: &mut Scope<'_>) -> String {
         match &self.settings.state_type {
             Some(name) => scope.message(name),
-            None => scope.free("S"),
+            None => scope.unused_name("S"),
         }
     }
 

@@ -53,7 +53,7 @@ impl Language for Python {
         escaped(&names::snake(rpc))
     }
 
-    fn taken_actions(&self) -> &'static [(&'static str, &'static str)] {
+    fn reserved_action_names(&self) -> &'static [(&'static str, &'static str)] {
         &[
             ("initial", "the method that creates an actor's initial state"),
             ("definition", "the definition of the actor type"),
@@ -121,7 +121,7 @@ fn check_paths(model: &Model) -> Result<(), Error> {
             ));
         }
     }
-    Error::from_faults(faults)
+    Error::from_diagnostics(faults)
 }
 
 /// Returns a printer that already contains the header and a module docstring.

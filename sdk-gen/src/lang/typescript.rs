@@ -47,7 +47,7 @@ impl Language for TypeScript {
         naming::action(rpc)
     }
 
-    fn taken_actions(&self) -> &'static [(&'static str, &'static str)] {
+    fn reserved_action_names(&self) -> &'static [(&'static str, &'static str)] {
         &[
             ("initial", "the method that creates an actor's initial state"),
             ("then", "the method that JavaScript calls to await a promise"),

@@ -10,14 +10,14 @@ use prost_reflect::{
 
 use super::{
     Enum, EnumValue, Extension, Field, File, Idempotency, JavaOptions, Message, Method, Model,
-    Oneof, Scalar, Service, Shape, Syntax, TypeLocation, ValueType, descriptor::Canonical,
+    Oneof, Scalar, Service, Shape, Syntax, TypeLocation, ValueType, descriptor::Canonicalizer,
     features, options, source::Source,
 };
 use crate::{
     error::{Diagnostic, Error},
     frontend::{
         embedded,
-        pool::{Pool, plain},
+        pool::{Pool, original_name},
     },
 };
 
@@ -33,19 +33,19 @@ pub(crate) fn build(mut pool: Pool, targets: &BTreeSet<String>) -> Result<Model,
         }
     }
     pool.complete()?;
-    let canonical = Canonical::new(pool.descriptors())?;
-    let mut faults = Vec::new();
+    let canonical = Canonicalizer::new(pool.descriptors())?;
+    let mut diagnostics = Vec::new();
     let mut files = Vec::new();
     for file in in_import_order(pool.descriptors()) {
         let source = Source::new(file.file_descriptor_proto());
-        faults.extend(features::check(&pool, &file, &source));
-        let mut builder = Builder { pool: &pool, source, faults };
+        diagnostics.extend(features::check(&pool, &file, &source));
+        let mut builder = Builder { pool: &pool, source, diagnostics };
         let mut built = builder.file(&file, pool.imports(&file), targets.contains(file.name()));
-        faults = builder.faults;
+        diagnostics = builder.diagnostics;
         (built.descriptor, built.descriptor_dependencies) = canonical.encode(&file, &built)?;
         files.push(built);
     }
-    Error::from_faults(faults)?;
+    Error::from_diagnostics(diagnostics)?;
     let types = index(&files);
     Ok(Model { files, types })
 }
@@ -101,7 +101,7 @@ fn index(files: &[File]) -> BTreeMap<String, TypeLocation> {
 struct Builder<'a> {
     pool: &'a Pool,
     source: Source,
-    faults: Vec<Diagnostic>,
+    diagnostics: Vec<Diagnostic>,
 }
 
 impl Builder<'_> {
@@ -175,7 +175,7 @@ impl Builder<'_> {
             })
             .collect();
         if features::has_json(self.pool, message) {
-            self.json_names(&fields);
+            self.check_json_names(&fields);
         }
         Message {
             name: message.name().to_owned(),
@@ -209,12 +209,12 @@ impl Builder<'_> {
 
     /// Reports fields that have the same JSON name. Every compiler rejects them, because proto3 guarantees that a
     /// message has a JSON representation.
-    fn json_names(&mut self, fields: &[Field]) {
+    fn check_json_names(&mut self, fields: &[Field]) {
         let mut seen: BTreeMap<&str, &Field> = BTreeMap::new();
         for field in fields {
             if let Some(first) = seen.insert(&field.json_name, field) {
                 let (one, other, json) = (&first.name, &field.name, &field.json_name);
-                self.faults.push(Diagnostic::new(
+                self.diagnostics.push(Diagnostic::new(
                     &field.position,
                     format!("fields '{one}' and '{other}' are both \"{json}\" in JSON"),
                     "rename one of them, or give it another json_name",
@@ -227,7 +227,7 @@ impl Builder<'_> {
         let raw = field.field_descriptor_proto();
         let position = self.source.position(field.path());
         if field.is_group() {
-            self.faults.push(Diagnostic::new(
+            self.diagnostics.push(Diagnostic::new(
                 &position,
                 format!("field '{}' is a proto2 group, which is not supported", field.name()),
                 "declare a message and a field of its type instead",
@@ -238,8 +238,8 @@ impl Builder<'_> {
         let is_proto2 = self.pool.syntax(&field.parent_file()) == Syntax::Proto2;
         let presence = features::presence(self.pool, field);
         Field {
-            name: plain(field.name()).to_owned(),
-            json_name: plain(field.json_name()).to_owned(),
+            name: original_name(field.name()).to_owned(),
+            json_name: original_name(field.json_name()).to_owned(),
             number: field.number(),
             shape: shape(field),
             has_presence: presence != Presence::Implicit,
@@ -310,7 +310,7 @@ impl Builder<'_> {
         Service {
             name: service.name().to_owned(),
             full_name: service.full_name().to_owned(),
-            kind: options::service_kind(service, &position, &mut self.faults),
+            kind: options::service_kind(service, &position, &mut self.diagnostics),
             methods: service.methods().map(|method| self.method(&method)).collect(),
             deprecated: raw.options.as_ref().is_some_and(|options| options.deprecated()),
             comments: self.source.comments(service.path()),
@@ -323,7 +323,7 @@ impl Builder<'_> {
         let options = method.options();
         let position = self.source.position(method.path());
         if options::extension(&options, "spawn.actors.view").is_some() {
-            self.faults.push(Diagnostic::new(
+            self.diagnostics.push(Diagnostic::new(
                 &position,
                 format!(
                     "method '{}' is a view of a projection, which is not supported",

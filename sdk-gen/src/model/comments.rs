@@ -20,7 +20,7 @@ impl Model {
         service: &Service,
         settings: &ActorSettings,
     ) -> BTreeMap<String, String> {
-        let mut found = Found::default();
+        let mut found = CommentCollector::default();
         found.add(service.full_name.clone(), &service.comments);
         let mut waiting = VecDeque::new();
         for method in &service.methods {
@@ -56,12 +56,12 @@ impl Model {
 }
 
 #[derive(Default)]
-struct Found {
+struct CommentCollector {
     comments: BTreeMap<String, String>,
     bytes: usize,
 }
 
-impl Found {
+impl CommentCollector {
     fn add(&mut self, name: String, comments: &Comments) {
         let mut text = comments.lines().join("\n");
         text.truncate(text.floor_char_boundary(COMMENT_BYTES_MAX));

@@ -15,11 +15,11 @@ use prost_types::{DescriptorProto, FileDescriptorProto};
 use super::{ActorKind, ActorSettings, File, ServiceKind, Syntax};
 use crate::{
     error::Error,
-    frontend::{embedded, pool::plain},
+    frontend::{embedded, pool::original_name},
 };
 
 /// Re-encodes files in canonical form, with access to all extensions in the pool.
-pub(super) struct Canonical {
+pub(super) struct Canonicalizer {
     file: MessageDescriptor,
     actor: ExtensionDescriptor,
     actor_id: ExtensionDescriptor,
@@ -28,7 +28,7 @@ pub(super) struct Canonical {
     spawn_file: Option<String>,
 }
 
-impl Canonical {
+impl Canonicalizer {
     pub(super) fn new(source: &DescriptorPool) -> Result<Self, Error> {
         let mut files: Vec<FileDescriptorProto> =
             source.file_descriptor_protos().cloned().collect();
@@ -39,7 +39,7 @@ impl Canonical {
         }
         for file in &mut files {
             file.source_code_info = None;
-            file.message_type.iter_mut().for_each(forget_maps);
+            file.message_type.iter_mut().for_each(clear_map_entry_flags);
         }
         let mut pool = DescriptorPool::new();
         pool.add_file_descriptor_protos(files)
@@ -48,7 +48,7 @@ impl Canonical {
         let extension = |name: &str| pool.get_extension_by_name(name).ok_or_else(|| missing(name));
         let file_name = "google.protobuf.FileDescriptorProto";
         let actor = extension("callboard.options.v1.actor")?;
-        Ok(Canonical {
+        Ok(Canonicalizer {
             file: pool.get_message_by_name(file_name).ok_or_else(|| missing(file_name))?,
             actor_id: extension("callboard.options.v1.actor_id")?,
             options_file: actor.parent_file().name().to_owned(),
@@ -85,7 +85,7 @@ impl Canonical {
             self.translate_services(&mut message, built);
             self.replace_import(&mut message);
         }
-        self.tidy(&mut message);
+        self.normalize(&mut message);
         let dependencies = strings(&message, "dependency");
         Ok((message.encode_to_vec(), dependencies))
     }
@@ -95,9 +95,9 @@ impl Canonical {
     ///
     /// The result must equal the descriptor in protoc's own module for the file. Otherwise a process that loads both
     /// modules rejects the second.
-    fn tidy(&self, message: &mut DynamicMessage) {
+    fn normalize(&self, message: &mut DynamicMessage) {
         match message.descriptor().full_name() {
-            "google.protobuf.FieldDescriptorProto" => tidy_names(message),
+            "google.protobuf.FieldDescriptorProto" => normalize_names(message),
             // Only authors of extensions need these options, and some compilers drop them.
             "google.protobuf.DescriptorProto.ExtensionRange" => {
                 message.clear_field_by_name("options");
@@ -115,10 +115,10 @@ impl Canonical {
             // Option values are user data, so do not normalise their contents.
             if field.name() != "options" {
                 match value {
-                    Value::Message(inner) => self.tidy(inner),
+                    Value::Message(inner) => self.normalize(inner),
                     Value::List(list) => list.iter_mut().for_each(|item| {
                         if let Value::Message(inner) = item {
-                            self.tidy(inner);
+                            self.normalize(inner);
                         }
                     }),
                     _ => {}
@@ -126,7 +126,7 @@ impl Canonical {
             } else if let Value::Message(options) = value {
                 renumber_utf8_validation(options);
                 if options.descriptor().full_name() == "google.protobuf.FieldOptions" {
-                    self.tidy(options);
+                    self.normalize(options);
                 }
             }
         }
@@ -200,22 +200,23 @@ fn renumber_utf8_validation(options: &mut DynamicMessage) {
 }
 
 /// Treats maps as repeated entries, as they are on the wire, so that re-encoding preserves their order.
-fn forget_maps(message: &mut DescriptorProto) {
+fn clear_map_entry_flags(message: &mut DescriptorProto) {
     if let Some(options) = &mut message.options {
         options.map_entry = None;
     }
-    message.nested_type.iter_mut().for_each(forget_maps);
+    message.nested_type.iter_mut().for_each(clear_map_entry_flags);
 }
 
 /// Restores a field's original name, and removes its JSON name if that is the default.
-fn tidy_names(field: &mut DynamicMessage) {
+fn normalize_names(field: &mut DynamicMessage) {
     let text = |name: &str| {
         field
             .get_field_by_name(name)
             .and_then(|v| v.as_str().map(str::to_owned))
             .unwrap_or_default()
     };
-    let (name, json_name) = (plain(&text("name")).to_owned(), plain(&text("json_name")).to_owned());
+    let (name, json_name) =
+        (original_name(&text("name")).to_owned(), original_name(&text("json_name")).to_owned());
     let is_extension = field.has_field_by_name("extendee");
     if is_extension || json_name == default_json_name(&name) {
         field.clear_field_by_name("json_name");

@@ -12,7 +12,7 @@ use prost_types::{FieldDescriptorProto, field_descriptor_proto::Label};
 use super::{Source, Syntax};
 use crate::{
     error::Diagnostic,
-    frontend::pool::{Pool, plain},
+    frontend::pool::{Pool, original_name},
 };
 
 const OF_FIELDS: [&str; 4] =
@@ -70,22 +70,28 @@ pub(super) fn check(pool: &Pool, file: &FileDescriptor, source: &Source) -> Vec<
     if pool.syntax(file) != Syntax::Edition2023 {
         return Vec::new();
     }
-    let mut checker = Checker { pool, file, source, faults: Vec::new() };
+    let mut checker = Checker { pool, file, source, diagnostics: Vec::new() };
     if Features::EDITION_2023.with(&file.options()).presence == Presence::Required {
-        checker.fault(&[8], "a whole file cannot be LEGACY_REQUIRED", "set it on each field instead");
+        checker.report(
+            &[8],
+            "a whole file cannot be LEGACY_REQUIRED",
+            "set it on each field instead",
+        );
     }
     file.messages().for_each(|message| checker.message(&message));
     file.enums().for_each(|item| checker.enumeration(&item));
     file.extensions().for_each(|extension| checker.extension(&extension));
     for service in file.services() {
-        checker.only(&[], &service.options(), service.path());
-        service.methods().for_each(|method| checker.only(&[], &method.options(), method.path()));
+        checker.allow_only(&[], &service.options(), service.path());
+        service
+            .methods()
+            .for_each(|method| checker.allow_only(&[], &method.options(), method.path()));
     }
-    checker.faults
+    checker.diagnostics
 }
 
 /// Returns the names of the features that are set directly on a declaration.
-fn own(options: &DynamicMessage) -> Vec<String> {
+fn explicit_features(options: &DynamicMessage) -> Vec<String> {
     let features = options.get_field_by_name("features");
     let set =
         features.iter().filter_map(|value| value.as_message()).flat_map(DynamicMessage::fields);
@@ -96,18 +102,24 @@ struct Checker<'a> {
     pool: &'a Pool,
     file: &'a FileDescriptor,
     source: &'a Source,
-    faults: Vec<Diagnostic>,
+    diagnostics: Vec<Diagnostic>,
 }
 
 impl Checker<'_> {
-    fn fault(&mut self, path: &[i32], message: &str, help: &str) {
-        self.faults.push(Diagnostic::new(self.source.position(path), message, help));
+    fn report(&mut self, path: &[i32], message: &str, help: &str) {
+        self.diagnostics.push(Diagnostic::new(self.source.position(path), message, help));
     }
 
-    fn only(&mut self, allowed: &[&str], options: &DynamicMessage, path: &[i32]) {
-        for name in own(options).iter().filter(|name| !allowed.contains(&name.as_str())) {
+    fn allow_only(&mut self, allowed: &[&str], options: &DynamicMessage, path: &[i32]) {
+        for name in
+            explicit_features(options).iter().filter(|name| !allowed.contains(&name.as_str()))
+        {
             let message = format!("features.{name} cannot be set here");
-            self.fault(path, &message, "set it on the file, or on a declaration that it applies to");
+            self.report(
+                path,
+                &message,
+                "set it on the file, or on a declaration that it applies to",
+            );
         }
     }
 
@@ -115,8 +127,8 @@ impl Checker<'_> {
         if message.is_map_entry() {
             return;
         }
-        self.only(&["json_format"], &message.options(), message.path());
-        message.oneofs().for_each(|oneof| self.only(&[], &oneof.options(), oneof.path()));
+        self.allow_only(&["json_format"], &message.options(), message.path());
+        message.oneofs().for_each(|oneof| self.allow_only(&[], &oneof.options(), oneof.path()));
         for field in message.fields() {
             self.field(
                 field.field_descriptor_proto(),
@@ -131,12 +143,12 @@ impl Checker<'_> {
     }
 
     fn enumeration(&mut self, item: &EnumDescriptor) {
-        self.only(&OF_ENUMS, &item.options(), item.path());
-        item.values().for_each(|value| self.only(&[], &value.options(), value.path()));
+        self.allow_only(&OF_ENUMS, &item.options(), item.path());
+        item.values().for_each(|value| self.allow_only(&[], &value.options(), value.path()));
         let first = item.enum_descriptor_proto().value.first();
         if !is_closed(self.pool, item) && first.is_some_and(|value| value.number() != 0) {
             let message = format!("the open enum {} does not begin with 0", item.name());
-            self.fault(
+            self.report(
                 item.path(),
                 &message,
                 "add a first value 0, or option features.enum_type = CLOSED;",
@@ -168,7 +180,7 @@ impl Checker<'_> {
             "utf8_validation" => is_map || *kind == Kind::String,
             _ => is_message,
         };
-        self.only(&OF_FIELDS.into_iter().filter(applies).collect::<Vec<_>>(), options, path);
+        self.allow_only(&OF_FIELDS.into_iter().filter(applies).collect::<Vec<_>>(), options, path);
         let explicit = "write [features.field_presence = EXPLICIT]";
         let (what, help) = if is_message && features.delimited {
             ("message_encoding = DELIMITED, which is not supported", "use LENGTH_PREFIXED")
@@ -184,6 +196,6 @@ impl Checker<'_> {
         } else {
             return;
         };
-        self.fault(path, &format!("field '{}' has {what}", plain(raw.name())), help);
+        self.report(path, &format!("field '{}' has {what}", original_name(raw.name())), help);
     }
 }

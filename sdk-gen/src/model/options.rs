@@ -34,21 +34,23 @@ pub(super) fn flag(options: &DynamicMessage, full_name: &str) -> bool {
 pub(super) fn service_kind(
     service: &ServiceDescriptor,
     position: &Position,
-    faults: &mut Vec<Diagnostic>,
+    diagnostics: &mut Vec<Diagnostic>,
 ) -> ServiceKind {
     let options = service.options();
     let own = extension(&options, ACTOR);
     let spawn = extension(&options, SPAWN_ACTOR);
     if own.is_some() && spawn.is_some() {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             position,
             format!("service {} has both ({ACTOR}) and ({SPAWN_ACTOR})", service.name()),
             "remove one of them; they are equivalent",
         ));
     }
     let settings = match (own, spawn) {
-        (Some(Value::Message(own)), _) => own_settings(&own, service, position, faults),
-        (None, Some(Value::Message(spawn))) => spawn_settings(&spawn, service, position, faults),
+        (Some(Value::Message(own)), _) => own_settings(&own, service, position, diagnostics),
+        (None, Some(Value::Message(spawn))) => {
+            spawn_settings(&spawn, service, position, diagnostics)
+        }
         _ => return ServiceKind::Plain,
     };
     ServiceKind::Actor(settings)
@@ -92,7 +94,7 @@ fn own_settings(
     message: &DynamicMessage,
     service: &ServiceDescriptor,
     position: &Position,
-    faults: &mut Vec<Diagnostic>,
+    diagnostics: &mut Vec<Diagnostic>,
 ) -> ActorSettings {
     let fields = Fields(message);
     let name = fields.string("name");
@@ -102,25 +104,26 @@ fn own_settings(
         3 => ActorKind::Pooled,
         other => {
             let known = "KIND_NAMED, KIND_UNNAMED or KIND_POOLED";
-            faults.push(unknown_number(position, "kind", other, known));
+            diagnostics.push(unknown_number(position, "kind", other, known));
             ActorKind::Unnamed
         }
     };
-    let said = fields.number("durability");
-    let durability = match said {
+    let specified = fields.number("durability");
+    let durability = match specified {
         0 if kind == ActorKind::Pooled => Durability::Volatile,
         0 | 1 => Durability::Durable,
         2 => Durability::Snapshot,
         3 => Durability::Volatile,
         other => {
             let known = "DURABILITY_DURABLE, DURABILITY_SNAPSHOT or DURABILITY_VOLATILE";
-            faults.push(unknown_number(position, "durability", other, known));
+            diagnostics.push(unknown_number(position, "durability", other, known));
             Durability::Durable
         }
     };
-    let state_type = resolve_state_type(&fields.string("state_type"), service, position, faults);
-    if kind == ActorKind::Pooled && said != 0 {
-        faults.push(stateful_pool(position, "durability"));
+    let state_type =
+        resolve_state_type(&fields.string("state_type"), service, position, diagnostics);
+    if kind == ActorKind::Pooled && specified != 0 {
+        diagnostics.push(stateful_pool(position, "durability"));
     }
     let settings = ActorSettings {
         type_name: if name.is_empty() { service.name().to_owned() } else { name },
@@ -136,16 +139,16 @@ fn own_settings(
         pool_min: fields.small("pool_min"),
         pool_max: fields.small("pool_max"),
     };
-    check_pool(&settings, position, faults);
+    check_pool(&settings, position, diagnostics);
     settings
 }
 
 /// Checks that a pooled type has no state and valid bounds, and that other kinds have no bounds.
-fn check_pool(settings: &ActorSettings, position: &Position, faults: &mut Vec<Diagnostic>) {
+fn check_pool(settings: &ActorSettings, position: &Position, diagnostics: &mut Vec<Diagnostic>) {
     let (min, max) = (settings.pool_min, settings.pool_max);
     if settings.kind != ActorKind::Pooled {
         if (min, max) != (0, 0) {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 position,
                 "pool_min and pool_max have no meaning without kind KIND_POOLED",
                 "set the kind, or remove the bounds",
@@ -154,10 +157,10 @@ fn check_pool(settings: &ActorSettings, position: &Position, faults: &mut Vec<Di
         return;
     }
     if settings.state_type.is_some() {
-        faults.push(stateful_pool(position, "state_type"));
+        diagnostics.push(stateful_pool(position, "state_type"));
     }
     if max != 0 && min > max {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             position,
             format!("pool_min {min} is above pool_max {max}"),
             "raise pool_max or lower pool_min",
@@ -179,7 +182,7 @@ fn spawn_settings(
     message: &DynamicMessage,
     service: &ServiceDescriptor,
     position: &Position,
-    faults: &mut Vec<Diagnostic>,
+    diagnostics: &mut Vec<Diagnostic>,
 ) -> ActorSettings {
     let fields = Fields(message);
     let kind = match fields.number("kind") {
@@ -188,7 +191,7 @@ fn spawn_settings(
         3 => ActorKind::Pooled,
         other => {
             let name = usize::try_from(other).ok().and_then(|index| SPAWN_KINDS.get(index));
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 position,
                 format!("kind {} is not supported", name.copied().unwrap_or("(unknown)")),
                 "use NAMED, UNNAMED or POOLED",
@@ -198,18 +201,19 @@ fn spawn_settings(
     };
     for name in ["sourceable", "strict_events_ordering", "events_retention_strategy", "subjects"] {
         if fields.is_set(name) {
-            faults.push(Diagnostic::new(
+            diagnostics.push(Diagnostic::new(
                 position,
                 format!("'{name}' belongs to projections, which are not supported"),
                 format!("remove '{name}' from ({SPAWN_ACTOR})"),
             ));
         }
     }
-    let state_type = resolve_state_type(&fields.string("state_type"), service, position, faults);
+    let state_type =
+        resolve_state_type(&fields.string("state_type"), service, position, diagnostics);
     let interval = fields.number("snapshot_interval");
     let stateful = fields.is_true("stateful");
     if kind == ActorKind::Pooled && stateful {
-        faults.push(stateful_pool(position, "stateful"));
+        diagnostics.push(stateful_pool(position, "stateful"));
     }
     let durability = match (stateful || state_type.is_some(), interval) {
         (false, _) => Durability::Volatile,
@@ -230,7 +234,7 @@ fn spawn_settings(
         pool_min: 0,
         pool_max: 0,
     };
-    check_pool(&settings, position, faults);
+    check_pool(&settings, position, diagnostics);
     settings
 }
 
@@ -244,7 +248,7 @@ fn resolve_state_type(
     name: &str,
     service: &ServiceDescriptor,
     position: &Position,
-    faults: &mut Vec<Diagnostic>,
+    diagnostics: &mut Vec<Diagnostic>,
 ) -> Option<String> {
     if name.is_empty() {
         return None;
@@ -261,7 +265,7 @@ fn resolve_state_type(
     };
     let found = candidates.iter().find(|name| is_message(name));
     if found.is_none() {
-        faults.push(Diagnostic::new(
+        diagnostics.push(Diagnostic::new(
             position,
             format!("state_type \"{name}\" is not a known message"),
             format!(

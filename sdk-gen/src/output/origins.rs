@@ -27,12 +27,12 @@ impl Origins {
         };
         let earlier = recorded.iter().map(|root| folder.join(root));
         self.generated.contains(proto)
-            || !self.roots.iter().cloned().chain(earlier).any(|root| holds(&root, proto))
+            || !self.roots.iter().cloned().chain(earlier).any(|root| contains_proto(&root, proto))
     }
 
     /// Returns the roots that contain generated protos, relative to `folder`.
-    pub(super) fn seen_from(&self, folder: &Path) -> BTreeSet<String> {
-        let used = |root: &&PathBuf| self.generated.iter().any(|proto| holds(root, proto));
+    pub(super) fn roots_relative_to(&self, folder: &Path) -> BTreeSet<String> {
+        let used = |root: &&PathBuf| self.generated.iter().any(|proto| contains_proto(root, proto));
         self.roots.iter().filter(used).filter_map(|root| relative(folder, root)).collect()
     }
 }
@@ -43,7 +43,7 @@ fn proto_of(text: &str) -> Option<&str> {
     rest.lines().next()?.strip_suffix('.')
 }
 
-fn holds(root: &Path, proto: &str) -> bool {
+fn contains_proto(root: &Path, proto: &str) -> bool {
     if root.is_file() {
         // If the descriptor set cannot be read, assume that it still contains the proto.
         descriptor_set::names(root).is_none_or(|names| names.contains(proto))

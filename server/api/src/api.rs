@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use callboard_data_plane::{
-    budget::{Budget, Part},
+    budget::{Budget, MemoryCategory},
     gateway::{Gateway, Items},
 };
 use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse, stream_action_response::Item};
-use callboard_transport::door::{Door, Visitor};
+use callboard_transport::auth::{AuthContext, Authenticator};
 use callboard_types::{CallError, ErrorKind, Permission, limits};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use tonic::body::Body;
 
-use crate::{failure::invalid, services::Services};
+use crate::{error::invalid, services::Services};
 
 /// How long a caller may take to send the body of a request.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,42 +22,47 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Api {
     pub(crate) gateway: Gateway,
-    pub(crate) door: Door,
+    pub(crate) authenticator: Authenticator,
     pub(crate) services: Services,
 }
 
 /// A partly received request body. Its bytes count against the memory budget for calls until it is dropped.
-struct Arriving<'a> {
+struct PartialBody<'a> {
     data: Vec<u8>,
-    weighed: i64,
+    charged_bytes: i64,
     memory: &'a Budget,
 }
 
-impl Drop for Arriving<'_> {
+impl Drop for PartialBody<'_> {
     fn drop(&mut self) {
-        self.memory.note(Part::Calls, -self.weighed);
+        self.memory.adjust(MemoryCategory::Calls, -self.charged_bytes);
     }
 }
 
 impl Api {
     /// Rejects a caller that has no permission at all in `system`. Call this first, so that a response cannot reveal
     /// what the system contains.
-    pub(crate) fn enter(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
-        visitor.check_within(system)
+    pub(crate) fn check_system_access(
+        &self,
+        auth: &AuthContext,
+        system: &str,
+    ) -> Result<(), CallError> {
+        auth.check_within(system)
     }
 
     /// Returns true if the caller may see which services `system` has.
-    pub(crate) fn describes(&self, visitor: &Visitor, system: &str) -> bool {
-        Permission::ALL.into_iter().any(|any| visitor.may_within(any, system))
+    pub(crate) fn may_describe(&self, auth: &AuthContext, system: &str) -> bool {
+        Permission::ALL.into_iter().any(|any| auth.may_within(any, system))
     }
 
     /// Reads a request body, enforcing the limits on size, time and memory.
-    pub(crate) async fn read(&self, mut body: Body) -> Result<Bytes, CallError> {
+    pub(crate) async fn read_body(&self, mut body: Body) -> Result<Bytes, CallError> {
         let memory = self.gateway.router().budget();
-        let mut arriving = Arriving { data: Vec::new(), weighed: 0, memory };
+        let mut arriving = PartialBody { data: Vec::new(), charged_bytes: 0, memory };
         let reading = async {
             while let Some(frame) = body.frame().await {
-                let frame = frame.map_err(|_| invalid("the request body ended unexpectedly; nothing was run"))?;
+                let frame = frame
+                    .map_err(|_| invalid("the request body ended unexpectedly; nothing was run"))?;
                 let Some(data) = frame.data_ref() else { continue };
                 if arriving.data.len() + data.len() > limits::MESSAGE_BYTES_MAX {
                     return Err(too_large());
@@ -66,8 +71,8 @@ impl Api {
                 if arriving.data.len() >= limits::MEMORY_WEIGHED_BYTES_MIN {
                     memory.admit()?;
                     let more = i64::try_from(data.len()).unwrap_or_default();
-                    memory.note(Part::Calls, more);
-                    arriving.weighed += more;
+                    memory.adjust(MemoryCategory::Calls, more);
+                    arriving.charged_bytes += more;
                 }
             }
             Ok(())
@@ -79,8 +84,8 @@ impl Api {
     }
 
     /// Wraps a reply so that its bytes count against the memory budget until the caller has read them.
-    pub(crate) fn hold(&self, reply: impl Into<Bytes>) -> Bytes {
-        self.gateway.router().budget().hold(Part::Replies, reply.into())
+    pub(crate) fn charge_reply(&self, reply: impl Into<Bytes>) -> Bytes {
+        self.gateway.router().budget().hold(MemoryCategory::Replies, reply.into())
     }
 
     /// Calls a streaming action. Returns its first item, from which the response headers are built, and the stream of
@@ -89,11 +94,11 @@ impl Api {
     /// Waiting for the first item lets every protocol report an immediate failure as an error status.
     pub(crate) async fn stream(
         &self,
-        visitor: Visitor,
+        auth: AuthContext,
         call: InvokeRequest,
     ) -> Result<(InvokeResponse, Items<InvokeResponse>), CallError> {
-        let items = self.gateway.stream(&visitor, call).await?;
-        let mut items = self.while_welcome(visitor, items);
+        let items = self.gateway.stream(&auth, call).await?;
+        let mut items = self.while_authorized(auth, items);
         let first = items.try_next().await?;
         let head = first.as_ref().map(|(Item::Message(one) | Item::End(one))| one.clone());
         let messages = stream::iter(first.map(Ok)).chain(items).try_filter_map(|item| {
@@ -103,12 +108,12 @@ impl Api {
     }
 
     /// Wraps a stream so that it ends with an error when the caller's credentials or permissions are revoked.
-    pub(crate) fn while_welcome<T: Send + 'static>(
+    pub(crate) fn while_authorized<T: Send + 'static>(
         &self,
-        visitor: Visitor,
+        auth: AuthContext,
         items: Items<T>,
     ) -> Items<T> {
-        let mut items = items.take_until(self.door.until_unwelcome(visitor));
+        let mut items = items.take_until(self.authenticator.until_revoked(auth));
         Box::pin(stream::poll_fn(move |cx| {
             items.poll_next_unpin(cx).map(|item| item.or_else(|| items.take_result().map(Err)))
         }))

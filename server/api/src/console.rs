@@ -52,12 +52,12 @@ pub(crate) fn serve<B>(request: &Request<B>) -> Option<Response<Body>> {
     if ![Method::GET, Method::HEAD].contains(request.method()) {
         return None;
     }
-    let said = |name| headers::text(request.headers(), name);
+    let header_text = |name| headers::text(request.headers(), name);
     let file: &File = match request.uri().path() {
         "/console/" | "/console/index.html" => &PAGE,
         "/console/app.js" => &SCRIPT,
         "/console/app.css" => &STYLE,
-        "/" | "/console" if said(header::ACCEPT).contains("text/html") => {
+        "/" | "/console" if header_text(header::ACCEPT).contains("text/html") => {
             // The redirect is relative, which preserves the path prefix of a proxy.
             let moved = Response::builder().status(StatusCode::FOUND);
             return moved.header(header::LOCATION, "console/").body(Body::empty()).ok();
@@ -71,11 +71,11 @@ pub(crate) fn serve<B>(request: &Request<B>) -> Option<Response<Body>> {
         .header(header::VARY, "accept-encoding")
         .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
         .header(header::CONTENT_SECURITY_POLICY, POLICY);
-    if said(header::IF_NONE_MATCH).contains(&file.tag) {
+    if header_text(header::IF_NONE_MATCH).contains(&file.tag) {
         return response.status(StatusCode::NOT_MODIFIED).body(Body::empty()).ok();
     }
     let mut bytes = Bytes::from_static(file.plain);
-    if said(header::ACCEPT_ENCODING).split(',').any(|coding| coding.trim() == "gzip") {
+    if header_text(header::ACCEPT_ENCODING).split(',').any(|coding| coding.trim() == "gzip") {
         (response, bytes) = (response.header(header::CONTENT_ENCODING, "gzip"), file.gzip.clone());
     }
     let response = response.header(header::CONTENT_LENGTH, bytes.len());

@@ -9,7 +9,7 @@ use callboard_types::CallError;
 use http::{HeaderMap, HeaderName, HeaderValue, header::AsHeaderName};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode};
 
-use crate::failure::invalid;
+use crate::error::invalid;
 
 pub(crate) const SYSTEM: &str = "callboard-system";
 pub(crate) const ACTOR_KEY: &str = "callboard-actor-key";
@@ -35,7 +35,10 @@ pub(crate) fn decoded<'a>(what: &str, encoded: &'a [u8]) -> Result<Cow<'a, str>,
 
 /// Reads a header that identifies the call or its target. A malformed or conflicting value is an error, so that it is
 /// never treated as absent.
-fn single<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a str>, CallError> {
+fn single_value<'a>(
+    headers: &'a HeaderMap,
+    name: &'static str,
+) -> Result<Option<&'a str>, CallError> {
     let mut values = headers.get_all(name).iter();
     let Some(first) = values.next() else { return Ok(None) };
     if values.any(|other| other != first) {
@@ -46,23 +49,27 @@ fn single<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<Option<&'a s
 }
 
 pub(crate) fn system(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> {
-    let named = single(headers, SYSTEM)?.filter(|name| !name.is_empty());
+    let named = single_value(headers, SYSTEM)?.filter(|name| !name.is_empty());
     decoded(SYSTEM, named.unwrap_or(DEFAULT_SYSTEM).as_bytes())
 }
 
 pub(crate) fn actor_key(headers: &HeaderMap) -> Result<Cow<'_, str>, CallError> {
-    decoded(ACTOR_KEY, single(headers, ACTOR_KEY)?.unwrap_or_default().as_bytes())
+    decoded(ACTOR_KEY, single_value(headers, ACTOR_KEY)?.unwrap_or_default().as_bytes())
 }
 
 /// Builds a call from the request id, timeout and metadata in `headers`.
 pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
     // The specification of Idempotency-Key requires quotes around the key, but most callers omit them.
-    let request_id = single(headers, IDEMPOTENCY_KEY)?.map(|key| key.trim_matches('"'));
+    let request_id = single_value(headers, IDEMPOTENCY_KEY)?.map(|key| key.trim_matches('"'));
     if request_id == Some("") {
-        return Err(invalid("the Idempotency-Key header is empty, so retries could not be deduplicated; set a key or omit the header"));
+        return Err(invalid(
+            "the Idempotency-Key header is empty, so retries could not be deduplicated; set a key or omit the header",
+        ));
     }
-    let timeout = single(headers, TIMEOUT)?.map(humantime::parse_duration).transpose();
-    let timeout = timeout.map_err(|_| invalid(format!("the header {TIMEOUT} must be a duration such as 500ms or 2m")))?;
+    let timeout = single_value(headers, TIMEOUT)?.map(humantime::parse_duration).transpose();
+    let timeout = timeout.map_err(|_| {
+        invalid(format!("the header {TIMEOUT} must be a duration such as 500ms or 2m"))
+    })?;
     let mut metadata = HashMap::<String, String>::new();
     for (name, value) in headers.iter().filter(|(name, _)| is_metadata(name.as_str())) {
         // Browsers and Python send Latin-1.
@@ -117,12 +124,12 @@ fn is_metadata(name: &str) -> bool {
 
 /// The metadata that an action attached to its reply, as headers and trailers.
 #[derive(Debug, Default)]
-pub(crate) struct Attached {
+pub(crate) struct ReplyMetadata {
     pub(crate) headers: HeaderMap,
     pub(crate) trailers: HeaderMap,
 }
 
-impl Attached {
+impl ReplyMetadata {
     /// Converts reply metadata. Skips entries that are not valid headers and names that an action may not set.
     pub(crate) fn new(metadata: &HashMap<String, String>) -> Self {
         let mut attached = Self::default();
@@ -142,7 +149,7 @@ impl Attached {
     }
 
     /// Converts a reply's metadata and adds the request id and revision.
-    pub(crate) fn to(reply: &InvokeResponse) -> Self {
+    pub(crate) fn from_reply(reply: &InvokeResponse) -> Self {
         let mut attached = Self::new(&reply.metadata);
         if let Ok(mut id) = HeaderValue::try_from(&reply.request_id) {
             // Each id is unique, so indexing it would only evict useful entries from the HTTP/2 header table.

@@ -6,16 +6,16 @@
 
 mod api;
 mod console;
-mod failure;
-mod front;
+mod cors;
+mod drain_body;
+mod error;
 mod headers;
-mod linger;
 mod openapi;
-mod origins;
 mod reflection;
 mod rest;
+mod router;
 mod rpc;
 mod services;
 
-pub use front::Front;
-pub use origins::Origins;
+pub use cors::Origins;
+pub use router::HttpRouter;

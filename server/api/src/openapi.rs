@@ -1,6 +1,6 @@
 //! Generates `/openapi.json`, the OpenAPI 3.1 description of a system's HTTP/JSON API.
 
-mod declared;
+mod json_actors;
 mod parameters;
 mod path;
 mod scalars;
@@ -32,7 +32,7 @@ use crate::{
 };
 use parameters::{Fields, add_description, parameter};
 use path::{Path, Shapes};
-use schemas::{Schemas, Side, described};
+use schemas::{Schemas, Side, with_description};
 
 /// The HTTP methods that OpenAPI can describe.
 const HTTP_METHODS: [&str; 8] =
@@ -53,7 +53,7 @@ pub(crate) async fn text(api: &Api, system: String) -> Result<Bytes, CallError> 
     });
     let text =
         text.await.map_err(|error| CallError::new(ErrorKind::Internal, error.to_string()))?;
-    Ok(api.hold(text))
+    Ok(api.charge_reply(text))
 }
 
 fn document(view: &ClusterView, system: &str, services: &System) -> Value {
@@ -119,7 +119,7 @@ impl Document<'_> {
         let mut actor = Path::default().literal("v1").literal(&view.system).literal(name);
         if definition.kind == Kind::Unnamed {
             let key = json!({ "type": "string", "description": "The key of the actor." });
-            actor = actor.variable("key", parameters::name_of_bytes(key, limits::KEY_BYTES_MAX));
+            actor = actor.variable("key", parameters::constrain_name(key, limits::KEY_BYTES_MAX));
         }
         let annotations = &definition.annotations;
         let mut state = self.schemas.declared(&format!("{name}-State"), &annotations.state_schema);
@@ -127,7 +127,7 @@ impl Document<'_> {
         if let Some(Service { descriptor, rules, .. }) = service {
             let pool = descriptor.parent_pool();
             self.schemas.begin_type(name, pool);
-            tag = described(tag, &descriptor.parent_file(), descriptor.path());
+            tag = with_description(tag, &descriptor.parent_file(), descriptor.path());
             if let Some(message) = pool.get_message_by_name(&definition.state_type) {
                 state = self.schemas.message(&message, Side::Reply);
             }
@@ -256,7 +256,8 @@ impl Document<'_> {
     fn operation(&mut self, rule: &Rule, key_in_path: bool) -> Operation {
         let (descriptor, fields) = (&rule.method.descriptor, Fields::new(rule, key_in_path));
         let mut operation = Operation::of_call(&rule.http_method, &self.reply(rule));
-        operation.json = described(operation.json, &descriptor.parent_file(), descriptor.path());
+        operation.json =
+            with_description(operation.json, &descriptor.parent_file(), descriptor.path());
         if let Some(body) = &rule.body {
             let mut schema = match body.last() {
                 _ if rule.takes_bytes() => Value::Null,
@@ -276,7 +277,8 @@ impl Document<'_> {
         }
         let (query, is_complete) = fields.query(&mut self.schemas);
         if !is_complete {
-            let text = "The query also accepts further nested fields, which are too numerous to list.";
+            let text =
+                "The query also accepts further nested fields, which are too numerous to list.";
             add_description(&mut operation.json, text);
         }
         operation.parameters.splice(..0, query);
@@ -285,7 +287,7 @@ impl Document<'_> {
 
     fn reply(&mut self, rule: &Rule) -> Value {
         let schema = match &rule.response_body {
-            _ if rule.answers_bytes() => {
+            _ if rule.returns_bytes() => {
                 // The action chooses the content type.
                 let mut any = bytes();
                 any["*/*"] = any[BYTES].clone();

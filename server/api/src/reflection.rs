@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use futures::{StreamExt as _, stream::BoxStream};
 use prost_reflect::{DescriptorPool, FileDescriptor};
 use tonic::{
@@ -26,9 +26,9 @@ use tonic_reflection::pb::{
 };
 use tower::Service;
 
-use crate::{api::Api, failure::STANDARD_DETAILS, headers, services::System};
+use crate::{api::Api, error::STANDARD_DETAILS, headers, services::System};
 
-static OWN: LazyLock<DescriptorPool> = LazyLock::new(|| {
+static BUILTIN_DESCRIPTORS: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::new();
     for set in [
         callboard_proto::FILE_DESCRIPTOR_SET,
@@ -59,17 +59,18 @@ impl ServerReflection for Reflection {
     ) -> Result<Response<Self::ServerReflectionInfoStream>, Status> {
         let system =
             headers::system(request.metadata().as_ref()).map_err(|error| to_status(&error))?;
-        let asking = Arc::new((Arc::clone(&self.0), Visitor::of(&request), system.into_owned()));
+        let asking =
+            Arc::new((Arc::clone(&self.0), AuthContext::of(&request), system.into_owned()));
         Ok(Response::new(Box::pin(request.into_inner().then(move |question| {
             let asking = Arc::clone(&asking);
             async move {
-                let ((api, visitor, system), question) = (&*asking, question?);
-                let system = if api.describes(visitor, system) {
+                let ((api, auth, system), question) = (&*asking, question?);
+                let system = if api.may_describe(auth, system) {
                     api.services.of(system).await
                 } else {
                     Arc::default()
                 };
-                let found = question.message_request.as_ref().and_then(|it| answer(&system, it));
+                let found = question.message_request.as_ref().and_then(|it| respond(&system, it));
                 Ok(ServerReflectionResponse {
                     valid_host: question.host.clone(),
                     original_request: Some(question),
@@ -80,12 +81,12 @@ impl ServerReflection for Reflection {
     }
 }
 
-fn answer(system: &System, question: &MessageRequest) -> Option<MessageResponse> {
+fn respond(system: &System, question: &MessageRequest) -> Option<MessageResponse> {
     let of_users = system.services.values().map(|service| service.descriptor.parent_pool());
-    let mut pools = [&*OWN].into_iter().chain(of_users).chain([&*STANDARD_DETAILS]);
+    let mut pools = [&*BUILTIN_DESCRIPTORS].into_iter().chain(of_users).chain([&*STANDARD_DETAILS]);
     let file = match question {
         MessageRequest::ListServices(_) => {
-            let own = OWN.services().map(|service| service.full_name().to_owned());
+            let own = BUILTIN_DESCRIPTORS.services().map(|service| service.full_name().to_owned());
             let names = system.services.keys().cloned().chain(own);
             let service = names.map(|name| ServiceResponse { name }).collect();
             return Some(MessageResponse::ListServicesResponse(ListServiceResponse { service }));
@@ -143,8 +144,10 @@ fn with_imports(file: FileDescriptor) -> Vec<Vec<u8>> {
 }
 
 fn not_found() -> MessageResponse {
-    let error_message =
-        format!("no host has registered that name in this system; the header {} selects the system", headers::SYSTEM);
+    let error_message = format!(
+        "no host has registered that name in this system; the header {} selects the system",
+        headers::SYSTEM
+    );
     MessageResponse::ErrorResponse(ErrorResponse {
         error_code: Code::NotFound.into(),
         error_message,

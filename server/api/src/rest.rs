@@ -19,20 +19,20 @@ use tonic::body::Body;
 
 use crate::{
     api::Api,
-    failure::{ALLOWED, Failure},
+    error::{ALLOWED, HttpError},
     headers::decoded,
     openapi,
     services::{Method, System, rule::Rule, template},
 };
 use channels::CHANNEL;
-use request::Asked;
+use request::RestRequest;
 
-type Answer = Result<Response<Body>, Failure>;
+type HttpResult = Result<Response<Body>, HttpError>;
 
 /// The rule that matched a request, and the path segments that it matched.
-struct Found<'a>(Arc<Rule>, &'a [&'a str]);
+struct RuleMatch<'a>(Arc<Rule>, &'a [&'a str]);
 
-impl AsRef<Method> for Found<'_> {
+impl AsRef<Method> for RuleMatch<'_> {
     fn as_ref(&self) -> &Method {
         &self.0.method
     }
@@ -45,8 +45,8 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
         && head.uri.path().starts_with("/v1/channels")
         && request::wants_events(&head.headers);
     let answer = async {
-        match Asked::new(api, head) {
-            Ok(asked) => route(&asked, body).await,
+        match RestRequest::new(api, head) {
+            Ok(req) => route(&req, body).await,
             Err(error) if is_event_source => channels::refuse(api, error),
             Err(error) => Err(error.into()),
         }
@@ -64,8 +64,8 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
 
 /// Dispatches a request by its path. Users' rules may also start with `/v1`, but the paths of existing actor types and
 /// `EventSource` subscriptions take precedence over them.
-async fn route(asked: &Asked, body: Body) -> Answer {
-    let sent: Vec<&str> = match asked.head.uri().path() {
+async fn route(req: &RestRequest, body: Body) -> HttpResult {
+    let sent: Vec<&str> = match req.head.uri().path() {
         "/" => Vec::new(),
         path => path.split('/').skip(1).collect(),
     };
@@ -73,76 +73,83 @@ async fn route(asked: &Asked, body: Body) -> Answer {
     let path = encoded.iter().map(|segment| decoded("the path", segment.as_bytes()));
     let path = path.collect::<Result<Vec<_>, _>>()?;
     let path: Vec<&str> = path.iter().map(AsRef::as_ref).collect();
-    let (api, router) = (&asked.api, asked.api.gateway.router());
+    let (api, router) = (&req.api, req.api.gateway.router());
     let type_of = |system, name| router.catalog().type_of(system, name).cloned();
     match path[..] {
-        ["openapi.json"] => return describe(asked).await,
-        ["v1", "channels"] if asked.wants_events() && asked.parameters(CHANNEL).count() > 0 => {
-            return channels::serve_many(asked);
+        ["openapi.json"] => return serve_openapi(req).await,
+        ["v1", "channels"] if req.wants_events() && req.parameters(CHANNEL).count() > 0 => {
+            return channels::serve_many(req);
         }
-        ["v1", "channels", channel] if asked.wants_events() => {
-            return channels::serve(asked, channel, body).await;
+        ["v1", "channels", channel] if req.wants_events() => {
+            return channels::serve(req, channel, body).await;
         }
-        ["v1", system, name, ref rest @ ..] if api.describes(&asked.visitor, system) => {
+        ["v1", system, name, ref rest @ ..] if api.may_describe(&req.auth, system) => {
             if let Some(actor_type) = type_of(system, name) {
-                return actors::serve(asked, &actor_type.view, rest, body).await;
+                return actors::serve(req, &actor_type.view, rest, body).await;
             }
         }
         _ => {}
     }
-    let system = crate::headers::system(asked.head.headers())?;
-    let look = |system: &System| {
+    let system = crate::headers::system(req.head.headers())?;
+    let lookup = |system: &System| {
         // The path of a service without a package is not recognized as an RPC path, so it is handled here.
         let plain = || match path[..] {
-            [service, method] if asked.is("POST") => system.method(service, method),
+            [service, method] if req.matches_method("POST") => system.method(service, method),
             _ => None,
         };
-        find_rule(asked, system, &sent)
-            .or_else(|| Some(Found(Arc::new(Rule::plain(plain()?, true)), encoded)))
+        find_rule(req, system, &sent)
+            .or_else(|| Some(RuleMatch(Arc::new(Rule::plain(plain()?, true)), encoded)))
     };
-    if api.describes(&asked.visitor, &system)
-        && let Some(Found(rule, matched)) = api.services.find(&system, look).await
+    if api.may_describe(&req.auth, &system)
+        && let Some(RuleMatch(rule, matched)) = api.services.find(&system, lookup).await
     {
         let values = rule.template.values(matched)?;
-        return actors::call_typed(asked, rule, values, None, body).await;
+        return actors::call_typed(req, rule, values, None, body).await;
     }
     match path[..] {
-        ["v1", "channels"] => channels::serve_many(asked),
-        ["v1", "channels", channel] => channels::serve(asked, channel, body).await,
-        _ => Err(unrouted(asked, &system, encoded, &path).await),
+        ["v1", "channels"] => channels::serve_many(req),
+        ["v1", "channels", channel] => channels::serve(req, channel, body).await,
+        _ => Err(no_route_error(req, &system, encoded, &path).await),
     }
 }
 
 /// Finds the rule for a request.
 ///
 /// A trailing slash is part of the value of a `**`. Other rules ignore the slash, unless it could indicate a missing
-/// value: `DELETE /books/` must not delete all books when `DELETE /books/{id}` was intended.
-fn find_rule<'a>(asked: &Asked, system: &System, sent: &'a [&'a str]) -> Option<Found<'a>> {
-    let rule_for =
-        |path: &[&str]| system.rules_for(path).find(|rule| asked.is(&rule.http_method)).cloned();
-    let as_sent = rule_for(sent).map(|rule| Found(rule, sent));
+/// value: `DELETE /results/` must not delete all books when `DELETE /results/{id}` was intended.
+fn find_rule<'a>(req: &RestRequest, system: &System, sent: &'a [&'a str]) -> Option<RuleMatch<'a>> {
+    let rule_for = |path: &[&str]| {
+        system.rules_for(path).find(|rule| req.matches_method(&rule.http_method)).cloned()
+    };
+    let as_sent = rule_for(sent).map(|rule| RuleMatch(rule, sent));
     let Some(trimmed) = sent.strip_suffix(&[""]) else { return as_sent };
-    if !asked.is("GET") && rule_for(&[trimmed, &[template::ANY_VALUE]].concat()).is_some() {
+    if !req.matches_method("GET") && rule_for(&[trimmed, &[template::ANY_VALUE]].concat()).is_some()
+    {
         return as_sent;
     }
     match (as_sent, rule_for(trimmed)) {
         (Some(found), Some(rule)) if Arc::ptr_eq(&found.0, &rule) => Some(found),
-        (_, Some(rule)) => Some(Found(rule, trimmed)),
+        (_, Some(rule)) => Some(RuleMatch(rule, trimmed)),
         (found, None) => found,
     }
 }
 
 /// Returns the error for a path that matches no route, with only the detail that the caller is allowed to see.
-async fn unrouted(asked: &Asked, system: &str, encoded: &[&str], path: &[&str]) -> Failure {
-    let (api, router) = (&asked.api, asked.api.gateway.router());
-    let services = if api.describes(&asked.visitor, system) {
+async fn no_route_error(
+    req: &RestRequest,
+    system: &str,
+    encoded: &[&str],
+    path: &[&str],
+) -> HttpError {
+    let (api, router) = (&req.api, req.api.gateway.router());
+    let services = if api.may_describe(&req.auth, system) {
         api.services.of(system).await
     } else {
         Arc::default()
     };
     let others = services.rules_for(encoded);
     let others: Vec<&str> = others.map(|rule| rule.http_method.as_str()).collect();
-    if others.iter().any(|method| asked.is(method)) {
+    if others.iter().any(|method| req.matches_method(method)) {
         let text = "the path ends with a slash where a value is expected; add the value, or remove the slash";
         return CallError::new(ErrorKind::UnknownAction, text).into();
     }
@@ -150,35 +157,36 @@ async fn unrouted(asked: &Asked, system: &str, encoded: &[&str], path: &[&str]) 
         return not_allowed(&others);
     }
     let (system, why) = match path {
-        ["v1", system, name, ..] if api.describes(&asked.visitor, system) => {
+        ["v1", system, name, ..] if api.may_describe(&req.auth, system) => {
             (*system, router.catalog().require(system, name).err())
         }
         _ => (system, None),
     };
-    if let Err(refusal) = check_system(asked, system, path) {
+    if let Err(refusal) = check_system(req, system, path) {
         return refusal.into();
     }
     let mut error =
         why.filter(|why| why.kind == ErrorKind::UnknownType).unwrap_or_else(no_such_path);
-    if let Some(fault) = services.types.values().find_map(|service| service.faults.first()) {
+    if let Some(fault) = services.types.values().find_map(|service| service.rule_errors.first()) {
         error.message = format!("{}. Note that {fault}", error.message);
     }
-    router.unless_behind(error).into()
+    router.unless_stale(error).into()
 }
 
 /// Rejects a caller that has no permission in the system. The audit record names the system from the path if that
 /// system exists. The response is the same either way, so that it does not reveal which systems exist.
-fn check_system(asked: &Asked, system: &str, path: &[&str]) -> Result<(), CallError> {
-    let (api, visitor) = (&asked.api, &asked.visitor);
+fn check_system(req: &RestRequest, system: &str, path: &[&str]) -> Result<(), CallError> {
+    let (api, auth) = (&req.api, &req.auth);
     let named = match path {
         ["v1", named, _, ..] if api.gateway.router().catalog().systems().of(named).is_some() => {
             named
         }
         _ => system,
     };
-    let entered = if api.describes(visitor, named) { Ok(()) } else { api.enter(visitor, named) };
+    let entered =
+        if api.may_describe(auth, named) { Ok(()) } else { api.check_system_access(auth, named) };
     match entered {
-        Err(_) if api.describes(visitor, system) => Ok(()),
+        Err(_) if api.may_describe(auth, system) => Ok(()),
         Err(refusal)
             if refusal.kind == ErrorKind::PermissionDenied && path.first() == Some(&"v1") =>
         {
@@ -196,26 +204,29 @@ fn no_such_path() -> CallError {
     CallError::new(ErrorKind::UnknownAction, text)
 }
 
-fn not_allowed(methods: &[&str]) -> Failure {
+fn not_allowed(methods: &[&str]) -> HttpError {
     let head = methods.contains(&"GET").then_some("HEAD");
     let mut allowed: Vec<&str> = methods.iter().copied().chain(head).chain(["OPTIONS"]).collect();
     allowed.sort_unstable();
     allowed.dedup();
     let allowed = allowed.join(", ");
-    let error = CallError::new(ErrorKind::InvalidArgument, format!("method not allowed; this path accepts {allowed}"));
-    Failure { status: StatusCode::METHOD_NOT_ALLOWED, error: error.with(ALLOWED, allowed) }
+    let error = CallError::new(
+        ErrorKind::InvalidArgument,
+        format!("method not allowed; this path accepts {allowed}"),
+    );
+    HttpError { status: StatusCode::METHOD_NOT_ALLOWED, error: error.with(ALLOWED, allowed) }
 }
 
-async fn describe(asked: &Asked) -> Answer {
-    if !asked.is("GET") {
+async fn serve_openapi(req: &RestRequest) -> HttpResult {
+    if !req.matches_method("GET") {
         return Err(not_allowed(&["GET"]));
     }
-    let (api, system) = (&asked.api, asked.system()?);
-    if !api.describes(&asked.visitor, &system) {
-        api.enter(&asked.visitor, &system)?;
+    let (api, system) = (&req.api, req.system()?);
+    if !api.may_describe(&req.auth, &system) {
+        api.check_system_access(&req.auth, &system)?;
     }
     let router = api.gateway.router();
     router.require_system(&router.catalog(), &system)?;
     let text = openapi::text(api, system).await?;
-    Ok(response::whole(transcode::JSON, HeaderMap::new(), text))
+    Ok(response::buffered(transcode::JSON, HeaderMap::new(), text))
 }

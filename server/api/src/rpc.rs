@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use callboard_data_plane::{gateway::shorter, transcode};
+use callboard_data_plane::{gateway::effective_timeout_ms, transcode};
 use callboard_proto::gateway::v1::{InvokeRequest, InvokeResponse};
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ErrorKind, limits};
 use connectrpc::{
     CodecFormat, CompressionPolicy, ConnectError, ConnectRpcService, Dispatcher, EncodedBody,
@@ -22,8 +22,8 @@ use tower::ServiceExt as _;
 
 use crate::{
     api::Api,
-    failure::{for_rpc, invalid},
-    headers::{self, Attached},
+    error::{for_rpc, invalid},
+    headers::{self, ReplyMetadata},
     rest::request::json_text,
     services::{Method, System},
 };
@@ -33,7 +33,7 @@ use crate::{
 pub(crate) struct Rpc {
     api: Arc<Api>,
     unary: ConnectRpcService<Methods>,
-    reading: ConnectRpcService<Methods>,
+    read_only: ConnectRpcService<Methods>,
     streaming: ConnectRpcService<Methods>,
 }
 
@@ -42,9 +42,9 @@ struct Methods(MethodDescriptor);
 
 /// The authenticated caller and the method that it calls. Passed to the dispatcher in the request's extensions.
 #[derive(Clone)]
-struct Asked {
+struct ResolvedCall {
     api: Arc<Api>,
-    visitor: Visitor,
+    auth: AuthContext,
     method: Arc<Method>,
 }
 
@@ -62,7 +62,7 @@ impl Rpc {
         Self {
             api: Arc::clone(api),
             unary: service(MethodDescriptor::unary(false)),
-            reading: service(MethodDescriptor::unary(true)),
+            read_only: service(MethodDescriptor::unary(true)),
             streaming: service(MethodDescriptor::server_streaming()),
         }
     }
@@ -71,21 +71,22 @@ impl Rpc {
         let (head, body) = request.into_parts();
         let mut head = Request::from_parts(head, ());
         // `curl -d` and `fetch` send JSON with these content types by default.
-        let said = headers::text(head.headers(), CONTENT_TYPE);
+        let content_type = headers::text(head.headers(), CONTENT_TYPE);
         if ["application/x-www-form-urlencoded", "text/plain"]
             .iter()
-            .any(|it| transcode::is(said, it))
+            .any(|it| transcode::has_content_type(content_type, it))
         {
             head.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(transcode::JSON));
         }
-        let read =
-            async { Ok::<_, CallError>((self.asked(&head).await?, self.api.read(body).await?)) };
+        let read = async {
+            Ok::<_, CallError>((self.resolved(&head).await?, self.api.read_body(body).await?))
+        };
         let mut response = match read.await {
             Err(error) => for_rpc(&error).into_http_response(head.headers()),
             Ok((asked, body)) => {
                 let service = match &asked.method {
                     method if method.descriptor.is_server_streaming() => &self.streaming,
-                    method if method.read_only => &self.reading,
+                    method if method.read_only => &self.read_only,
                     _ => &self.unary,
                 };
                 head.extensions_mut().insert(asked);
@@ -100,18 +101,18 @@ impl Rpc {
         }
         let api = Arc::clone(&self.api);
         response.map(|body| {
-            Body::new(body.map_frame(move |frame| frame.map_data(|data| api.hold(data))))
+            Body::new(body.map_frame(move |frame| frame.map_data(|data| api.charge_reply(data))))
         })
     }
 
-    async fn asked(&self, head: &Request<()>) -> Result<Asked, CallError> {
-        let visitor = self.api.door.let_in(head, "rpc")?;
+    async fn resolved(&self, head: &Request<()>) -> Result<ResolvedCall, CallError> {
+        let auth = self.api.authenticator.authenticate(head, "rpc")?;
         let system = headers::system(head.headers())?;
-        self.api.enter(&visitor, &system)?;
+        self.api.check_system_access(&auth, &system)?;
         let path = head.uri().path().trim_start_matches('/');
         let (service, name) = path.split_once('/').unwrap_or((path, ""));
-        let look = |system: &System| system.method(service, name);
-        let Some(method) = self.api.services.find(&system, look).await else {
+        let lookup = |system: &System| system.method(service, name);
+        let Some(method) = self.api.services.find(&system, lookup).await else {
             let text = format!(
                 "no host has registered the method {path:?} in system {system:?}; start its host, check the \
                      name, or select its system with the header {}",
@@ -121,7 +122,7 @@ impl Rpc {
                 .api
                 .gateway
                 .router()
-                .unless_behind(CallError::new(ErrorKind::UnknownAction, text)));
+                .unless_stale(CallError::new(ErrorKind::UnknownAction, text)));
         };
         let is_unary = || Protocol::detect(head.headers()).is_some_and(|it| !it.is_streaming);
         if method.descriptor.is_server_streaming() && is_unary() {
@@ -131,13 +132,13 @@ impl Rpc {
                      /v1/{system}/{actor_type}/KEY/{name}"
             )));
         }
-        Ok(Asked { api: Arc::clone(&self.api), visitor, method })
+        Ok(ResolvedCall { api: Arc::clone(&self.api), auth, method })
     }
 }
 
 // === impl Asked ===
 
-impl Asked {
+impl ResolvedCall {
     fn of(context: &mut RequestContext) -> Self {
         context.extensions_mut().remove().expect("`serve` inserted the extension")
     }
@@ -155,7 +156,7 @@ impl Asked {
             body
         };
         let mut call = self.method.call(context.headers(), None, data)?;
-        call.timeout_ms = shorter(call.timeout_ms, context.time_remaining());
+        call.timeout_ms = effective_timeout_ms(call.timeout_ms, context.time_remaining());
         Ok(call)
     }
 
@@ -187,11 +188,11 @@ impl Dispatcher for Methods {
         request: Payload,
         format: CodecFormat,
     ) -> UnaryResult {
-        let asked = Asked::of(&mut context);
+        let asked = ResolvedCall::of(&mut context);
         let call = asked.call(&context, request.bytes().clone(), format);
         let answer = async move {
-            let reply = asked.api.gateway.call(&asked.visitor, call?).await?;
-            Ok(response(Attached::to(&reply), asked.response(reply, format)?))
+            let reply = asked.api.gateway.call(&asked.auth, call?).await?;
+            Ok(response(ReplyMetadata::from_reply(&reply), asked.response(reply, format)?))
         };
         Box::pin(answer.map_err(|error: CallError| for_rpc(&error)))
     }
@@ -203,16 +204,16 @@ impl Dispatcher for Methods {
         request: Bytes,
         format: CodecFormat,
     ) -> StreamingResult {
-        let asked = Asked::of(&mut context);
+        let asked = ResolvedCall::of(&mut context);
         let call = asked.call(&context, request, format);
         let answer = async move {
-            let (head, messages) = asked.api.stream(asked.visitor.clone(), call?).await?;
+            let (head, messages) = asked.api.stream(asked.auth.clone(), call?).await?;
             let messages: EncodedStream = Box::pin(messages.map(move |message| {
                 message
                     .and_then(|reply| asked.response(reply, format))
                     .map_err(|error| for_rpc(&error))
             }));
-            Ok(response(Attached::to(&head), messages))
+            Ok(response(ReplyMetadata::from_reply(&head), messages))
         };
         Box::pin(answer.map_err(|error: CallError| for_rpc(&error)))
     }
@@ -224,7 +225,7 @@ impl Dispatcher for Methods {
         _: RequestStream,
         _: CodecFormat,
     ) -> UnaryResult {
-        Box::pin(async { Err(one_request()) })
+        Box::pin(async { Err(client_streaming_error()) })
     }
 
     fn call_bidi_streaming(
@@ -234,14 +235,19 @@ impl Dispatcher for Methods {
         _: RequestStream,
         _: CodecFormat,
     ) -> StreamingResult {
-        Box::pin(async { Err(one_request()) })
+        Box::pin(async { Err(client_streaming_error()) })
     }
 }
 
-fn response<B>(Attached { headers, trailers }: Attached, body: B) -> connectrpc::Response<B> {
+fn response<B>(
+    ReplyMetadata { headers, trailers }: ReplyMetadata,
+    body: B,
+) -> connectrpc::Response<B> {
     connectrpc::Response { body, headers, trailers, compress: None }
 }
 
-fn one_request() -> ConnectError {
-    ConnectError::unimplemented("client streaming is not supported; an action takes exactly one request")
+fn client_streaming_error() -> ConnectError {
+    ConnectError::unimplemented(
+        "client streaming is not supported; an action takes exactly one request",
+    )
 }

@@ -30,7 +30,7 @@ pub(crate) struct Services {
     catalog: CatalogReader,
     index: Arc<ArcSwap<Index>>,
     /// Held while the index is being rebuilt.
-    making: Arc<Mutex<()>>,
+    rebuild_lock: Arc<Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -60,23 +60,23 @@ pub(crate) struct Service {
     pub(crate) methods: BTreeMap<String, Arc<Method>>,
     pub(crate) rules: Vec<Arc<Rule>>,
     /// An error message for each HTTP rule that is invalid and therefore not served.
-    pub(crate) faults: Vec<String>,
+    pub(crate) rule_errors: Vec<String>,
 }
 
 // === impl Services ===
 
 impl Services {
     pub(crate) fn new(catalog: CatalogReader) -> Self {
-        Self { catalog, index: Arc::default(), making: Arc::default() }
+        Self { catalog, index: Arc::default(), rebuild_lock: Arc::default() }
     }
 
     /// Returns the services of a system, first rebuilding the index if it is older than the cluster view.
     pub(crate) async fn of(&self, system: &str) -> Arc<System> {
         let version = self.catalog.load().view.version;
         if self.index.load().version < version {
-            let making = Arc::clone(&self.making).lock_owned().await;
+            let rebuild_lock = Arc::clone(&self.rebuild_lock).lock_owned().await;
             if self.index.load().version < version {
-                let _ = self.renew(making).await;
+                let _ = self.rebuild(rebuild_lock).await;
             }
         }
         self.index.load().systems.get(system).cloned().unwrap_or_default()
@@ -87,36 +87,36 @@ impl Services {
     pub(crate) async fn find<T: AsRef<Method>>(
         &self,
         system: &str,
-        look: impl Fn(&System) -> Option<T>,
+        lookup: impl Fn(&System) -> Option<T>,
     ) -> Option<T> {
-        match self.find_unchanged(system, &look) {
+        match self.find_unchanged(system, &lookup) {
             Some(found) => Some(found),
-            None => look(&*self.of(system).await),
+            None => lookup(&*self.of(system).await),
         }
     }
 
     fn find_unchanged<T: AsRef<Method>>(
         &self,
         system: &str,
-        look: impl Fn(&System) -> Option<T>,
+        lookup: impl Fn(&System) -> Option<T>,
     ) -> Option<T> {
         let (index, catalog) = (self.index.load(), self.catalog.load());
-        let found = look(index.systems.get(system)?)?;
+        let found = lookup(index.systems.get(system)?)?;
         if index.version >= catalog.view.version {
             return Some(found);
         }
-        if let Ok(making) = Arc::clone(&self.making).try_lock_owned() {
-            drop(self.renew(making));
+        if let Ok(rebuild_lock) = Arc::clone(&self.rebuild_lock).try_lock_owned() {
+            drop(self.rebuild(rebuild_lock));
         }
         let known = &found.as_ref().view;
         is_same(known, catalog.view.type_of(system, &known.name)?).then_some(found)
     }
 
-    fn renew(&self, making: OwnedMutexGuard<()>) -> JoinHandle<()> {
+    fn rebuild(&self, rebuild_lock: OwnedMutexGuard<()>) -> JoinHandle<()> {
         let (index, catalog) = (Arc::clone(&self.index), self.catalog.load_full());
         tokio::task::spawn_blocking(move || {
             index.store(Arc::new(index.load_full().next(&catalog)));
-            drop(making);
+            drop(rebuild_lock);
         })
     }
 }
@@ -179,7 +179,7 @@ impl System {
     /// Returns the rules that match a path, most specific first. If a rule matches the path's `:verb`, rules that would
     /// treat the verb as part of a name are excluded.
     pub(crate) fn rules_for(&self, path: &[&str]) -> impl Iterator<Item = &Arc<Rule>> {
-        let mut fitting = self.rules.iter().filter(|rule| rule.template.fits(path)).peekable();
+        let mut fitting = self.rules.iter().filter(|rule| rule.template.matches(path)).peekable();
         let verb = fitting.peek().copied().map(|first| &first.template.verb);
         fitting.filter(move |rule| Some(&rule.template.verb) == verb)
     }
@@ -189,7 +189,7 @@ impl System {
 
 impl Service {
     fn new(view: &Arc<TypeView>, descriptor: ServiceDescriptor) -> Self {
-        let (mut methods, mut rules, mut faults) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let (mut methods, mut rules, mut rule_errors) = (BTreeMap::new(), Vec::new(), Vec::new());
         for method in descriptor.methods().filter(|method| !method.is_client_streaming()) {
             let drafts = rule::of(&Arc::new(Method::new(view, &method, &[])));
             let bound: Vec<_> =
@@ -198,7 +198,7 @@ impl Service {
             for rule in rule::of(&served) {
                 match rule {
                     Ok(rule) => rules.push(Arc::new(rule)),
-                    Err(why) => faults.push(format!(
+                    Err(why) => rule_errors.push(format!(
                         "an HTTP rule of {} is invalid and is not served: {why}",
                         method.full_name()
                     )),
@@ -206,9 +206,9 @@ impl Service {
             }
             methods.insert(method.name().to_owned(), served);
         }
-        for fault in &faults {
+        for fault in &rule_errors {
             tracing::warn!(system = ?view.system, "{fault}");
         }
-        Self { view: Arc::clone(view), descriptor, methods, rules, faults }
+        Self { view: Arc::clone(view), descriptor, methods, rules, rule_errors }
     }
 }

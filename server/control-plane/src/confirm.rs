@@ -18,8 +18,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     lease::{
-        Heard, Keeper, Timings,
-        time::{Clocks, Reading},
+        LeaseTracker, RenewalResult, Timings,
+        time::{Clocks, TimeEstimate},
     },
     metrics,
     propose::Proposer,
@@ -35,21 +35,21 @@ const UNKNOWN: i64 = -1;
 #[derive(Clone, Debug)]
 pub(crate) struct Confirmer {
     queue: mpsc::Sender<Renewal>,
-    roll: Roll,
+    registry: RenewalRegistry,
 }
 
 /// The leader's record of each node's renewals. Shared with the leader reconciler, which acts on it. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Roll(Arc<Mutex<Book>>);
+pub(crate) struct RenewalRegistry(Arc<Mutex<RegistryState>>);
 
 #[derive(Debug)]
-struct Book {
-    keeper: Keeper,
+struct RegistryState {
+    tracker: LeaseTracker,
     clocks: Clocks,
     /// The latest renewal of each node, for status output. Unlike the lease tracker, it survives a change of leader.
     arrivals: BTreeMap<NodeId, Arrival>,
     /// The nodes that are marked as down but have renewed since, with their incarnations.
-    back: BTreeMap<NodeId, u64>,
+    returned_nodes: BTreeMap<NodeId, u64>,
     /// True if the nodes have different versions of the time zone database.
     zones_differ: bool,
 }
@@ -68,35 +68,38 @@ pub(crate) struct Renewal {
     node: NodeId,
     request: RenewLeaseRequest,
     arrived: Tick,
-    heard: Heard,
-    answer: oneshot::Sender<RenewLeaseResponse>,
+    result: RenewalResult,
+    reply: oneshot::Sender<RenewLeaseResponse>,
 }
 
 /// The task that runs the quorum rounds.
-pub(crate) struct Rounds {
+pub(crate) struct QuorumRounds {
     pub(crate) proposer: Proposer,
     queue: mpsc::Receiver<Renewal>,
-    roll: Roll,
+    registry: RenewalRegistry,
 }
 
 // === impl Confirmer ===
 
 impl Confirmer {
-    pub(crate) fn new(proposer: Proposer, timings: Timings) -> (Self, Rounds) {
+    pub(crate) fn new(proposer: Proposer, timings: Timings) -> (Self, QuorumRounds) {
         let (sender, queue) = mpsc::channel(QUEUE);
-        let book = Book {
-            keeper: Keeper::new(timings),
+        let registry_state = RegistryState {
+            tracker: LeaseTracker::new(timings),
             clocks: Clocks::default(),
             arrivals: BTreeMap::new(),
-            back: BTreeMap::new(),
+            returned_nodes: BTreeMap::new(),
             zones_differ: false,
         };
-        let roll = Roll(Arc::new(Mutex::new(book)));
-        (Self { queue: sender, roll: roll.clone() }, Rounds { proposer, queue, roll })
+        let registry = RenewalRegistry(Arc::new(Mutex::new(registry_state)));
+        (
+            Self { queue: sender, registry: registry.clone() },
+            QuorumRounds { proposer, queue, registry },
+        )
     }
 
-    pub(crate) fn roll(&self) -> &Roll {
-        &self.roll
+    pub(crate) fn registry(&self) -> &RenewalRegistry {
+        &self.registry
     }
 
     /// Queues a renewal from `node` for the next quorum round and returns the response.
@@ -107,12 +110,12 @@ impl Confirmer {
     ) -> RenewLeaseResponse {
         let (answer, answered) = oneshot::channel();
         let arrived = Tick::now();
-        let heard = {
-            let mut book = self.roll.0.lock();
-            book.clocks.heard(node, request.wall_us, request.trip_us, arrived);
-            book.keeper.heard(node, request.incarnation, arrived)
+        let result = {
+            let mut registry_state = self.registry.0.lock();
+            registry_state.clocks.record_renewal(node, request.wall_us, request.trip_us, arrived);
+            registry_state.tracker.on_renewal(node, request.incarnation, arrived)
         };
-        let renewal = Renewal { node, request, arrived, heard, answer };
+        let renewal = Renewal { node, request, arrived, result, reply: answer };
         if self.queue.try_send(renewal).is_err() {
             return RenewLeaseResponse::default();
         }
@@ -122,58 +125,66 @@ impl Confirmer {
 
 // === impl RenewalRegistry ===
 
-impl Roll {
+impl RenewalRegistry {
     /// Records that this node has become the leader.
     pub(crate) fn elected(&self, now: Tick) {
-        let mut book = self.0.lock();
-        book.keeper.elected(now);
-        book.clocks.clear();
+        let mut registry_state = self.0.lock();
+        registry_state.tracker.elected(now);
+        registry_state.clocks.clear();
     }
 
     /// Records that the leader's process was paused and may have unread renewals.
-    pub(crate) fn paused(&self, now: Tick) {
-        self.0.lock().keeper.paused(now);
+    pub(crate) fn on_pause(&self, now: Tick) {
+        self.0.lock().tracker.on_pause(now);
     }
 
     /// Records that this node has lost the leadership.
-    pub(crate) fn deposed(&self) {
-        let mut book = self.0.lock();
-        book.keeper.deposed();
-        book.clocks.clear();
-        book.back.clear();
+    pub(crate) fn on_leadership_lost(&self) {
+        let mut registry_state = self.0.lock();
+        registry_state.tracker.on_leadership_lost();
+        registry_state.clocks.clear();
+        registry_state.returned_nodes.clear();
     }
 
     /// Updates the members from the committed state, as (node, incarnation, is down).
-    pub(crate) fn members(&self, now: Tick, members: &[(NodeId, u64, bool)]) {
-        let mut book = self.0.lock();
+    pub(crate) fn set_members(&self, now: Tick, members: &[(NodeId, u64, bool)]) {
+        let mut registry_state = self.0.lock();
         let up = members.iter().filter(|(_, _, down)| !down);
-        book.keeper.members(now, up.map(|(node, life, _)| (*node, *life)));
+        registry_state
+            .tracker
+            .set_members(now, up.map(|(node, incarnation, _)| (*node, *incarnation)));
         let is_member = |node| members.iter().any(|(member, ..)| *member == node);
-        book.arrivals.retain(|node, _| is_member(*node));
-        book.clocks.retain(is_member);
-        book.back.retain(|node, life| members.contains(&(*node, *life, true)));
+        registry_state.arrivals.retain(|node, _| is_member(*node));
+        registry_state.clocks.retain(is_member);
+        registry_state
+            .returned_nodes
+            .retain(|node, incarnation| members.contains(&(*node, *incarnation, true)));
     }
 
     /// Returns the nodes that have not renewed for longer than any lease can last.
-    pub(crate) fn due(&self, now: Tick) -> Vec<(NodeId, u64)> {
-        self.0.lock().keeper.due(now)
+    pub(crate) fn expired(&self, now: Tick) -> Vec<(NodeId, u64)> {
+        self.0.lock().tracker.expired(now)
     }
 
     /// Returns when the next lease expires if no renewal arrives.
     pub(crate) fn wake_at(&self) -> Tick {
-        self.0.lock().keeper.wake_at()
+        self.0.lock().tracker.wake_at()
     }
 
     /// Returns a node that is marked as down but has renewed since, with its incarnation.
-    pub(crate) fn back(&self) -> Option<(NodeId, u64)> {
-        self.0.lock().back.first_key_value().map(|(node, life)| (*node, *life))
+    pub(crate) fn returned_node(&self) -> Option<(NodeId, u64)> {
+        self.0
+            .lock()
+            .returned_nodes
+            .first_key_value()
+            .map(|(node, incarnation)| (*node, *incarnation))
     }
 
     /// Returns the age and contents of each node's latest renewal.
     pub(crate) fn leases(&self, timings: &Timings, now: Tick) -> Vec<NodeLease> {
-        let book = self.0.lock();
+        let registry_state = self.0.lock();
         let whole = u64::try_from((timings.lease + timings.margin).as_millis()).unwrap_or(u64::MAX);
-        let leases = book.arrivals.iter().map(|(node, arrival)| {
+        let leases = registry_state.arrivals.iter().map(|(node, arrival)| {
             let age = now.micros_since(arrival.at) / 1_000;
             NodeLease {
                 node_id: node.0,
@@ -188,16 +199,16 @@ impl Roll {
     }
 
     /// Returns the median time of the voters' clocks, or `None` while it is unknown.
-    fn time(&self, voters: &[NodeId], clock: &ClusterClock) -> Option<Reading> {
-        let book = self.0.lock();
+    fn time(&self, voters: &[NodeId], clock: &ClusterClock) -> Option<TimeEstimate> {
+        let registry_state = self.0.lock();
         let now = Tick::now();
         let before = clock.micros_at(now);
-        let before = before.map(|time_us| Reading { time_us, error_us: clock.error_us() });
-        book.clocks.time(voters.iter().copied(), now, before)
+        let before = before.map(|time_us| TimeEstimate { time_us, error_us: clock.error_us() });
+        registry_state.clocks.time(voters.iter().copied(), now, before)
     }
 
     /// Records a renewal after a successful quorum round.
-    fn note(&self, renewal: &Renewal, down: bool) {
+    fn record_renewal(&self, renewal: &Renewal, down: bool) {
         let request = &renewal.request;
         let arrival = Arrival {
             at: renewal.arrived,
@@ -205,24 +216,24 @@ impl Roll {
             version: request.version.chars().take(64).collect(),
             time_zones: request.time_zones.chars().take(64).collect(),
         };
-        let mut book = self.0.lock();
-        let is_news = book
+        let mut registry_state = self.0.lock();
+        let zones_changed = registry_state
             .arrivals
             .get(&renewal.node)
             .is_none_or(|before| before.time_zones != arrival.time_zones);
-        book.arrivals.insert(renewal.node, arrival);
-        if is_news {
-            book.compare_zones();
+        registry_state.arrivals.insert(renewal.node, arrival);
+        if zones_changed {
+            registry_state.compare_zones();
         }
         if down {
-            book.back.insert(renewal.node, request.incarnation);
+            registry_state.returned_nodes.insert(renewal.node, request.incarnation);
         }
     }
 }
 
 // === impl RegistryState ===
 
-impl Book {
+impl RegistryState {
     /// Logs when the nodes' time zone databases start or stop differing.
     fn compare_zones(&mut self) {
         let versions = self.arrivals.values().map(|arrival| arrival.time_zones.as_str());
@@ -244,7 +255,7 @@ impl Book {
 
 // === impl Rounds ===
 
-impl Rounds {
+impl QuorumRounds {
     /// Runs until every [`Confirmer`] is dropped.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let mut batch = Vec::new();
@@ -255,16 +266,16 @@ impl Rounds {
                 metrics::round_confirmed(Tick::now().micros_since(began), batch.len());
             }
             for renewal in batch.drain(..) {
-                let answer = self.judge(&renewal, confirmed);
+                let answer = self.build_response(&renewal, confirmed);
                 // The requester may have timed out; it will send another renewal.
-                let _ = renewal.answer.send(answer);
+                let _ = renewal.reply.send(answer);
             }
         }
         Ok(())
     }
 
     /// Builds the response to a renewal from the state that this node has applied by the end of the round.
-    fn judge(&self, renewal: &Renewal, confirmed: Option<u64>) -> RenewLeaseResponse {
+    fn build_response(&self, renewal: &Renewal, confirmed: Option<u64>) -> RenewLeaseResponse {
         let (leader_id, voters) = {
             let metrics = self.proposer.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -280,19 +291,19 @@ impl Rounds {
             answer.removed = true;
             return answer;
         };
-        if member.life() != renewal.request.incarnation {
+        if member.incarnation() != renewal.request.incarnation {
             // A node renews only after its own start is applied, so a different incarnation here must be newer.
             answer.superseded = true;
             return answer;
         }
         let down = member.state() == NodeState::Down;
-        self.roll.note(renewal, down);
+        self.registry.record_renewal(renewal, down);
         // A proposal of an earlier leader may have marked the node as down since the renewal arrived.
-        answer.confirmed = renewal.heard == Heard::Counts && !down;
+        answer.confirmed = renewal.result == RenewalResult::Accepted && !down;
         // Require everything applied so far, not just the round's read index, so that the node sees every later
         // decision about it.
         answer.applied_at_least = state.applied_index();
-        let time = self.roll.time(&voters, &self.proposer.clock);
+        let time = self.registry.time(&voters, &self.proposer.clock);
         (answer.time_us, answer.time_error_us) =
             time.map_or((UNKNOWN, 0), |time| (time.time_us, time.error_us));
         answer

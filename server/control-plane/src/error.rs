@@ -7,7 +7,7 @@ use std::{io, path::PathBuf};
 pub enum Error {
     /// The data directory cannot be used.
     #[error("the data directory {} cannot be used: {source}", path.display())]
-    DataFolder {
+    DataDirectory {
         /// The directory, or the file in it.
         path: PathBuf,
         /// The operating system's error.

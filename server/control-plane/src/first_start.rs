@@ -11,11 +11,11 @@ use futures::future::join_all;
 
 use crate::{
     Error, FirstStart, Options,
-    entrance::{Entrance, FOUNDING_MILLIS},
     identity::Identity,
     machine::COMMAND_VERSIONS,
     options::Seeds,
-    seldom::Seldom,
+    peer_context::{FOUNDING_MILLIS, PeerContext},
+    rate_limited_log::RateLimitedLog,
 };
 
 /// How long a node may take to reply to a greeting.
@@ -28,20 +28,20 @@ const PAUSE_MIN: u64 = 50;
 const PAUSE_MAX: u64 = 2_000;
 
 /// A node that has no identity yet.
-pub(crate) struct Newcomer<'a> {
+pub(crate) struct JoiningNode<'a> {
     pub(crate) options: &'a Options,
-    pub(crate) entrance: &'a Entrance,
+    pub(crate) peer_context: &'a PeerContext,
 }
 
 /// A node that replied to a greeting.
-struct Seen {
+struct SeedReply {
     address: String,
     answer: GreetResponse,
 }
 
-impl Newcomer<'_> {
+impl JoiningNode<'_> {
     /// Determines the node's identity. There is no timeout.
-    pub(crate) async fn settle(&self) -> Result<Identity, Error> {
+    pub(crate) async fn resolve_identity(&self) -> Result<Identity, Error> {
         match &self.options.first_start {
             FirstStart::Bootstrap => Ok(Identity::founder()),
             FirstStart::Join { seeds } => self.until_member(seeds, None).await,
@@ -57,21 +57,21 @@ impl Newcomer<'_> {
         seeds: &Seeds,
         expected: Option<usize>,
     ) -> Result<Identity, Error> {
-        let (mut pause, mut told) = (PAUSE_MIN, Seldom::default());
+        let (mut pause, mut log_limiter) = (PAUSE_MIN, RateLimitedLog::default());
         loop {
             let began = Tick::now();
-            let seen = self.look_around(seeds, false).await;
+            let seen = self.greet_seeds(seeds, false).await;
             if let Some(identity) = self.join(&seen).await? {
                 return Ok(identity);
             }
             if let Some(count) = expected
                 && self.is_founder(&seen, count)
-                && self.found(seeds, count, began).await
+                && self.collect_promises(seeds, count, began).await
             {
                 return Ok(Identity::founder());
             }
             let (seen, seeds) = (seen.len(), seeds.current());
-            if told.is_due(&format!("{seen} of {seeds:?}"), Tick::now()) {
+            if log_limiter.is_due(&format!("{seen} of {seeds:?}"), Tick::now()) {
                 tracing::info!(
                     seen,
                     expected,
@@ -85,9 +85,9 @@ impl Newcomer<'_> {
     }
 
     /// Greets all seeds concurrently. Returns one reply per other node, even if a node has several addresses.
-    async fn look_around(&self, seeds: &Seeds, founding: bool) -> Vec<Seen> {
+    async fn greet_seeds(&self, seeds: &Seeds, founding: bool) -> Vec<SeedReply> {
         let request = GreetRequest {
-            folder_id: self.entrance.folder_id().into(),
+            folder_id: self.peer_context.data_dir_id().into(),
             peer_address: self.options.peer_address.clone(),
             founding,
             ..GreetRequest::default()
@@ -96,8 +96,8 @@ impl Newcomer<'_> {
         let asking = addresses.into_iter().map(|address| {
             let request = request.clone();
             async move {
-                match self.entrance.peers().greet(&address, request, GREET_TIMEOUT).await {
-                    Ok(answer) => Some(Seen { address, answer }),
+                match self.peer_context.peers().greet(&address, request, GREET_TIMEOUT).await {
+                    Ok(answer) => Some(SeedReply { address, answer }),
                     Err(error) => {
                         tracing::debug!(%error, address, "no reply from a seed");
                         None
@@ -106,30 +106,33 @@ impl Newcomer<'_> {
             }
         });
         let answers = join_all(asking).await.into_iter().flatten();
-        let others = answers.filter(|seen| seen.answer.folder_id != self.entrance.folder_id());
-        let by_folder: BTreeMap<String, Seen> =
+        let others =
+            answers.filter(|seen| seen.answer.folder_id != self.peer_context.data_dir_id());
+        let by_data_dir: BTreeMap<String, SeedReply> =
             others.map(|seen| (seen.answer.folder_id.clone(), seen)).collect();
-        by_folder.into_values().collect()
+        by_data_dir.into_values().collect()
     }
 
     /// Asks the nodes that belong to a cluster to admit this node.
-    async fn join(&self, seen: &[Seen]) -> Result<Option<Identity>, Error> {
+    async fn join(&self, seen: &[SeedReply]) -> Result<Option<Identity>, Error> {
         let request = JoinRequest {
             node_id: 0,
             address: self.options.address.clone(),
             peer_address: self.options.peer_address.clone(),
-            folder_id: self.entrance.folder_id().into(),
+            folder_id: self.peer_context.data_dir_id().into(),
             commands_min: COMMAND_VERSIONS.0,
             commands_max: COMMAND_VERSIONS.1,
         };
         for member in seen.iter().filter(|seen| !seen.answer.cluster_id.is_empty()) {
             let address = &member.address;
-            match self.entrance.peers().join(address, request.clone(), JOIN_TIMEOUT).await {
+            match self.peer_context.peers().join(address, request.clone(), JOIN_TIMEOUT).await {
                 Ok(answer) if !answer.cluster_id.is_empty() && answer.node_id != 0 => {
                     let JoinResponse { cluster_id, group, node_id, .. } = answer;
                     return Ok(Some(Identity::member(cluster_id, group, node_id)));
                 }
-                Ok(_) => tracing::warn!(address, "a member's join response has no id for this node"),
+                Ok(_) => {
+                    tracing::warn!(address, "a member's join response has no id for this node")
+                }
                 Err(error) if error.retry() == Retry::Never => {
                     let address = address.clone();
                     return Err(Error::NotAdmitted { address, reason: error.message });
@@ -144,21 +147,21 @@ impl Newcomer<'_> {
 
     /// Returns true if this node should found the cluster: enough nodes replied, and its data directory has the
     /// smallest id.
-    fn is_founder(&self, seen: &[Seen], count: usize) -> bool {
-        let own = self.entrance.folder_id();
+    fn is_founder(&self, seen: &[SeedReply], count: usize) -> bool {
+        let own = self.peer_context.data_dir_id();
         seen.len() + 1 >= count && seen.iter().all(|seen| own < seen.answer.folder_id.as_str())
     }
 
     /// Collects promises from enough nodes not to found another cluster. Returns false if too few promise in time.
-    async fn found(&self, seeds: &Seeds, count: usize, began: Tick) -> bool {
-        if !self.entrance.promise(self.entrance.folder_id(), Tick::now()) {
+    async fn collect_promises(&self, seeds: &Seeds, count: usize, began: Tick) -> bool {
+        if !self.peer_context.promise(self.peer_context.data_dir_id(), Tick::now()) {
             return false;
         }
-        let seen = self.look_around(seeds, true).await;
+        let seen = self.greet_seeds(seeds, true).await;
         let promised = seen.iter().filter(|seen| seen.answer.promised).count();
-        let nobody_has_one = seen.iter().all(|seen| seen.answer.cluster_id.is_empty());
+        let none_has_a_cluster = seen.iter().all(|seen| seen.answer.cluster_id.is_empty());
         let in_time = Tick::now() < began.plus_millis(FOUNDING_MILLIS);
-        promised + 1 >= count && nobody_has_one && in_time
+        promised + 1 >= count && none_has_a_cluster && in_time
     }
 }
 

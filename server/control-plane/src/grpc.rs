@@ -25,7 +25,7 @@ fn current(view: &watch::Receiver<Arc<ClusterView>>) -> Arc<ClusterView> {
 #[cfg(test)]
 pub(crate) fn trusted<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
-    request.extensions_mut().insert(callboard_transport::door::Visitor::TRUSTED);
+    request.extensions_mut().insert(callboard_transport::auth::AuthContext::TRUSTED);
     request
 }
 

@@ -8,7 +8,7 @@ mod tolerance;
 
 use std::{fmt, future::Future, sync::Arc};
 
-use callboard_transport::door::AccessRules;
+use callboard_transport::auth::AccessRules;
 use callboard_types::{
     CallError, Cipher, ClusterView, Epoch, Lease, NodeId, ShardId, TypeDefinition,
     annotations::Annotations,
@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::{
     Fatal, Schedules,
     confirm::Confirmer,
-    hosted::Hosted,
+    hosted::HostedTypes,
     lease::Timings,
     machine::{
         Command,
@@ -38,7 +38,7 @@ use crate::{
 pub struct Handle {
     pub(crate) node: NodeId,
     pub(crate) proposer: Proposer,
-    pub(crate) hosted: Hosted,
+    pub(crate) hosted: HostedTypes,
     pub(crate) reports: Reports,
     pub(crate) confirmer: Confirmer,
     pub(crate) lease: Lease,
@@ -101,7 +101,7 @@ impl Handle {
         mut types: Vec<TypeDefinition>,
         descriptor_set: bytes::Bytes,
     ) -> Result<u64, CallError> {
-        let is_annotated = self.keep_annotations(&mut types);
+        let is_annotated = self.retain_supported_annotations(&mut types);
         let command = self.registration(system, types, &descriptor_set);
         let command = if is_annotated {
             let groups = vec![(TypesOfferedWith::new(command), Vec::new())];
@@ -111,13 +111,13 @@ impl Handle {
         } else {
             Command::TypesOffered(TypesOffered(command))
         };
-        self.propose_unless_so(command).await
+        self.propose_if_needed(command).await
     }
 
     /// Removes the JSON schemas if any member is too old to store them, which is safe because they only describe the
     /// actions. Internal actions are kept, so that such a cluster rejects the registration. Returns true if any
     /// annotations remain.
-    fn keep_annotations(&self, types: &mut [TypeDefinition]) -> bool {
+    fn retain_supported_annotations(&self, types: &mut [TypeDefinition]) -> bool {
         if !self.proposer.replicated.read().machine.admits_version(ANNOTATIONS_VERSION) {
             for TypeDefinition { annotations, .. } in &mut *types {
                 let internal = std::mem::take(&mut annotations.internal);
@@ -141,7 +141,7 @@ impl Handle {
     /// An invalid name, too many systems, or `StoreUnavailable`; see [`Handle::register_types`].
     pub async fn create_system(&self, name: &str) -> Result<u64, CallError> {
         let command = CreateSystem { name: name.to_owned() };
-        self.propose_unless_so(Command::CreateSystem(command)).await
+        self.propose_if_needed(Command::CreateSystem(command)).await
     }
 
     /// Reports whether the types, as (system, type), have a host on this node.
@@ -194,10 +194,10 @@ impl Handle {
 
     /// Proposes the command unless the local state shows that it would succeed without changing anything. Only the
     /// leader rejects commands, because its state may be newer.
-    async fn propose_unless_so(&self, command: Command) -> Result<u64, CallError> {
+    async fn propose_if_needed(&self, command: Command) -> Result<u64, CallError> {
         {
             let state = self.proposer.replicated.read();
-            let tried = state.try_out(command.clone());
+            let tried = state.dry_run(command.clone());
             if !tried.changed && tried.outcome.is_ok() {
                 return Ok(state.version);
             }

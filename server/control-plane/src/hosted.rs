@@ -30,7 +30,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// The types that this node's host sessions currently offer. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Hosted(Arc<Shared>);
+pub(crate) struct HostedTypes(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -41,31 +41,31 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Types {
     /// The types that have a host on this node.
-    here: BTreeSet<Key>,
+    connected: BTreeSet<Key>,
     /// The types whose last host announced that it will not be replaced.
-    left: BTreeSet<Key>,
+    departed: BTreeSet<Key>,
 }
 
 /// The task that proposes changes until the committed eligibility matches the connected hosts.
-pub(crate) struct Reconciler {
+pub(crate) struct EligibilityReconciler {
     pub(crate) node: NodeId,
     pub(crate) grace: Duration,
-    pub(crate) hosted: Hosted,
+    pub(crate) hosted: HostedTypes,
     pub(crate) proposer: Proposer,
 }
 
 // === impl Hosted ===
 
-impl Hosted {
+impl HostedTypes {
     pub(crate) fn set(&self, types: impl IntoIterator<Item = Key>, hosted: bool) {
         {
             let mut all = self.0.types.lock();
             for key in types {
-                all.left.remove(&key);
+                all.departed.remove(&key);
                 if hosted {
-                    all.here.insert(key);
+                    all.connected.insert(key);
                 } else {
-                    all.here.remove(&key);
+                    all.connected.remove(&key);
                 }
             }
         }
@@ -76,8 +76,8 @@ impl Hosted {
         {
             let mut all = self.0.types.lock();
             for key in types {
-                all.here.remove(&key);
-                all.left.insert(key);
+                all.connected.remove(&key);
+                all.departed.insert(key);
             }
         }
         self.0.changed.notify_one();
@@ -86,7 +86,7 @@ impl Hosted {
 
 // === impl Reconciler ===
 
-impl Reconciler {
+impl EligibilityReconciler {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) -> Result<(), Infallible> {
         let mut view = self.proposer.publisher.subscribe();
@@ -132,17 +132,18 @@ impl Reconciler {
             return (Vec::new(), None);
         }
         let mut commands = Vec::new();
-        let agreed: BTreeSet<Key> = state.machine.hosted_by(self.node).collect();
+        let committed: BTreeSet<Key> = state.machine.hosted_by(self.node).collect();
         let view = self.proposer.publisher.current();
-        let so = self.hosted.0.types.lock();
-        let gained = so.here.difference(&agreed).filter(|(s, t)| view.type_of(s, t).is_some());
+        let actual = self.hosted.0.types.lock();
+        let gained =
+            actual.connected.difference(&committed).filter(|(s, t)| view.type_of(s, t).is_some());
         let mut types: Vec<_> =
             gained.map(|(system, name)| (system.to_string(), name.to_string(), true)).collect();
-        missing_since.retain(|key, _| agreed.contains(key) && !so.here.contains(key));
+        missing_since.retain(|key, _| committed.contains(key) && !actual.connected.contains(key));
         let mut next = None;
-        for key in agreed.difference(&so.here) {
+        for key in committed.difference(&actual.connected) {
             let since = *missing_since.entry(key.clone()).or_insert(now);
-            let grace = if so.left.contains(key) { 0 } else { micros(self.grace) };
+            let grace = if actual.departed.contains(key) { 0 } else { micros(self.grace) };
             let end = Tick(since.0.saturating_add(grace));
             if end <= now {
                 types.push((key.0.to_string(), key.1.to_string(), false));

@@ -16,7 +16,7 @@ use crate::Error;
 /// The format version of the data directory's files. Increment it when older versions must not use them.
 pub(crate) const FORMAT: u32 = 1;
 const FILE: &str = "identity.json";
-const FOLDER_FILE: &str = "folder-id";
+const DATA_DIR_ID_FILE: &str = "folder-id";
 
 /// The node's permanent identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,8 +58,8 @@ impl Identity {
     }
 
     /// Reads the identity. Returns `None` if the first start has not completed.
-    pub(crate) fn load(folder: &Path) -> Result<Option<Self>, Error> {
-        let path = folder.join(FILE);
+    pub(crate) fn load(dir: &Path) -> Result<Option<Self>, Error> {
+        let path = dir.join(FILE);
         match fs::read(&path) {
             Ok(bytes) => Self::read(&path, &bytes).map(Some),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -69,9 +69,9 @@ impl Identity {
 
     /// Writes the identity to disk. This commits the first start: from then on, the directory's other files are
     /// permanent.
-    pub(crate) fn save(&self, folder: &Path) -> Result<(), Error> {
+    pub(crate) fn save(&self, dir: &Path) -> Result<(), Error> {
         let bytes = serde_json::to_vec_pretty(self).expect("numbers and strings always encode");
-        write(folder, FILE, &bytes).map_err(|source| unusable(folder.join(FILE), source))
+        write(dir, FILE, &bytes).map_err(|source| unusable(dir.join(FILE), source))
     }
 
     fn read(path: &Path, bytes: &[u8]) -> Result<Self, Error> {
@@ -90,8 +90,8 @@ fn first_group() -> String {
 }
 
 /// Returns the data directory's id. If the directory has none, generates one and writes it to disk first.
-pub(crate) fn folder_id(folder: &Path) -> Result<String, Error> {
-    let path = folder.join(FOLDER_FILE);
+pub(crate) fn data_dir_id(dir: &Path) -> Result<String, Error> {
+    let path = dir.join(DATA_DIR_ID_FILE);
     let failed = |source| unusable(path.clone(), source);
     match fs::read_to_string(&path) {
         Ok(text) => uuid::Uuid::parse_str(text.trim())
@@ -99,7 +99,7 @@ pub(crate) fn folder_id(folder: &Path) -> Result<String, Error> {
             .map_err(|error| failed(io::Error::new(io::ErrorKind::InvalidData, error))),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let id = uuid::Uuid::now_v7().to_string();
-            write(folder, FOLDER_FILE, id.as_bytes()).map_err(failed)?;
+            write(dir, DATA_DIR_ID_FILE, id.as_bytes()).map_err(failed)?;
             Ok(id)
         }
         Err(source) => Err(failed(source)),
@@ -108,21 +108,21 @@ pub(crate) fn folder_id(folder: &Path) -> Result<String, Error> {
 
 /// Writes a file atomically and durably. Also syncs the directory and its parent, so that the entries of the directory
 /// and of its other files are durable.
-pub(crate) fn write(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let temporary = folder.join(format!("{name}.new"));
+pub(crate) fn write(dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let temporary = dir.join(format!("{name}.new"));
     let mut file = File::create(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    if let Some(parent) = folder.parent() {
+    if let Some(parent) = dir.parent() {
         File::open(parent)?.sync_all()?;
     }
-    File::open(folder)?.sync_all()?;
-    fs::rename(&temporary, folder.join(name))?;
-    File::open(folder)?.sync_all()
+    File::open(dir)?.sync_all()?;
+    fs::rename(&temporary, dir.join(name))?;
+    File::open(dir)?.sync_all()
 }
 
 fn unusable(path: PathBuf, source: io::Error) -> Error {
-    Error::DataFolder { path, source }
+    Error::DataDirectory { path, source }
 }
 
 #[cfg(test)]
@@ -130,37 +130,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_and_its_folder_keep_their_names() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let load = || Identity::load(folder.path()).expect("readable");
+    fn node_and_directory_ids_are_persistent() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let load = || Identity::load(dir.path()).expect("readable");
         assert_eq!(load(), None, "nothing yet");
         let first = Identity::founder();
-        first.save(folder.path()).expect("written");
+        first.save(dir.path()).expect("written");
         assert_eq!(load().as_ref(), Some(&first));
         assert_eq!(uuid::Uuid::parse_str(&first.cluster_id).expect("a UUID").get_version_num(), 7);
-        let name = folder_id(folder.path()).expect("drawn");
-        assert_eq!(folder_id(folder.path()).expect("read"), name);
-        fs::write(folder.path().join(FOLDER_FILE), "half a").expect("written");
-        let error = folder_id(folder.path()).expect_err("damaged");
-        assert!(matches!(error, Error::DataFolder { .. }), "{error}");
+        let name = data_dir_id(dir.path()).expect("drawn");
+        assert_eq!(data_dir_id(dir.path()).expect("read"), name);
+        fs::write(dir.path().join(DATA_DIR_ID_FILE), "half a").expect("written");
+        let error = data_dir_id(dir.path()).expect_err("damaged");
+        assert!(matches!(error, Error::DataDirectory { .. }), "{error}");
     }
 
     #[test]
-    fn a_folder_of_a_newer_version_is_refused_and_left_alone() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let path = folder.path().join(FILE);
+    fn a_directory_from_a_newer_version_is_rejected_and_left_unchanged() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join(FILE);
         fs::write(&path, r#"{"format": 9, "nodes": []}"#).expect("written");
-        let error = Identity::load(folder.path()).expect_err("a newer format");
+        let error = Identity::load(dir.path()).expect_err("a newer format");
         assert!(matches!(error, Error::NewerFormat { found: 9, known: FORMAT, .. }), "{error}");
         assert!(error.to_string().contains("newer callboard"), "{error}");
         assert_eq!(fs::read_to_string(&path).expect("there"), r#"{"format": 9, "nodes": []}"#);
     }
 
     #[test]
-    fn a_damaged_name_is_refused() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        fs::write(folder.path().join(FILE), "{").expect("written");
-        let error = Identity::load(folder.path()).expect_err("damaged");
-        assert!(matches!(error, Error::DataFolder { .. }), "{error}");
+    fn a_damaged_identity_file_is_rejected() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        fs::write(dir.path().join(FILE), "{").expect("written");
+        let error = Identity::load(dir.path()).expect_err("damaged");
+        assert!(matches!(error, Error::DataDirectory { .. }), "{error}");
     }
 }

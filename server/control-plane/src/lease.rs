@@ -17,13 +17,13 @@
 //! miss the loss of its shards.
 
 pub mod holder;
-pub mod keeper;
 pub mod time;
+pub mod tracker;
 
 use std::time::Duration;
 
-pub use holder::{Grant, Holder, Standing};
-pub use keeper::{Heard, Keeper};
+pub use holder::{Grant, Holder, MemberStatus};
+pub use tracker::{LeaseTracker, RenewalResult};
 
 /// The lease timings. They must be the same on every node of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,12 +96,12 @@ impl Timings {
     }
 
     /// Returns how long a holder serves after sending a renewal, in microseconds.
-    fn served(&self) -> u64 {
+    fn serve_micros(&self) -> u64 {
         micros(self.lease.saturating_sub(self.margin))
     }
 
     /// Returns how long the leader waits after receiving a renewal, in microseconds.
-    fn awaited(&self) -> u64 {
+    fn wait_micros(&self) -> u64 {
         micros(self.lease.saturating_add(self.margin))
     }
 }

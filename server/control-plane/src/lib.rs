@@ -15,29 +15,29 @@
 //! two planes share only the cluster view.
 
 mod confirm;
-mod entrance;
 pub mod error;
 mod first_start;
 pub mod grpc;
 pub mod handle;
 mod hosted;
 mod identity;
+mod incarnations;
+mod leader_reconciler;
 pub mod lease;
-mod life;
-mod lives;
 pub mod machine;
 pub mod metrics;
 pub mod options;
+mod peer_context;
 mod peers;
 mod propose;
 mod raft;
+mod rate_limited_log;
 pub mod recover;
 mod renew;
 mod reports;
 pub mod schedules;
-mod seldom;
 pub mod service;
-mod steward;
+mod startup;
 pub mod tolerance;
 mod view;
 
@@ -45,5 +45,5 @@ pub use error::{Error, Fatal};
 pub use handle::Handle;
 pub use options::{FirstStart, Options, Seeds};
 pub use schedules::Schedules;
-pub use service::{ControlPlane, Opened};
+pub use service::{ControlPlane, OpenedControlPlane};
 pub use tolerance::Tolerance;

@@ -5,10 +5,10 @@
 //! `raft` module owns the node's only instance and calls it from one task.
 
 pub mod command;
-mod homes;
 pub mod member;
 pub mod placement;
 pub mod planner;
+mod reassign;
 pub mod schedules;
 pub mod stored;
 
@@ -142,8 +142,8 @@ impl Machine {
 
     /// Returns the node whose data directory has this id.
     #[must_use]
-    pub fn node_of_folder(&self, folder_id: &str) -> Option<NodeId> {
-        let found = self.members.iter().find(|(_, member)| *member.folder_id == *folder_id);
+    pub fn node_of_data_dir(&self, data_dir_id: &str) -> Option<NodeId> {
+        let found = self.members.iter().find(|(_, member)| *member.data_dir_id == *data_dir_id);
         found.map(|(id, _)| *id)
     }
 
@@ -275,7 +275,7 @@ impl CloneView for TypeView {
     }
 }
 
-fn exhausted(what: &str, max: usize) -> CallError {
+fn limit_reached(what: &str, max: usize) -> CallError {
     CallError::new(
         ErrorKind::InvalidArgument,
         format!("the cluster has reached its limit of {max} {what}; retrying will not help"),

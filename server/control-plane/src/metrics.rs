@@ -83,7 +83,11 @@ pub fn describe() {
         Unit::Seconds,
         "How far the node's estimate of cluster time may lag the true value"
     );
-    describe_counter!(RENEWALS, Unit::Count, "Lease renewals sent by this node, by confirmation result");
+    describe_counter!(
+        RENEWALS,
+        Unit::Count,
+        "Lease renewals sent by this node, by confirmation result"
+    );
     describe_histogram!(
         RENEWAL_SECONDS,
         Unit::Seconds,
@@ -94,7 +98,11 @@ pub fn describe() {
         Unit::Seconds,
         "Duration of one quorum round that confirms this node's leadership"
     );
-    describe_histogram!(ROUND_RENEWALS, Unit::Count, "Lease renewals confirmed by one quorum round");
+    describe_histogram!(
+        ROUND_RENEWALS,
+        Unit::Count,
+        "Lease renewals confirmed by one quorum round"
+    );
     describe_histogram!(
         LEADERLESS_SECONDS,
         Unit::Seconds,
@@ -203,8 +211,8 @@ pub(crate) fn schedules_late(count: u64) {
     counter!(SCHEDULE_LATE).increment(count);
 }
 
-pub(crate) fn time_zones(version: String, counts: bool) {
-    gauge!(TIME_ZONES, "version" => version).set(f64::from(u8::from(counts)));
+pub(crate) fn time_zones(version: String, in_use: bool) {
+    gauge!(TIME_ZONES, "version" => version).set(f64::from(u8::from(in_use)));
 }
 
 pub(crate) fn nodes_down(count: usize) {

@@ -25,7 +25,7 @@ use crate::{
 /// disk.
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a quorum to confirm the leader. A node that is still the leader needs less time.
-const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause before a proposal is retried with the current leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// The maximum size of an encoded command. A log entry and its framing must fit in one peer message.
@@ -43,7 +43,7 @@ pub(crate) struct Proposer {
 }
 
 /// The reason that one attempt to propose a command failed.
-enum Miss {
+enum AttemptError {
     /// The target node is not the leader, or there is no leader. The proposal can be retried.
     NotLeader,
     /// A permanent error. A retry would fail too.
@@ -119,7 +119,7 @@ impl Proposer {
     #[boxed]
     pub(crate) async fn read_index(&self) -> Option<u64> {
         let asked = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-        match tokio::time::timeout(ROUND_TIMEOUT, asked).await {
+        match tokio::time::timeout(READ_INDEX_TIMEOUT, asked).await {
             Ok(Ok(read)) => Some(read.log_id().index),
             Ok(Err(error)) => {
                 tracing::debug!(%error, "failed to confirm leadership with a quorum");
@@ -138,13 +138,13 @@ impl Proposer {
     #[boxed]
     pub(crate) async fn propose(&self, command: &Command) -> Result<u64, CallError> {
         let applied = async {
-            let reply = self.until_agreed(command).await?;
+            let reply = self.propose_until_committed(command).await?;
             let mut view = self.publisher.subscribe();
             let reached = view.wait_for(|view| view.version >= reply.version).await;
             reached.map_err(|_| stopped())?;
             Ok(reply.version)
         };
-        self.in_time(command, applied).await
+        self.with_timeout(command, applied).await
     }
 
     /// Commits schedule changes and waits until this node's schedules include them. Returns the result of each change.
@@ -157,16 +157,16 @@ impl Proposer {
         command: &Command,
     ) -> Result<Vec<ChangeResult>, CallError> {
         let applied = async {
-            let reply = self.until_agreed(command).await?;
+            let reply = self.propose_until_committed(command).await?;
             let mut version = self.publisher.schedules();
             let reached = version.wait_for(|version| *version >= reply.schedules_version).await;
             reached.map_err(|_| stopped())?;
             Ok(reply.results)
         };
-        self.in_time(command, applied).await
+        self.with_timeout(command, applied).await
     }
 
-    async fn in_time<T>(
+    async fn with_timeout<T>(
         &self,
         command: &Command,
         applied: impl Future<Output = Result<T, CallError>>,
@@ -183,7 +183,7 @@ impl Proposer {
         })
     }
 
-    async fn until_agreed(&self, command: &Command) -> Result<Reply, CallError> {
+    async fn propose_until_committed(&self, command: &Command) -> Result<Reply, CallError> {
         let proposal = Proposal::new(command);
         if proposal.as_bytes().len() > COMMAND_BYTES_MAX {
             let text = format!(
@@ -195,28 +195,28 @@ impl Proposer {
         let reply = loop {
             match self.attempt(command, &proposal).await {
                 Ok(reply) => break reply,
-                Err(Miss::Refused(error)) => return Err(error),
+                Err(AttemptError::Refused(error)) => return Err(error),
                 // A newly elected leader rejects proposals until a majority has responded to it.
-                Err(Miss::NotLeader) => tokio::time::sleep(RETRY_PAUSE).await,
+                Err(AttemptError::NotLeader) => tokio::time::sleep(RETRY_PAUSE).await,
             }
         };
         reply.outcome.clone()?;
         Ok(reply)
     }
 
-    async fn attempt(&self, command: &Command, proposal: &Proposal) -> Result<Reply, Miss> {
+    async fn attempt(&self, command: &Command, proposal: &Proposal) -> Result<Reply, AttemptError> {
         let Some((leader, address)) = self.leader() else {
-            return Err(Miss::NotLeader);
+            return Err(AttemptError::NotLeader);
         };
         if leader == *self.raft.node_id() {
-            return self.apply_here(command, proposal.clone()).await;
+            return self.apply_locally(command, proposal.clone()).await;
         }
         match self.peers.propose(leader, &address, proposal, PROPOSAL_TIMEOUT).await {
             Ok(reply) => Ok(reply),
-            Err(error) if error.retry() == Retry::Never => Err(Miss::Refused(error)),
+            Err(error) if error.retry() == Retry::Never => Err(AttemptError::Refused(error)),
             Err(error) => {
                 tracing::debug!(%error, leader, "failed to forward a command to the leader");
-                Err(Miss::NotLeader)
+                Err(AttemptError::NotLeader)
             }
         }
     }
@@ -251,11 +251,14 @@ impl Proposer {
     /// Applies a proposal that a follower forwarded to this node as the leader.
     pub(crate) async fn apply_for_peer(&self, proposal: Proposal) -> Result<Reply, CallError> {
         let command = proposal.command().map_err(|error| {
-            CallError::new(ErrorKind::InvalidArgument, format!("failed to decode the command: {error}"))
+            CallError::new(
+                ErrorKind::InvalidArgument,
+                format!("failed to decode the command: {error}"),
+            )
         })?;
-        self.apply_here(&command, proposal).await.map_err(|miss| match miss {
-            Miss::Refused(error) => error,
-            Miss::NotLeader => {
+        self.apply_locally(&command, proposal).await.map_err(|miss| match miss {
+            AttemptError::Refused(error) => error,
+            AttemptError::NotLeader => {
                 CallError::new(ErrorKind::NotOwner, "this node does not lead the control plane")
             }
         })
@@ -291,9 +294,13 @@ impl Proposer {
         Err(CallError::new(ErrorKind::StoreUnavailable, text))
     }
 
-    async fn apply_here(&self, command: &Command, proposal: Proposal) -> Result<Reply, Miss> {
+    async fn apply_locally(
+        &self,
+        command: &Command,
+        proposal: Proposal,
+    ) -> Result<Reply, AttemptError> {
         {
-            self.check_admitted(command).map_err(Miss::Refused)?;
+            self.check_admitted(command).map_err(AttemptError::Refused)?;
             let state = self.replicated.read();
             if matches!(command, Command::ChangeSchedules(batch) if batch.changes.is_empty()) {
                 // The sender of an empty batch waits until it has caught up with the leader's schedules. The reply
@@ -308,7 +315,7 @@ impl Proposer {
             // rejected hosts retry; neither may grow the log. Other commands skip this dry run, because they almost
             // always change something and a dry run copies one pointer per actor type.
             if may_be_repeated(command) && !state.machine.cluster_id().is_empty() {
-                let tried = state.try_out(command.clone());
+                let tried = state.dry_run(command.clone());
                 if !tried.changed {
                     return Ok(Reply::new(state.version, tried.outcome));
                 }
@@ -316,15 +323,17 @@ impl Proposer {
         }
         match self.raft.client_write(proposal).await {
             Ok(written) => Ok(written.data),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(Miss::NotLeader),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => {
+                Err(AttemptError::NotLeader)
+            }
             // Every command is idempotent, so it is safe to retry when the result is lost.
             Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
-                Err(Miss::NotLeader)
+                Err(AttemptError::NotLeader)
             }
             Err(RaftError::APIError(error)) => {
-                Err(Miss::Refused(CallError::new(ErrorKind::Internal, error.to_string())))
+                Err(AttemptError::Refused(CallError::new(ErrorKind::Internal, error.to_string())))
             }
-            Err(RaftError::Fatal(_)) => Err(Miss::Refused(stopped())),
+            Err(RaftError::Fatal(_)) => Err(AttemptError::Refused(stopped())),
         }
     }
 }

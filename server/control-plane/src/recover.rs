@@ -15,7 +15,7 @@ use crate::{
     identity::Identity,
     machine::{
         COMMAND_VERSIONS, Command, Machine,
-        command::{AllocateNode, NodesDown, RaiseEpochs, Raised, RemoveNode},
+        command::{AllocateNode, EpochRaise, NodesDown, RaiseEpochs, RemoveNode},
     },
     raft::{
         codec,
@@ -31,7 +31,7 @@ const BACKUP_FORMAT: u8 = 1;
 const MAGIC: &str = "callboard control plane backup";
 
 /// The encryption context that a backup is bound to.
-pub const PLACE: &str = "backup";
+pub const ENCRYPTION_CONTEXT: &str = "backup";
 
 /// The contents of a backup. The encoded form ends with a checksum.
 #[derive(Serialize, Deserialize)]
@@ -59,9 +59,9 @@ pub struct BackupInfo {
 
 /// A copy of the cluster metadata at one point in time.
 #[derive(Debug)]
-pub struct Agreed(pub(crate) State);
+pub struct MetadataSnapshot(pub(crate) State);
 
-impl Agreed {
+impl MetadataSnapshot {
     /// Returns true if no schedule has changed or fired since the `earlier` copy was taken.
     #[must_use]
     pub fn has_schedules_of(&self, earlier: &Self) -> bool {
@@ -151,7 +151,7 @@ pub(crate) fn prepare(
     let sealed: Arc<[u8]> = state.sealed().into();
     snapshots
         .save(&state.meta(), &sealed)
-        .map_err(|source| Error::DataFolder { path: options.data_dir.clone(), source })?;
+        .map_err(|source| Error::DataDirectory { path: options.data_dir.clone(), source })?;
     Ok(Identity::recovered(backup.cluster_id, node.0, false))
 }
 
@@ -163,11 +163,11 @@ fn rebuild(
     epochs: &[(ShardId, Epoch)],
 ) -> Result<(Machine, NodeId), Error> {
     let lost: Vec<(NodeId, u64)> =
-        machine.members().map(|(node, member)| (node, member.life())).collect();
+        machine.members().map(|(node, member)| (node, member.incarnation())).collect();
     let mut commands = vec![
         Command::NodesDown(NodesDown { nodes: lost.clone() }),
         Command::AllocateNode(AllocateNode {
-            folder_id: folder_id.into(),
+            data_dir_id: folder_id.into(),
             address: options.address.clone(),
             peer_address: options.peer_address.clone(),
             commands_min: COMMAND_VERSIONS.0,
@@ -179,12 +179,12 @@ fn rebuild(
         let mut types = machine.types();
         let found = types.find(|it| it.system == shard.system && it.name == shard.actor_type)?;
         // Pass the epoch after the stored one. Otherwise a shard that is at the stored epoch would not be raised.
-        Some(Raised { type_id: found.id, shard: shard.number, above: above.next() })
+        Some(EpochRaise { type_id: found.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));
     for command in commands {
         machine.apply(command).outcome.map_err(|error| Error::Backup(error.message))?;
     }
-    let node = machine.node_of_folder(folder_id).expect("the node was just added");
+    let node = machine.node_of_data_dir(folder_id).expect("the node was just added");
     Ok((machine, node))
 }

@@ -19,8 +19,8 @@ use crate::{
     Fatal, Options,
     confirm::Confirmer,
     lease::{
-        Grant, Holder, Standing,
-        time::{Follower, Reading, Trips},
+        Grant, Holder, MemberStatus,
+        time::{Follower, RoundTrips, TimeEstimate},
     },
     metrics,
     propose::Proposer,
@@ -30,14 +30,14 @@ use crate::{
 /// The maximum number of renewals in flight. At up to four per second, they span more than one lease period.
 const IN_FLIGHT_MAX: usize = 16;
 /// The offset between the system clock and the cluster time above which a warning is logged, in milliseconds.
-const CLOCK_WRONG_MS: i64 = 1_000;
+const CLOCK_OFFSET_WARN_MS: i64 = 1_000;
 /// The pause between renewal attempts while a node that is its own quorum starts up.
-const FIRST_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
+const STARTUP_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
 
 /// Renews the lease of one incarnation of this node.
 pub(crate) struct Renewals {
     node: NodeId,
-    life: u64,
+    incarnation: u64,
     lease: Lease,
     options: Options,
     proposer: Proposer,
@@ -45,20 +45,20 @@ pub(crate) struct Renewals {
     fatal: watch::Sender<Option<Fatal>>,
     holder: Holder,
     follower: Follower,
-    trips: Trips,
+    trips: RoundTrips,
     clock_is_wrong: bool,
 }
 
 /// The result of one renewal.
-struct Answered {
+struct RenewalResult {
     number: u64,
     sent_at: Tick,
-    answer: Option<RenewLeaseResponse>,
+    response: Option<RenewLeaseResponse>,
 }
 
 impl Renewals {
     pub(crate) fn new(
-        life: u64,
+        incarnation: u64,
         lease: Lease,
         options: Options,
         proposer: Proposer,
@@ -67,10 +67,10 @@ impl Renewals {
     ) -> Self {
         let node = NodeId(*proposer.raft.node_id());
         let holder = Holder::new(options.timings());
-        let (follower, trips) = (Follower::default(), Trips::default());
+        let (follower, trips) = (Follower::default(), RoundTrips::default());
         Self {
             node,
-            life,
+            incarnation,
             lease,
             options,
             proposer,
@@ -85,14 +85,14 @@ impl Renewals {
 
     /// Renews until the lease is valid. A node that is its own quorum calls this at startup and is ready when it
     /// returns.
-    pub(crate) async fn first(&mut self) -> Result<(), Fatal> {
+    pub(crate) async fn renew_until_valid(&mut self) -> Result<(), Fatal> {
         loop {
-            let answered = self.send().await;
-            self.take(&answered)?;
-            if self.lease.holds_at(Tick::now()) {
+            let result = self.send().await;
+            self.on_result(&result)?;
+            if self.lease.is_valid_at(Tick::now()) {
                 return Ok(());
             }
-            tokio::time::sleep(FIRST_PAUSE).await;
+            tokio::time::sleep(STARTUP_RETRY_PAUSE).await;
         }
     }
 
@@ -109,17 +109,17 @@ impl Renewals {
                     if in_flight.len() >= IN_FLIGHT_MAX {
                         // These renewals are waiting for a leader that no longer responds.
                         in_flight.clear();
-                        self.trips.failed();
+                        self.trips.record_failure();
                     }
                     in_flight.push(self.send());
                 }
-                Some(answered) = in_flight.next(), if !in_flight.is_empty() => {
-                    match self.take(&answered) {
+                Some(result) = in_flight.next(), if !in_flight.is_empty() => {
+                    match self.on_result(&result) {
                         // Renew again at once, to report the round-trip time that was just measured to the leader.
                         Ok(true) => ticks.reset_immediately(),
                         Ok(false) => {}
                         Err(fatal) => {
-                            self.end(fatal);
+                            self.fail(fatal);
                             return Ok(());
                         }
                     }
@@ -128,7 +128,7 @@ impl Renewals {
                     if changed.is_err() {
                         return Ok(());
                     }
-                    self.applied();
+                    self.on_applied();
                     let now = metrics.borrow_watched().current_leader;
                     // A new leader waits for a renewal from every node, so send one at once.
                     if now != std::mem::replace(&mut leader, now) && now.is_some() {
@@ -140,7 +140,7 @@ impl Renewals {
     }
 
     /// Revokes the lease and reports a fatal error, which shuts the node down.
-    fn end(&self, fatal: Fatal) {
+    fn fail(&self, fatal: Fatal) {
         self.lease.revoke();
         tracing::error!(%fatal, "lease revoked after a fatal error; shutting down");
         self.fatal.send_if_modified(|told| {
@@ -151,14 +151,14 @@ impl Renewals {
     }
 
     /// Sends one renewal to the current leader.
-    fn send(&mut self) -> impl Future<Output = Answered> + Send + use<> {
+    fn send(&mut self) -> impl Future<Output = RenewalResult> + Send + use<> {
         let sent_at = Tick::now();
-        let number = self.holder.sent(sent_at);
-        let (node, patience) = (self.node, self.options.lease);
+        let number = self.holder.record_sent(sent_at);
+        let (node, timeout) = (self.node, self.options.lease);
         let (proposer, confirmer) = (self.proposer.clone(), self.confirmer.clone());
         let request = RenewLeaseRequest {
             envelope: None,
-            incarnation: self.life,
+            incarnation: self.incarnation,
             view_version: proposer.publisher.current().version,
             version: self.options.version.clone(),
             time_zones: time_zones(),
@@ -172,19 +172,20 @@ impl Renewals {
                 Some((leader, address)) => {
                     let envelope = Some(proposer.peers.envelope(leader));
                     let request = RenewLeaseRequest { envelope, ..request };
-                    let asked = proposer.peers.renew(leader, &address, request, patience).await;
-                    let asked =
-                        asked.inspect_err(|error| tracing::debug!(%error, leader, "lease renewal request failed"));
+                    let asked = proposer.peers.renew(leader, &address, request, timeout).await;
+                    let asked = asked.inspect_err(
+                        |error| tracing::debug!(%error, leader, "lease renewal request failed"),
+                    );
                     asked.ok()
                 }
             };
-            Answered { number, sent_at, answer }
+            RenewalResult { number, sent_at, response: answer }
         }
     }
 
     /// Processes the result of a renewal. Returns true if it gave the first round-trip measurement to this leader.
-    fn take(&mut self, answered: &Answered) -> Result<bool, Fatal> {
-        let answer = answered.answer.unwrap_or_default();
+    fn on_result(&mut self, result: &RenewalResult) -> Result<bool, Fatal> {
+        let answer = result.response.unwrap_or_default();
         if answer.removed {
             return Err(Fatal(format!(
                 "node {} was removed from the cluster, and its id is never reused. To join again as a new \
@@ -200,34 +201,36 @@ impl Renewals {
             )));
         }
         let now = Tick::now();
-        let took = now.micros_since(answered.sent_at);
+        let took = now.micros_since(result.sent_at);
         metrics::renewal(answer.confirmed, took);
         let mut is_first = false;
         if answer.confirmed {
-            is_first = self.trips.answered(answer.leader_id, took);
-            self.set_clock(&answer, answered.sent_at, now);
+            is_first = self.trips.record_reply(answer.leader_id, took);
+            self.set_clock(&answer, result.sent_at, now);
         } else {
-            self.trips.failed();
+            self.trips.record_failure();
         }
         // The system clock may be wrong, so the node does not serve until it has received the cluster time.
         if answer.confirmed && self.lease.clock().is_set() {
-            let grant = self.holder.confirmed(answered.number, answer.applied_at_least);
+            let grant = self.holder.on_confirmed(result.number, answer.applied_at_least);
             self.grant(grant);
-            self.applied();
+            self.on_applied();
         } else {
-            self.holder.refused(answered.number);
+            self.holder.on_rejected(result.number);
         }
         Ok(is_first)
     }
 
     fn set_clock(&mut self, answer: &RenewLeaseResponse, sent: Tick, arrived: Tick) {
         let clock = self.lease.clock();
-        let time = Reading { time_us: answer.time_us, error_us: answer.time_error_us.max(0) };
-        let told = self.follower.told(time, sent, arrived);
+        let time = TimeEstimate { time_us: answer.time_us, error_us: answer.time_error_us.max(0) };
+        let told = self.follower.record_reply(time, sent, arrived);
         // Leaders of older versions do not send the time. Until a leader does, this node uses its system clock, as
         // those versions do.
-        let own =
-            || Reading { time_us: wall_micros().saturating_sub(arrived.micros()), error_us: 0 };
+        let own = || TimeEstimate {
+            time_us: wall_micros().saturating_sub(arrived.micros()),
+            error_us: 0,
+        };
         if let Some(ahead) = told.or_else(|| (answer.time_us == 0).then(own)) {
             clock.set(ahead.time_us, ahead.error_us);
         }
@@ -236,7 +239,7 @@ impl Renewals {
         }
         let ahead = Millis::now().0 - clock.now().0;
         metrics::clock(ahead, clock.error_us());
-        let wrong = ahead.abs() > CLOCK_WRONG_MS;
+        let wrong = ahead.abs() > CLOCK_OFFSET_WARN_MS;
         if wrong != std::mem::replace(&mut self.clock_is_wrong, wrong) {
             if wrong {
                 tracing::warn!(
@@ -250,7 +253,7 @@ impl Renewals {
     }
 
     /// Passes the applied log index and this node's membership status to the lease holder.
-    fn applied(&mut self) {
+    fn on_applied(&mut self) {
         // Read the index from the Raft metrics, not from the state. The metrics advance only after the view is
         // published.
         let index = {
@@ -258,15 +261,15 @@ impl Renewals {
             let applied = metrics.borrow_watched().last_applied;
             applied.map_or(0, |log_id| log_id.index)
         };
-        let standing = {
+        let status = {
             let state = self.proposer.replicated.read();
             let member = state.machine.member(self.node);
             let serves = |member: &crate::machine::Member| {
-                member.life() == self.life && member.state() != NodeState::Down
+                member.incarnation() == self.incarnation && member.state() != NodeState::Down
             };
-            if member.is_some_and(serves) { Standing::Member } else { Standing::Out }
+            if member.is_some_and(serves) { MemberStatus::Member } else { MemberStatus::Inactive }
         };
-        let grant = self.holder.applied(index, standing);
+        let grant = self.holder.applied(index, status);
         self.grant(grant);
     }
 

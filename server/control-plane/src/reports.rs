@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use crate::{
     machine::{
         Command,
-        command::{RaiseEpochs, Raised, Release, Released},
+        command::{EpochRaise, RaiseEpochs, Release, Released},
     },
     propose::Proposer,
 };
@@ -29,12 +29,12 @@ pub(crate) struct Reports(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingReports>,
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingReports {
     /// The released shards, with the epochs at which this node owned them.
     released: BTreeMap<ShardId, Epoch>,
     /// The shards whose epoch is too low, with the epochs found in the state store.
@@ -77,7 +77,7 @@ impl Reports {
     }
 }
 
-impl Waiting {
+impl PendingReports {
     /// Drops the reports that the view already reflects, and returns commands for the rest.
     fn commands(&mut self, node: NodeId, view: &ClusterView) -> Vec<Command> {
         self.released.retain(|shard, epoch| {
@@ -95,7 +95,7 @@ impl Waiting {
                 Some(Release { type_id, shard: shard.number, epoch: *epoch })
             })
             .collect();
-        let raised: Vec<Raised> = self
+        let raised: Vec<EpochRaise> = self
             .too_low
             .iter()
             .filter_map(|(shard, stored)| {
@@ -103,7 +103,7 @@ impl Waiting {
                 // The command raises only epochs below `above`. If another owner stored this node's current epoch,
                 // `above` must exceed it.
                 let above = if owner.epoch == *stored { stored.next() } else { *stored };
-                Some(Raised { type_id, shard: shard.number, above })
+                Some(EpochRaise { type_id, shard: shard.number, above })
             })
             .collect();
         let released = released
@@ -149,32 +149,42 @@ mod tests {
     }
 
     #[test]
-    fn what_was_reported_is_said_until_the_view_shows_that_it_was_heard() {
+    fn reports_are_repeated_until_the_view_reflects_them() {
         let (reports, node) = (Reports::default(), NodeId(1));
         reports.released(vec![(shard(0), Epoch(3)), (shard(9), Epoch(1))]);
         reports.too_low(vec![(shard(1), Epoch(8)), (shard(1), Epoch(5))]);
         let release = Release { type_id: 7, shard: 0, epoch: Epoch(3) };
-        let raised = Raised { type_id: 7, shard: 1, above: Epoch(8) };
+        let raised = EpochRaise { type_id: 7, shard: 1, above: Epoch(8) };
         let expected = [
             Command::Released(Released { node, shards: vec![release] }),
             Command::RaiseEpochs(RaiseEpochs { shards: vec![raised] }),
         ];
-        let say = |owners: &[(u64, u64)]| reports.0.waiting.lock().commands(node, &view(owners));
-        assert_eq!(say(&[(1, 3), (1, 2)]), expected);
-        assert_eq!(say(&[(1, 3), (1, 2)]), expected, "repeated, in case the proposal was lost");
-        assert_eq!(say(&[(2, 4), (1, 9)]), [], "both are done");
-        assert_eq!(say(&[(1, 3), (1, 2)]), [], "completed reports are dropped");
+        let commands_for =
+            |owners: &[(u64, u64)]| reports.0.waiting.lock().commands(node, &view(owners));
+        assert_eq!(commands_for(&[(1, 3), (1, 2)]), expected);
+        assert_eq!(
+            commands_for(&[(1, 3), (1, 2)]),
+            expected,
+            "repeated, in case the proposal was lost"
+        );
+        assert_eq!(commands_for(&[(2, 4), (1, 9)]), [], "both are done");
+        assert_eq!(commands_for(&[(1, 3), (1, 2)]), [], "completed reports are dropped");
     }
 
     #[test]
-    fn an_epoch_that_a_new_owner_stored_is_no_news_and_the_own_one_in_other_hands_is_passed() {
+    fn a_new_owners_epoch_is_ignored_and_a_duplicate_of_the_own_epoch_is_exceeded() {
         let (reports, node) = (Reports::default(), NodeId(1));
-        let say = |owners: &[(u64, u64)]| reports.0.waiting.lock().commands(node, &view(owners));
+        let commands_for =
+            |owners: &[(u64, u64)]| reports.0.waiting.lock().commands(node, &view(owners));
         reports.too_low(vec![(shard(1), Epoch(8))]);
-        assert_eq!(say(&[(1, 3), (2, 8)]), [], "the new owner wrote that epoch");
+        assert_eq!(commands_for(&[(1, 3), (2, 8)]), [], "the new owner wrote that epoch");
         reports.too_low(vec![(shard(1), Epoch(8))]);
-        let raised = Raised { type_id: 7, shard: 1, above: Epoch(9) };
+        let raised = EpochRaise { type_id: 7, shard: 1, above: Epoch(9) };
         let expected = Command::RaiseEpochs(RaiseEpochs { shards: vec![raised] });
-        assert_eq!(say(&[(1, 3), (1, 8)]), [expected], "only epochs below `above` are raised");
+        assert_eq!(
+            commands_for(&[(1, 3), (1, 8)]),
+            [expected],
+            "only epochs below `above` are raised"
+        );
     }
 }

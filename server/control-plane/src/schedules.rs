@@ -6,7 +6,7 @@
 
 mod batch;
 mod check;
-mod ended;
+mod firing_result;
 mod late;
 mod set_back;
 mod times;
@@ -15,8 +15,8 @@ pub(crate) mod zones;
 use std::sync::Arc;
 
 use callboard_types::{
-    ActorId, CallError, DueCursor, ErrorKind, LATER_ENTRY, Millis, NodeId, Occurrence,
-    OccurrenceEnd, limits,
+    ActorId, CallError, DELAYED_CALL_ID_ENTRY, DueCursor, ErrorKind, Millis, NodeId, Occurrence,
+    OccurrenceResult, limits,
 };
 use futures::future::join_all;
 use tokio::sync::watch;
@@ -27,12 +27,13 @@ use crate::{
         Command,
         command::{ANNOTATIONS_VERSION, CreateSystem},
         schedules::{
-            Argument, Change, ChangeResult, DueOccurrence, Next, Overlap, Schedule, Spec, When,
+            Argument, Change, ChangeResult, DueOccurrence, NextTime, Overlap, Schedule, Spec, When,
             change::{
-                Create, Named, RACED, RENEWAL_VERSION, Resume, Triggered, Update, over_quota,
+                Create, ManualTrigger, RACED, RENEWAL_VERSION, Resume, ScheduleName, Update,
+                over_quota,
             },
             later::LATER_VERSION,
-            requests::{For, REQUESTS_VERSION, SETTING_VERSION, no_time},
+            requests::{Idempotent, REQUESTS_VERSION, SETTING_VERSION, never_fires},
             spec::CALENDAR_VERSION,
         },
     },
@@ -40,10 +41,10 @@ use crate::{
 };
 
 pub(crate) use batch::Batcher;
-pub(crate) use late::Latecomers;
+pub(crate) use late::LateScanner;
 pub use zones::version as time_zones;
 
-use late::Handed;
+use late::DispatchedOccurrences;
 use times::Times;
 
 /// The maximum number of attempts to compute a schedule's times while the schedule is being changed concurrently.
@@ -59,7 +60,7 @@ pub struct Schedules {
     node: NodeId,
     proposer: Proposer,
     batcher: Batcher,
-    handed: Handed,
+    dispatched: DispatchedOccurrences,
     /// The maximum number of schedules per system, unless the system has a lower quota.
     limit: u64,
 }
@@ -75,7 +76,7 @@ pub struct Page {
 
 impl Schedules {
     pub(crate) fn new(node: NodeId, proposer: Proposer, batcher: Batcher, limit: u64) -> Self {
-        Self { node, proposer, batcher, handed: Handed::default(), limit }
+        Self { node, proposer, batcher, dispatched: DispatchedOccurrences::default(), limit }
     }
 
     /// Returns the maximum number of schedules for a system.
@@ -90,8 +91,8 @@ impl Schedules {
         self.proposer.replicated.read().machine.schedules().count(system) as u64
     }
 
-    pub(crate) fn handed(&self) -> &Handed {
-        &self.handed
+    pub(crate) fn dispatched(&self) -> &DispatchedOccurrences {
+        &self.dispatched
     }
 
     /// Creates a schedule, and its system if necessary. Repeating an identical schedule or a non-empty request id
@@ -111,8 +112,8 @@ impl Schedules {
     ) -> ChangeResult {
         check::name(name)?;
         check::spec(&spec)?;
-        let spec = self.understood(self.as_made(system, name, spec))?;
-        let replace = self.rings(system, name, &spec)?;
+        let spec = self.downgrade_spec(self.prefer_stored_spec(system, name, spec))?;
+        let replace = self.is_same_delay_due(system, name, &spec)?;
         self.create_or_set(system, name, spec, paused, request_id, replace).await
     }
 
@@ -132,16 +133,23 @@ impl Schedules {
     ) -> ChangeResult {
         check::name(name)?;
         check::spec(&spec)?;
-        let spec = self.understood(spec)?;
-        if !self.knows(SETTING_VERSION) && self.get(system, name).is_some() {
+        let spec = self.downgrade_spec(spec)?;
+        if !self.cluster_supports(SETTING_VERSION) && self.get(system, name).is_some() {
             match self.update(system, name, spec.clone(), 0).await {
                 // The schedule was removed in the meantime, so create it.
                 Err(error) if error.kind == ErrorKind::UnknownSchedule => {}
                 updated => return updated.map(Some),
             }
         }
-        self.create_or_set(system, name, spec, paused, request_id, self.knows(SETTING_VERSION))
-            .await
+        self.create_or_set(
+            system,
+            name,
+            spec,
+            paused,
+            request_id,
+            self.cluster_supports(SETTING_VERSION),
+        )
+        .await
     }
 
     async fn create_or_set(
@@ -153,7 +161,7 @@ impl Schedules {
         request_id: &str,
         replace: bool,
     ) -> ChangeResult {
-        let request = self.request(request_id)?;
+        let request = self.request_hash(request_id)?;
         // A change with a request id is committed even if it is a no-op, so that a retry is recognised after the
         // schedule has been removed.
         if request.is_none()
@@ -176,7 +184,7 @@ impl Schedules {
             once: false,
             limit: self.limit_of(system),
         };
-        let made = self.make(create, request, replace).await;
+        let made = self.commit_create(create, request, replace).await;
         let Err(refusal) = first else {
             return made;
         };
@@ -224,7 +232,7 @@ impl Schedules {
         // Request ids are unique per actor.
         let named = [actor_type.as_bytes(), &[0], key.as_bytes(), &[0], request_id.as_bytes()];
         let name = format!("call-{:032x}", xxh3_128(&named.concat()));
-        let own = (LATER_ENTRY.to_owned(), request_id.to_owned());
+        let own = (DELAYED_CALL_ID_ENTRY.to_owned(), request_id.to_owned());
         // A schedule created by an earlier version has no request id in its metadata. Omit it then, so that the specs
         // match.
         let known = self.get(system, &name).map(|known| known.spec());
@@ -244,7 +252,7 @@ impl Schedules {
             once: true,
             limit: self.limit_of(system),
         };
-        match self.make(create, None, false).await {
+        match self.commit_create(create, None, false).await {
             // A cluster with members of an older version reports a reused request id as a conflict.
             Err(error) if error.kind == ErrorKind::ScheduleConflict => {
                 Err(CallError::id_reused(request_id))
@@ -253,14 +261,19 @@ impl Schedules {
         }
     }
 
-    async fn make(&self, create: Create, request: Option<u128>, replace: bool) -> ChangeResult {
+    async fn commit_create(
+        &self,
+        create: Create,
+        request: Option<u128>,
+        replace: bool,
+    ) -> ChangeResult {
         let (has_system, is_full) = {
             let state = self.proposer.replicated.read();
             let all = state.machine.schedules();
             let (system, name) = (&create.system, &create.name);
             let is_full = all.count(system) as u64 >= create.limit
                 && all.get(system, name).is_none()
-                && !request.is_some_and(|request| all.was_made(system, name, request));
+                && !request.is_some_and(|request| all.was_created(system, name, request));
             (state.machine.has_system(&create.system), is_full)
         };
         // Reject the change locally, so that a flood of requests over the quota does not reach the log.
@@ -269,7 +282,7 @@ impl Schedules {
         }
         if !has_system && create.first.is_none() {
             // The system does not exist, so no earlier attempt succeeded and this is not a retry.
-            return Err(no_time());
+            return Err(never_fires());
         }
         if !has_system {
             let command = Command::CreateSystem(CreateSystem { name: create.system.clone() });
@@ -278,19 +291,20 @@ impl Schedules {
         let change = match request {
             _ if replace => {
                 let request = request.unwrap_or_else(|| uuid::Uuid::now_v7().as_u128());
-                Change::SetFor(For { request, change: create })
+                Change::SetFor(Idempotent { request, change: create })
             }
-            Some(request) => Change::CreateFor(For { request, change: create }),
-            None if create.once && self.knows(LATER_VERSION) => Change::Later(create),
+            Some(request) => Change::CreateFor(Idempotent { request, change: create }),
+            None if create.once && self.cluster_supports(LATER_VERSION) => Change::Later(create),
             None => Change::Create(create),
         };
         self.change(change).await
     }
 
     /// Validates and hashes a request id. Returns `None` if it is empty, or if a member does not support request ids.
-    fn request(&self, id: &str) -> Result<Option<u128>, CallError> {
+    fn request_hash(&self, id: &str) -> Result<Option<u128>, CallError> {
         check::request_id(id)?;
-        Ok((self.knows(REQUESTS_VERSION) && !id.is_empty()).then(|| xxh3_128(id.as_bytes())))
+        Ok((self.cluster_supports(REQUESTS_VERSION) && !id.is_empty())
+            .then(|| xxh3_128(id.as_bytes())))
     }
 
     /// Replaces a schedule's spec. Unless `if_generation` is 0, the update is rejected if the schedule has a different
@@ -307,41 +321,41 @@ impl Schedules {
     ) -> Result<Arc<Schedule>, CallError> {
         check::name(name)?;
         check::spec(&spec)?;
-        let spec = self.understood(self.as_made(system, name, spec))?;
+        let spec = self.downgrade_spec(self.prefer_stored_spec(system, name, spec))?;
         // Every update restarts a delay from the current time, even if the spec is unchanged.
-        let counts = matches!(spec.when, When::After(_)) && self.knows(RENEWAL_VERSION);
+        let counts = matches!(spec.when, When::After(_)) && self.cluster_supports(RENEWAL_VERSION);
         let known = self.get(system, name).filter(|known| !counts && known.spec() == spec);
         if let Some(known) = known {
             return Ok(known);
         }
         let now = self.proposer.now()?;
         let first = Some(first_time(system, name, &spec, now, self.proposer.latest())?);
-        let update = Update { of: named(system, name), spec, first, if_generation };
+        let update = Update { schedule: named(system, name), spec, first, if_generation };
         let change = if counts { Change::Renew(update) } else { Change::Update(update) };
-        self.change(change).await?.ok_or_else(|| vanished(name))
+        self.change(change).await?.ok_or_else(|| removed_error(name))
     }
 
     /// Returns true if an identical delay schedule with this name is already due. The caller must then replace it: the
     /// existing schedule is removed when its firing completes, and the new request would be lost with it.
-    fn rings(&self, system: &str, name: &str, spec: &Spec) -> Result<bool, CallError> {
+    fn is_same_delay_due(&self, system: &str, name: &str, spec: &Spec) -> Result<bool, CallError> {
         let now = self.proposer.now()?;
         let known = self.get(system, name);
         let rings = known.filter(|known| known.next().is_some_and(|next| next.due() <= now));
         let same = rings.is_some_and(|known| known.spec() == *spec);
-        Ok(same && matches!(spec.when, When::After(_)) && self.knows(SETTING_VERSION))
+        Ok(same && matches!(spec.when, When::After(_)) && self.cluster_supports(SETTING_VERSION))
     }
 
     /// Returns the stored spec if it is equivalent to `spec`, and `spec` otherwise. An earlier version stored the same
     /// request with a different default catch-up window.
-    fn as_made(&self, system: &str, name: &str, spec: Spec) -> Spec {
+    fn prefer_stored_spec(&self, system: &str, name: &str, spec: Spec) -> Spec {
         let Some(known) = self.get(system, name).map(|known| known.spec()) else { return spec };
         let spec = spec.with_equal_argument_of(&known);
         if known == spec.with_fixed_window() { known } else { spec }
     }
 
     /// Converts the spec to a form that every member supports. Fails if there is no such form.
-    fn understood(&self, spec: Spec) -> Result<Spec, CallError> {
-        if self.knows(CALENDAR_VERSION) {
+    fn downgrade_spec(&self, spec: Spec) -> Result<Spec, CallError> {
+        if self.cluster_supports(CALENDAR_VERSION) {
             return Ok(spec);
         }
         if matches!(spec.when, When::Months { .. }) {
@@ -352,7 +366,7 @@ impl Schedules {
     }
 
     /// Returns true if every member supports the given command version.
-    fn knows(&self, version: u32) -> bool {
+    fn cluster_supports(&self, version: u32) -> bool {
         self.proposer.replicated.read().machine.admits_version(version)
     }
 
@@ -389,7 +403,7 @@ impl Schedules {
     pub async fn pause(&self, system: &str, name: &str) -> Result<Arc<Schedule>, CallError> {
         check::name(name)?;
         let paused = self.change(Change::Pause(named(system, name))).await?;
-        paused.ok_or_else(|| vanished(name))
+        paused.ok_or_else(|| removed_error(name))
     }
 
     /// Resumes a paused schedule. Occurrences that were due during the pause count as missed.
@@ -401,8 +415,13 @@ impl Schedules {
         for _ in 0..ATTEMPTS {
             let known = self.get(system, name);
             let now = self.proposer.now()?;
-            let mut resume =
-                Resume { of: named(system, name), generation: 0, number: 0, next: None, missed: 0 };
+            let mut resume = Resume {
+                schedule: named(system, name),
+                generation: 0,
+                number: 0,
+                next: None,
+                missed: 0,
+            };
             if let Some(known) = &known {
                 resume.generation = known.generation();
                 if let Some(pending) = known.next() {
@@ -416,12 +435,12 @@ impl Schedules {
             match self.change(Change::Resume(resume)).await {
                 Err(error) if error.metadata.contains_key(RACED) => {}
                 resumed => {
-                    let resumed = resumed?.ok_or_else(|| vanished(name))?;
+                    let resumed = resumed?.ok_or_else(|| removed_error(name))?;
                     let Some(correction) = late::set_back_correction(&resumed, now) else {
                         return Ok(resumed);
                     };
-                    self.change(Change::Missed(correction)).await?;
-                    return self.get(system, name).ok_or_else(|| vanished(name));
+                    self.change(Change::MissedOccurrences(correction)).await?;
+                    return self.get(system, name).ok_or_else(|| removed_error(name));
                 }
             }
         }
@@ -434,7 +453,7 @@ impl Schedules {
     /// # Errors
     /// `StoreUnavailable`, which can be retried.
     pub async fn catch_up(&self) -> Result<(), CallError> {
-        batch::agree(&self.proposer, Vec::new()).await.map(drop)
+        batch::commit(&self.proposer, Vec::new()).await.map(drop)
     }
 
     /// Fires a schedule now. Repeating a non-empty request id does not fire it again.
@@ -455,9 +474,9 @@ impl Schedules {
                 xxh3_128(given.as_bytes())
             }
         };
-        let trigger = Triggered { of: named(system, name), request };
+        let trigger = ManualTrigger { schedule: named(system, name), request };
         let triggered = self.change(Change::Trigger(trigger)).await?;
-        triggered.ok_or_else(|| vanished(name))
+        triggered.ok_or_else(|| removed_error(name))
     }
 
     /// Deletes a schedule. Succeeds if the schedule does not exist. Repeating a request id has no effect, even if a new
@@ -473,8 +492,8 @@ impl Schedules {
     ) -> Result<(), CallError> {
         check::name(name)?;
         let of = named(system, name);
-        let change = match self.request(request_id)? {
-            Some(request) => Change::DeleteFor(For { request, change: of }),
+        let change = match self.request_hash(request_id)? {
+            Some(request) => Change::DeleteFor(Idempotent { request, change: of }),
             None => Change::Delete(of),
         };
         self.change(change).await.map(|_| ())
@@ -486,7 +505,7 @@ impl Schedules {
     /// `InvalidArgument` if the spec is invalid, or if `after` is not within the years 1970 to 9999.
     pub fn preview(spec: &Spec, after: Millis, count: usize) -> Result<Vec<Millis>, CallError> {
         check::when(spec)?;
-        check::moment("after_ms", after)?;
+        check::time_in_range("after_ms", after)?;
         times::preview(spec, after, count.clamp(1, PAGE_MAX))
     }
 
@@ -517,9 +536,9 @@ impl Schedules {
             let whole = due.len() < wanted;
             for (at, schedule) in &due {
                 if let Some(one) = DueOccurrence::at(*at, schedule)
-                    && self.handed.may_fire(self.node, &self.proposer.publisher, &one, until)
+                    && self.dispatched.may_fire(self.node, &self.proposer.publisher, &one, until)
                 {
-                    found.push(one.spell());
+                    found.push(one.to_occurrence());
                 }
             }
             if whole || found.len() >= limit {
@@ -538,12 +557,15 @@ impl Schedules {
     ///
     /// # Errors
     /// `StoreUnavailable` if the results were not committed in time. The call can be retried.
-    pub async fn ended(&self, ends: Vec<OccurrenceEnd>) -> Result<(), CallError> {
+    pub async fn record_results(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
         let now = self.proposer.now()?;
-        let end_of_call = match (self.knows(ANNOTATIONS_VERSION), self.knows(LATER_VERSION)) {
-            (true, _) => Change::LaterEndedByValue,
-            (false, true) => Change::LaterEnded,
-            (false, false) => Change::Ended,
+        let end_of_call = match (
+            self.cluster_supports(ANNOTATIONS_VERSION),
+            self.cluster_supports(LATER_VERSION),
+        ) {
+            (true, _) => Change::LaterCompletionByValue,
+            (false, true) => Change::LaterCompletion,
+            (false, false) => Change::Completion,
         };
         let changes: Vec<Change> = {
             let state = self.proposer.replicated.read();
@@ -552,16 +574,20 @@ impl Schedules {
             let known: Vec<Option<Arc<Schedule>>> = known.collect();
             drop(state);
             let ends = ends.iter().zip(known);
-            let change = |(end, known): (&OccurrenceEnd, Option<Arc<Schedule>>)| {
+            let change = |(end, known): (&OccurrenceResult, Option<Arc<Schedule>>)| {
                 let known = known?;
-                let ended = ended::change(end, &known, now);
-                Some(if known.is_call() { end_of_call(ended) } else { Change::Ended(ended) })
+                let ended = firing_result::change(end, &known, now);
+                Some(if known.is_delayed_call() {
+                    end_of_call(ended)
+                } else {
+                    Change::Completion(ended)
+                })
             };
             ends.filter_map(change).collect()
         };
-        let agreed = join_all(changes.into_iter().map(|change| self.change(change))).await;
-        agreed.into_iter().try_for_each(|agreed| agreed.map(|_| ()))?;
-        self.handed.forget(&ends);
+        let committed = join_all(changes.into_iter().map(|change| self.change(change))).await;
+        committed.into_iter().try_for_each(|committed| committed.map(|_| ()))?;
+        self.dispatched.forget(&ends);
         Ok(())
     }
 
@@ -578,17 +604,17 @@ fn first_time(
     spec: &Spec,
     now: Millis,
     latest: Millis,
-) -> Result<Next, CallError> {
-    check::future(spec, now)?;
-    Times::of(system, name, spec, latest)?.first(now).ok_or_else(|| check::never(spec))
+) -> Result<NextTime, CallError> {
+    check::not_expired(spec, now)?;
+    Times::of(system, name, spec, latest)?.first(now).ok_or_else(|| check::never_fires(spec))
 }
 
-fn named(system: &str, name: &str) -> Named {
-    Named { system: system.into(), name: name.into() }
+fn named(system: &str, name: &str) -> ScheduleName {
+    ScheduleName { system: system.into(), name: name.into() }
 }
 
 /// Returns the error for a schedule that was removed after a change was applied but before the result was read.
-fn vanished(name: &str) -> CallError {
+fn removed_error(name: &str) -> CallError {
     let text = format!(
         "the schedule \"{}\" was changed, but it has since fired or been deleted",
         name.escape_debug()

@@ -19,32 +19,32 @@ use tokio::sync::watch;
 use crate::{
     Error, Fatal, Handle, Options,
     confirm::Confirmer,
-    entrance::{Entrance, Member},
-    first_start::Newcomer,
+    first_start::JoiningNode,
     grpc::{membership::Membership, peer::PeerService},
-    hosted::{Hosted, Reconciler},
+    hosted::{EligibilityReconciler, HostedTypes},
     identity::Identity,
-    life::Birth,
-    lives::Lives,
+    incarnations::Incarnations,
+    leader_reconciler::LeaderReconciler,
     machine::{COMMAND_VERSIONS, Command, command::BootstrapCluster},
+    peer_context::{PeerContext, PeerHandlers},
     peers::Peers,
     propose::Proposer,
     raft::{
         self,
         cadence::Cadence,
-        file::Closed,
+        file::CloseSignal,
         state_machine::{Replicated, StateMachine},
         types::Raft,
     },
     renew::Renewals,
     reports::Reports,
-    schedules::{Batcher, Latecomers, Schedules},
-    steward::Steward,
+    schedules::{Batcher, LateScanner, Schedules},
+    startup::Startup,
     view::Publisher,
 };
 
 /// The subdirectory of the data directory that contains the control plane's files.
-const FOLDER: &str = "control";
+const DIRECTORY: &str = "control";
 /// The timeout for the control plane to become ready at startup.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for background tasks to stop.
@@ -52,10 +52,10 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A control plane that has opened its files but is not running yet. Its gRPC services can already be served. They
 /// report the node's identity, which nodes exchange when they form a cluster together.
-pub struct Opened {
+pub struct OpenedControlPlane {
     options: Options,
-    folder: PathBuf,
-    entrance: Entrance,
+    directory: PathBuf,
+    entrance: PeerContext,
     known: Option<Identity>,
     files: open::Files,
 }
@@ -65,21 +65,21 @@ pub struct Opened {
 pub struct ControlPlane {
     handle: Handle,
     identity: Identity,
-    entrance: Entrance,
+    entrance: PeerContext,
     tasks: Tasks,
     /// The close signals of the log file and the snapshot file.
-    closed: [Closed; 2],
+    closed: [CloseSignal; 2],
 }
 
 // === impl Opened ===
 
-impl fmt::Debug for Opened {
+impl fmt::Debug for OpenedControlPlane {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Opened").field("folder", &self.folder).finish_non_exhaustive()
+        f.debug_struct("Opened").field("folder", &self.directory).finish_non_exhaustive()
     }
 }
 
-impl Opened {
+impl OpenedControlPlane {
     /// Returns the gRPC service for Raft traffic between nodes. It is served on the cluster listener.
     #[must_use]
     pub fn peer_service(&self) -> PeerService {
@@ -104,23 +104,23 @@ impl Opened {
     /// error.
     #[boxed]
     pub async fn start(self) -> Result<(ControlPlane, Handle), Error> {
-        let Self { options, folder, entrance, known, files } = self;
+        let Self { options, directory, entrance, known, files } = self;
         let config = raft::config(&options)?;
         let identity = match known {
             Some(identity) => identity,
             None => {
-                let newcomer = Newcomer { options: &options, entrance: &entrance };
-                let identity = newcomer.settle().await?;
-                let (folder, name) = (folder.clone(), identity.clone());
-                blocking(move || name.save(&folder)).await?;
+                let newcomer = JoiningNode { options: &options, peer_context: &entrance };
+                let identity = newcomer.resolve_identity().await?;
+                let (directory, name) = (directory.clone(), identity.clone());
+                blocking(move || name.save(&directory)).await?;
                 identity
             }
         };
         let peers = entrance.peers().clone();
-        peers.settle(&identity);
+        peers.set_identity(&identity);
         let publisher = Publisher::new(NodeId(identity.node_id));
         let replicated = Replicated::default();
-        let open::Files { lives, log, snapshots } = files;
+        let open::Files { incarnations, log, snapshots } = files;
         let closed = [log.closed(), snapshots.closed()];
         let cadence = Cadence::new(options.snapshot_entries);
         let state = Arc::clone(&replicated);
@@ -129,16 +129,16 @@ impl Opened {
             Ok(raft) => raft,
             Err(error) => {
                 until_closed(closed).await;
-                return Err(open::damaged(&folder, &error.to_string()));
+                return Err(open::damaged(&directory, &error.to_string()));
             }
         };
         // A node without a peer address is unreachable for other nodes, so it is always a single-node cluster.
         let alone = options.peer_address.is_empty();
-        let clock = if alone { ClusterClock::own() } else { ClusterClock::untold() };
+        let clock = if alone { ClusterClock::own() } else { ClusterClock::unsynced() };
         let proposer = Proposer { raft, replicated, publisher, peers, clock };
         // Box the future: it contains every part of the control plane, and callers keep it on their stacks.
         let running =
-            ControlPlane::run(options, identity, entrance, proposer, lives, closed, cadence);
+            ControlPlane::run(options, identity, entrance, proposer, incarnations, closed, cadence);
         Box::pin(running).await
     }
 }
@@ -151,25 +151,25 @@ impl ControlPlane {
     /// # Errors
     /// The data directory or the settings cannot be used; see [`Error`].
     #[boxed]
-    pub async fn open(options: Options) -> Result<Opened, Error> {
+    pub async fn open(options: Options) -> Result<OpenedControlPlane, Error> {
         options.check()?;
         crate::metrics::describe();
-        let folder = options.data_dir.join(FOLDER);
+        let directory = options.data_dir.join(DIRECTORY);
         let peers = Peers::new(options.peer.clone());
-        let (place, recovery) = (folder.clone(), options.clone());
+        let (place, recovery) = (directory.clone(), options.clone());
         let (known, folder_id, files) = blocking(move || open::open(&place, &recovery)).await?;
         if let Some(identity) = &known {
-            peers.settle(identity);
+            peers.set_identity(identity);
         }
-        let entrance = Entrance::new(folder_id, peers);
-        Ok(Opened { options, folder, entrance, known, files })
+        let entrance = PeerContext::new(folder_id, peers);
+        Ok(OpenedControlPlane { options, directory, entrance, known, files })
     }
 
     /// Opens the data directory and starts the control plane. Use this if the node's services are not needed before it
     /// is a member: for a single node, or for a node that joins an existing cluster.
     ///
     /// # Errors
-    /// See [`ControlPlane::open`] and [`Opened::start`].
+    /// See [`ControlPlane::open`] and [`OpenedControlPlane::start`].
     pub async fn start(options: Options) -> Result<(Self, Handle), Error> {
         Self::open(options).await?.start().await
     }
@@ -177,22 +177,23 @@ impl ControlPlane {
     async fn run(
         options: Options,
         identity: Identity,
-        entrance: Entrance,
+        entrance: PeerContext,
         proposer: Proposer,
-        lives: Lives,
-        closed: [Closed; 2],
+        incarnations: Incarnations,
+        closed: [CloseSignal; 2],
         cadence: Cadence,
     ) -> Result<(Self, Handle), Error> {
         let tasks = Tasks::new();
         let snapshots = cadence.run(proposer.raft.clone());
         tasks.spawn("snapshots", OnError::Log, OnShutdown::Abort, snapshots);
-        let (tell, fatal) = watch::channel(None);
-        watch_raft(&tasks, &proposer, tell.clone());
+        let (fatal_sender, fatal) = watch::channel(None);
+        watch_raft(&tasks, &proposer, fatal_sender.clone());
         let (confirmer, rounds) = Confirmer::new(proposer.clone(), options.timings());
         tasks.spawn("lease rounds", OnError::Log, OnShutdown::Abort, rounds.run());
-        let steward = Steward::new(options.clone(), proposer.clone(), confirmer.roll().clone());
-        tasks.spawn("steward", OnError::Log, OnShutdown::Abort, steward.run());
-        let member = Member { proposer: proposer.clone(), confirmer: confirmer.clone() };
+        let leader_reconciler =
+            LeaderReconciler::new(options.clone(), proposer.clone(), confirmer.registry().clone());
+        tasks.spawn("steward", OnError::Log, OnShutdown::Abort, leader_reconciler.run());
+        let member = PeerHandlers { proposer: proposer.clone(), confirmer: confirmer.clone() };
         // A node without a peer address is always a single-node cluster, so its lease never has to expire.
         let lease =
             if options.peer_address.is_empty() { Lease::unlimited() } else { Lease::lapsed() };
@@ -209,7 +210,7 @@ impl ControlPlane {
         let handle = Handle {
             node: NodeId(identity.node_id),
             proposer: proposer.clone(),
-            hosted: Hosted::default(),
+            hosted: HostedTypes::default(),
             reports: reports.clone(),
             confirmer: confirmer.clone(),
             lease: lease.clone(),
@@ -218,24 +219,30 @@ impl ControlPlane {
             fatal,
             cipher: Arc::clone(&options.cipher),
         };
-        let life = lives.own();
-        let renewals =
-            Renewals::new(life, lease, options.clone(), proposer.clone(), confirmer, tell.clone());
-        entrance.introduce(proposer.clone(), lives.clone());
-        let birth = Birth {
-            lives,
+        let incarnation = incarnations.own();
+        let renewals = Renewals::new(
+            incarnation,
+            lease,
+            options.clone(),
+            proposer.clone(),
+            confirmer,
+            fatal_sender.clone(),
+        );
+        entrance.set_committed_state(proposer.clone(), incarnations.clone());
+        let startup = Startup {
+            incarnations,
             options: options.clone(),
             proposer: proposer.clone(),
-            entrance: entrance.clone(),
+            peer_context: entrance.clone(),
         };
         let plane = Self { handle: handle.clone(), identity, entrance, tasks, closed };
-        let becoming = plane.become_ready(&options, member, birth, renewals, tell);
+        let becoming = plane.become_ready(&options, member, startup, renewals, fatal_sender);
         let ready = tokio::time::timeout(READY_TIMEOUT, becoming).await;
         if let Err(error) = ready.unwrap_or(Err(Error::NotReady(READY_TIMEOUT.as_secs()))) {
             plane.shutdown().await;
             return Err(error);
         }
-        let reconciler = Reconciler {
+        let reconciler = EligibilityReconciler {
             node: handle.node,
             grace: options.host_grace,
             hosted: handle.hosted.clone(),
@@ -243,7 +250,7 @@ impl ControlPlane {
         };
         let spawn = |name, task| plane.tasks.spawn(name, OnError::Log, OnShutdown::Abort, task);
         spawn("eligibility", futures::FutureExt::boxed(reconciler.run()));
-        spawn("late occurrences", futures::FutureExt::boxed(Latecomers(schedules).run()));
+        spawn("late occurrences", futures::FutureExt::boxed(LateScanner(schedules).run()));
         spawn("reports", futures::FutureExt::boxed(reports.run(handle.node, proposer)));
         Ok((plane, handle))
     }
@@ -283,10 +290,10 @@ impl ControlPlane {
     async fn become_ready(
         &self,
         options: &Options,
-        member: Member,
-        birth: Birth,
+        member: PeerHandlers,
+        startup: Startup,
         mut renewals: Renewals,
-        tell: watch::Sender<Option<Fatal>>,
+        fatal_sender: watch::Sender<Option<Fatal>>,
     ) -> Result<(), Error> {
         let raft = &self.handle.proposer.raft;
         let fatal = |error: &dyn std::error::Error| Error::Fatal(Fatal(error.to_string()));
@@ -305,24 +312,24 @@ impl ControlPlane {
         let voters: Vec<u64> = voters.map_err(|error| fatal(&error))?;
         // Check with the peers before taking part in Raft. A node must not take part if its data directory is a stale
         // copy that lacks its earlier votes and acknowledgements.
-        let round = birth.tell_around().await?;
+        let round = startup.greet_peers().await?;
         self.entrance.open(member);
         if voters == [self.identity.node_id] {
             raft.runtime_config().elect(true);
             raft.trigger().elect(false).await.map_err(|error| fatal(&error))?;
             raft.wait_for_recovery(Some(READY_TIMEOUT)).await.map_err(|error| fatal(&error))?;
-            self.name_cluster(options, &birth).await?;
-            birth.begin(round).await?;
-            renewals.first().await?;
+            self.bootstrap_cluster(options, &startup).await?;
+            startup.begin(round).await?;
+            renewals.renew_until_valid().await?;
             self.tasks.spawn("lease", OnError::Log, OnShutdown::Abort, renewals.run());
             return Ok(());
         }
         self.tasks.spawn("lease", OnError::Log, OnShutdown::Abort, async move {
-            match birth.begin(round).await {
+            match startup.begin(round).await {
                 Ok(()) => renewals.run().await,
                 Err(fatal) => {
                     tracing::error!(%fatal, "this node is not a member of its cluster");
-                    tell.send_replace(Some(fatal));
+                    fatal_sender.send_replace(Some(fatal));
                     Ok(())
                 }
             }
@@ -331,7 +338,7 @@ impl ControlPlane {
     }
 
     /// Commits the cluster's first command, which sets the cluster id, unless that is already done.
-    async fn name_cluster(&self, options: &Options, birth: &Birth) -> Result<(), Error> {
+    async fn bootstrap_cluster(&self, options: &Options, startup: &Startup) -> Result<(), Error> {
         let cluster_id = self.identity.cluster_id.clone();
         let named = self.handle.proposer.replicated.read().machine.cluster_id() == cluster_id;
         if named {
@@ -340,7 +347,7 @@ impl ControlPlane {
         let command = Command::BootstrapCluster(BootstrapCluster {
             cluster_id,
             node: self.handle.node,
-            folder_id: birth.entrance.folder_id().into(),
+            data_dir_id: startup.peer_context.data_dir_id().into(),
             address: options.address.clone(),
             peer_address: options.peer_address.clone(),
             commands_min: COMMAND_VERSIONS.0,
@@ -358,15 +365,15 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// Waits until the files are closed, so that the data directory can be opened again.
-async fn until_closed(files: [Closed; 2]) {
-    let closed = futures::future::join_all(files.map(Closed::wait));
+async fn until_closed(files: [CloseSignal; 2]) {
+    let closed = futures::future::join_all(files.map(CloseSignal::wait));
     if tokio::time::timeout(SHUTDOWN_TIMEOUT, closed).await.is_err() {
         tracing::warn!("the control plane's log or snapshot is still in use");
     }
 }
 
 /// Spawns a task that publishes the current leader, and reports a fatal error if openraft stops.
-fn watch_raft(tasks: &Tasks, proposer: &Proposer, tell: watch::Sender<Option<Fatal>>) {
+fn watch_raft(tasks: &Tasks, proposer: &Proposer, fatal_sender: watch::Sender<Option<Fatal>>) {
     let (mut metrics, publisher) = (proposer.raft.metrics(), proposer.publisher.clone());
     let token = tasks.token();
     tasks.spawn("leadership", OnError::Log, OnShutdown::Abort, async move {
@@ -386,14 +393,14 @@ fn watch_raft(tasks: &Tasks, proposer: &Proposer, tell: watch::Sender<Option<Fat
                 publisher.publish_leader(leader, metrics.current_term);
                 if let Err(error) = &metrics.running_state {
                     tracing::error!(%error, "consensus stopped; the node must exit");
-                    tell.send_replace(Some(Fatal(format!(
+                    fatal_sender.send_replace(Some(Fatal(format!(
                         "{error}. Restart the node; if it stops again, check its log for the damaged file"
                     ))));
                 }
             }
             if metrics.changed().await.is_err() {
                 if !token.is_cancelled() {
-                    tell.send_if_modified(|fatal| {
+                    fatal_sender.send_if_modified(|fatal| {
                         let first = fatal.is_none();
                         fatal.get_or_insert(Fatal("consensus stopped unexpectedly. Restart the node".into()));
                         first

@@ -30,7 +30,7 @@ impl Tolerance {
     /// Computes the tolerance of a cluster with these nodes. Pass unresponsive nodes as down. `has_leader` is true if a
     /// leader responds and a majority follows it.
     #[must_use]
-    pub fn of(nodes: &[NodeView], is_led: bool) -> Self {
+    pub fn of(nodes: &[NodeView], has_leader: bool) -> Self {
         if nodes.len() < 2 {
             return Self::default();
         }
@@ -42,7 +42,7 @@ impl Tolerance {
         let (up, down): (Vec<&NodeView>, Vec<&NodeView>) =
             nodes.iter().filter(|node| node.voter).partition(is_up);
         let majority = (up.len() + down.len()) / 2 + 1;
-        if !is_led || up.len() < majority {
+        if !has_leader || up.len() < majority {
             return Self::none(
                 Outlook::NoMajority,
                 "start the nodes that are not running. If most voters have lost their data directories, stop \

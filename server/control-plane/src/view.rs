@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use callboard_transport::door::AccessRules;
+use callboard_transport::auth::AccessRules;
 use callboard_types::{ClusterView, NodeId, NodeView};
 use tokio::sync::watch;
 
@@ -56,7 +56,7 @@ impl Publisher {
     }
 
     /// Returns the latest view and the number of views published so far.
-    pub(crate) fn counted(&self) -> (Arc<ClusterView>, u64) {
+    pub(crate) fn current_with_count(&self) -> (Arc<ClusterView>, u64) {
         let view = self.view.borrow();
         (Arc::clone(&view), self.count.load(Ordering::Acquire))
     }
@@ -79,7 +79,7 @@ impl Publisher {
             let next = build(state, view);
             count_moves(view, &next);
             *view = Arc::new(next);
-            self.measure(view);
+            self.record_metrics(view);
             true
         });
     }
@@ -93,19 +93,19 @@ impl Publisher {
             let mut next = ClusterView::clone(view);
             (next.leader, next.term) = (leader, term);
             *view = Arc::new(next);
-            self.measure(view);
+            self.record_metrics(view);
             true
         });
     }
 
-    fn measure(&self, view: &ClusterView) {
+    fn record_metrics(&self, view: &ClusterView) {
         self.count.fetch_add(1, Ordering::AcqRel);
         metrics::view_published(view.leader == Some(self.node), view.term, view.version);
     }
 }
 
 /// The first command version whose nodes fingerprint the outgoing calls of a turn by their action names only.
-const PRINTS_ACTIONS: u32 = 6;
+const ACTION_FINGERPRINT_VERSION: u32 = 6;
 
 /// Builds the view of a state. The leader and term are copied from the previous view.
 fn build(state: &State, before: &ClusterView) -> ClusterView {
@@ -127,13 +127,13 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
         systems: state.machine.systems().cloned().collect(),
         quotas: Arc::clone(state.machine.quotas()),
         evolutions: Arc::clone(state.machine.evolutions()),
-        keeps_schemas: state.machine.admits_version(EVOLUTION_VERSION),
-        prints_whole: !state.machine.admits_version(PRINTS_ACTIONS),
+        supports_schema_history: state.machine.admits_version(EVOLUTION_VERSION),
+        fingerprints_arguments: !state.machine.admits_version(ACTION_FINGERPRINT_VERSION),
         before_version_12: !state.machine.admits_version(ANNOTATIONS_VERSION),
         ..ClusterView::default()
     };
     let types: Vec<_> = state.machine.types().cloned().collect();
-    if same(&types, &before.types) {
+    if same_type_ids(&types, &before.types) {
         // Reuse the index: most versions change only nodes, systems or a few types.
         view.index = before.index.clone();
         view.types = types;
@@ -163,7 +163,7 @@ fn count_moves(before: &ClusterView, after: &ClusterView) {
 }
 
 /// Returns true if both lists have the same types in the same order, so that they can share an index.
-fn same(
+fn same_type_ids(
     types: &[Arc<callboard_types::TypeView>],
     before: &[Arc<callboard_types::TypeView>],
 ) -> bool {
@@ -190,7 +190,7 @@ mod tests {
         Command::BootstrapCluster(BootstrapCluster {
             cluster_id: "c".into(),
             node: NodeId(1),
-            folder_id: "f".into(),
+            data_dir_id: "f".into(),
             address: "a:1".into(),
             peer_address: "a:2".into(),
             commands_min: 1,
@@ -231,7 +231,11 @@ mod tests {
         apply(&mut state, register(vec![TypeDefinition::new("Alpha")]));
         publisher.publish(&state);
         for name in ["Alpha", "Clock", "Counter"] {
-            assert_eq!(&*find(&publisher.current(), name).name, name, "the index finds each type by name");
+            assert_eq!(
+                &*find(&publisher.current(), name).name,
+                name,
+                "the index finds each type by name"
+            );
         }
     }
 
@@ -248,7 +252,7 @@ mod tests {
     }
 
     /// Returns the CPU time of this thread, which does not depend on the load of the machine.
-    fn worked_micros() -> i64 {
+    fn cpu_micros() -> i64 {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
         time.tv_sec * 1_000_000 + time.tv_nsec / 1_000
     }
@@ -268,9 +272,9 @@ mod tests {
         for limit in 1..=20 {
             let changed = TypeDefinition { mailbox_limit: limit, ..TypeDefinition::new("T05000") };
             apply(&mut state, register(vec![changed]));
-            let began = worked_micros();
+            let began = cpu_micros();
             publisher.publish(&state);
-            fastest = fastest.min(worked_micros() - began);
+            fastest = fastest.min(cpu_micros() - began);
         }
         let after = publisher.current();
         let mut pairs = before.types.iter().zip(&after.types);

@@ -3,13 +3,13 @@
 //! [`machine::Activation`] is a pure state machine: it takes inputs and the current time, and produces effects. The
 //! shard worker that owns the activation executes the effects.
 
-pub mod chosen;
+pub mod chosen_ids;
+pub mod delivery_markers;
 pub mod inbox_record;
 pub mod machine;
-pub mod marks;
 pub mod named_timers;
 pub mod operate;
 pub mod order;
 pub mod outcome;
-pub mod remembered;
+pub mod outcome_cache;
 pub mod workflow;

@@ -18,7 +18,7 @@ use crate::metrics;
 
 /// A category of tracked memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum MemoryCategory {
     /// Call arguments in mailboxes, at hosts and in the forwarding queue.
     Calls,
     /// Replies that are being sent to callers.
@@ -35,7 +35,7 @@ pub enum Part {
     Small,
 }
 
-impl Part {
+impl MemoryCategory {
     /// All categories.
     pub const ALL: [Self; 7] = [
         Self::Calls,
@@ -64,28 +64,28 @@ impl Part {
 
 /// The memory budget of one node. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Budget(Arc<Held>);
+pub struct Budget(Arc<Counters>);
 
 #[derive(Debug)]
-struct Held {
+struct Counters {
     limit: u64,
-    parts: [AtomicI64; Part::ALL.len()],
+    parts: [AtomicI64; MemoryCategory::ALL.len()],
 }
 
 /// Tracked bytes, which are subtracted from the budget when dropped.
-struct Weighed {
+struct TrackedBytes {
     data: Bytes,
-    part: Part,
-    of: Arc<Held>,
+    part: MemoryCategory,
+    of: Arc<Counters>,
 }
 
-impl AsRef<[u8]> for Weighed {
+impl AsRef<[u8]> for TrackedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.data
     }
 }
 
-impl Drop for Weighed {
+impl Drop for TrackedBytes {
     fn drop(&mut self) {
         self.of.add(self.part, -weight(&self.data));
     }
@@ -93,13 +93,13 @@ impl Drop for Weighed {
 
 /// A guard that counts a number of bytes against the budget until it is dropped.
 #[derive(Debug)]
-pub struct Weight {
+pub struct MemoryReservation {
     bytes: i64,
-    part: Part,
-    of: Arc<Held>,
+    part: MemoryCategory,
+    of: Arc<Counters>,
 }
 
-impl Drop for Weight {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.of.add(self.part, -self.bytes);
     }
@@ -109,8 +109,8 @@ fn weight(data: &Bytes) -> i64 {
     i64::try_from(data.len()).unwrap_or(i64::MAX)
 }
 
-impl Held {
-    fn add(&self, part: Part, bytes: i64) {
+impl Counters {
+    fn add(&self, part: MemoryCategory, bytes: i64) {
         self.parts[part as usize].fetch_add(bytes, Ordering::Relaxed);
     }
 }
@@ -119,48 +119,48 @@ impl Budget {
     /// Creates a budget with a limit in bytes.
     #[must_use]
     pub fn new(limit: u64) -> Self {
-        Self(Arc::new(Held { limit, parts: Default::default() }))
+        Self(Arc::new(Counters { limit, parts: Default::default() }))
     }
 
     /// Returns the same bytes, counted against the budget until their last copy is dropped. Small buffers are not
     /// counted.
     #[must_use]
-    pub fn hold(&self, part: Part, data: Bytes) -> Bytes {
+    pub fn hold(&self, part: MemoryCategory, data: Bytes) -> Bytes {
         if data.len() < limits::MEMORY_WEIGHED_BYTES_MIN {
             return data;
         }
         self.0.add(part, weight(&data));
-        Bytes::from_owner(Weighed { data, part, of: Arc::clone(&self.0) })
+        Bytes::from_owner(TrackedBytes { data, part, of: Arc::clone(&self.0) })
     }
 
     /// Counts a number of bytes, however small, until the returned guard is dropped.
     #[must_use]
-    pub fn weigh(&self, part: Part, bytes: usize) -> Weight {
+    pub fn reserve(&self, part: MemoryCategory, bytes: usize) -> MemoryReservation {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.0.add(part, bytes);
-        Weight { bytes, part, of: Arc::clone(&self.0) }
+        MemoryReservation { bytes, part, of: Arc::clone(&self.0) }
     }
 
     /// Adjusts a category's usage by `change` bytes.
-    pub fn note(&self, part: Part, change: i64) {
+    pub fn adjust(&self, part: MemoryCategory, change: i64) {
         self.0.add(part, change);
     }
 
     /// Returns a category's usage in bytes.
     #[must_use]
-    pub fn of(&self, part: Part) -> u64 {
+    pub fn used_by(&self, part: MemoryCategory) -> u64 {
         u64::try_from(self.0.parts[part as usize].load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     /// Returns the total usage in bytes. The backlog counts only up to its share of the limit, because a larger backlog
     /// would leave no memory for running its own calls.
     #[must_use]
-    pub fn held(&self) -> u64 {
+    pub fn used(&self) -> u64 {
         let counted = |part| match part {
-            Part::Backlog => self.of(part).min(self.backlog_limit()),
-            _ => self.of(part),
+            MemoryCategory::Backlog => self.used_by(part).min(self.backlog_limit()),
+            _ => self.used_by(part),
         };
-        Part::ALL.into_iter().map(counted).sum()
+        MemoryCategory::ALL.into_iter().map(counted).sum()
     }
 
     fn backlog_limit(&self) -> u64 {
@@ -170,7 +170,7 @@ impl Budget {
     /// Returns true if the backlog cannot take more accepted calls.
     #[must_use]
     pub fn backlog_is_full(&self) -> bool {
-        self.of(Part::Backlog) >= self.backlog_limit()
+        self.used_by(MemoryCategory::Backlog) >= self.backlog_limit()
     }
 
     /// Returns the limit in bytes.
@@ -182,19 +182,19 @@ impl Budget {
     /// Returns true if the usage is at least `percent` of the limit.
     #[must_use]
     pub fn is_at(&self, percent: u64) -> bool {
-        self.held() >= self.0.limit / 100 * percent
+        self.used() >= self.0.limit / 100 * percent
     }
 
     /// Returns the number of bytes by which the usage exceeds `percent` of the limit.
     #[must_use]
     pub fn above(&self, percent: u64) -> u64 {
-        self.held().saturating_sub(self.0.limit / 100 * percent)
+        self.used().saturating_sub(self.0.limit / 100 * percent)
     }
 
     /// Returns the number of bytes that are available below `percent` of the limit.
     #[must_use]
     pub fn below(&self, percent: u64) -> u64 {
-        (self.0.limit / 100 * percent).saturating_sub(self.held())
+        (self.0.limit / 100 * percent).saturating_sub(self.used())
     }
 
     /// Checks that there is enough memory to admit new work from clients.
@@ -231,8 +231,8 @@ impl Budget {
 
     /// Publishes the usage and the limit as metrics.
     pub fn report(&self) {
-        for part in Part::ALL {
-            metrics::memory(part.name(), self.of(part));
+        for part in MemoryCategory::ALL {
+            metrics::memory(part.name(), self.used_by(part));
         }
         metrics::memory_limit(self.0.limit);
     }
@@ -245,23 +245,26 @@ mod tests {
     const BIG: usize = limits::MEMORY_WEIGHED_BYTES_MIN;
 
     #[test]
-    fn bytes_weigh_until_their_last_copy_is_gone() {
+    fn bytes_are_counted_until_their_last_copy_is_dropped() {
         let budget = Budget::new(1_000_000);
-        let data = budget.hold(Part::Calls, vec![7; BIG].into());
+        let data = budget.hold(MemoryCategory::Calls, vec![7; BIG].into());
         let (copy, slice) = (data.clone(), data.slice(1..9));
-        assert_eq!((budget.held(), budget.of(Part::Calls)), (BIG as u64, BIG as u64));
+        assert_eq!(
+            (budget.used(), budget.used_by(MemoryCategory::Calls)),
+            (BIG as u64, BIG as u64)
+        );
         drop((data, copy));
-        assert_eq!(budget.held(), BIG as u64);
+        assert_eq!(budget.used(), BIG as u64);
         assert_eq!(*slice, [7; 8]);
         drop(slice);
-        assert_eq!(budget.held(), 0);
+        assert_eq!(budget.used(), 0);
     }
 
     #[test]
-    fn a_full_node_refuses_with_the_time_to_wait_until_there_is_room() {
+    fn full_node_rejects_with_a_retry_delay_until_memory_is_freed() {
         let budget = Budget::new(BIG as u64 * 10);
         let held: Vec<Bytes> =
-            (0..10).map(|_| budget.hold(Part::States, vec![0; BIG].into())).collect();
+            (0..10).map(|_| budget.hold(MemoryCategory::States, vec![0; BIG].into())).collect();
         let error = budget.admit().expect_err("refused");
         assert_eq!(error.kind, ErrorKind::MailboxFull);
         assert!(error.retry_after_ms > 0 && error.message.contains("limits.memory"), "{error}");
@@ -270,10 +273,10 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_that_is_larger_than_the_memory_leaves_room_to_work_it_off() {
+    fn oversized_backlog_leaves_memory_for_running_its_calls() {
         let budget = Budget::new(1_000_000);
         assert!(!budget.backlog_is_full());
-        budget.note(Part::Backlog, 5_000_000);
+        budget.adjust(MemoryCategory::Backlog, 5_000_000);
         assert!(budget.backlog_is_full());
         assert!(budget.below(limits::MEMORY_STORES_PERCENT) > 0);
         budget.admit().expect("other work is still admitted");

@@ -3,11 +3,11 @@
 //! A call is created by a gateway, by a turn, or from an inbox row. Its activation owns it until it is replied to,
 //! which happens once.
 
-mod concealed;
 mod delivery;
 mod ids;
-mod outlet;
+mod redaction;
 mod reply;
+mod sink;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -20,16 +20,16 @@ use callboard_types::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-pub use concealed::Concealed;
-pub use delivery::{DeliveryEnd, DeliveryWaiter};
-pub use ids::{draw_id, drawn_at, is_of_turn, turn_call_id};
-pub use outlet::{Messages, Outlet, Yielded, interrupted};
+pub use delivery::{DeliveryOutcome, DeliveryWaiter};
+pub use ids::{generate_id, id_timestamp, is_turn_call_id, turn_call_id};
+pub use redaction::ErrorRedaction;
 pub use reply::{Link, Outcome, Reply, ReplyExtras};
+pub use sink::{MessageSink, Messages, StreamedMessage, interrupted};
 
 use crate::{
     budget::Budget,
     catalog::TypeRuntime,
-    pools::{Seat, Wish},
+    pools::{PoolPermit, PoolRequest},
     quotas,
     session::SessionLink,
 };
@@ -65,7 +65,7 @@ pub fn size_of_metadata(metadata: &Metadata) -> usize {
 
 /// Sets the principal entry of the metadata, overwriting any value that the caller supplied. An empty principal removes
 /// the entry.
-pub fn sign(metadata: &mut Metadata, principal: &str) {
+pub fn set_principal(metadata: &mut Metadata, principal: &str) {
     if principal.is_empty() {
         if !metadata.is_empty() {
             metadata.remove(PRINCIPAL_ENTRY);
@@ -76,8 +76,8 @@ pub fn sign(metadata: &mut Metadata, principal: &str) {
 }
 
 /// Copies the principal from a turn's metadata to one of its side effects, which runs on behalf of the same principal.
-pub fn sign_for(metadata: &mut Metadata, parent: &Metadata) {
-    sign(metadata, parent.get(PRINCIPAL_ENTRY).map_or("", String::as_str));
+pub fn inherit_principal(metadata: &mut Metadata, parent: &Metadata) {
+    set_principal(metadata, parent.get(PRINCIPAL_ENTRY).map_or("", String::as_str));
 }
 
 /// The origin of a call that an actor made.
@@ -134,7 +134,7 @@ pub struct Call {
     /// The pipes and forwards that led to the call, oldest first. Usually `None`.
     pub hops: Option<Box<Vec<Hop>>>,
     /// The permit for a pool instance, or `None` if the target is not a pool.
-    pub seat: Option<Seat>,
+    pub pool_permit: Option<PoolPermit>,
     /// The permit from the system's quota. `None` if there is no quota or the call does not come from a client.
     pub permit: Option<quotas::Permit>,
     /// The hash of the request id of a call that the actor must have accepted before this one; 0 for none.
@@ -163,10 +163,10 @@ impl Call {
             tries: 0,
             delivery: false,
             hops: None,
-            seat: None,
+            pool_permit: None,
             permit: None,
             after: 0,
-            reply_to: ReplyTo::Nobody,
+            reply_to: ReplyTo::Discard,
         }
     }
 
@@ -179,9 +179,9 @@ impl Call {
 
     /// Returns the call's criteria for choosing a pool instance.
     #[must_use]
-    pub fn wish(&self, node: NodeId) -> Wish<'_> {
+    pub fn pool_request(&self, node: NodeId) -> PoolRequest<'_> {
         let chain = self.lineage.as_ref().map_or(&[][..], |lineage| &lineage.chain);
-        Wish { node, asynchronous: self.asynchronous, chain }
+        PoolRequest { node, asynchronous: self.asynchronous, chain }
     }
 
     /// Returns the error to report when the call is rejected with `error`. If the call may already have started, this
@@ -227,16 +227,16 @@ pub enum ReplyTo {
     Delivery(DeliveryWaiter),
     /// The broadcast scan on the worker that runs the call. `None` if the message was pushed to active actors only, so
     /// the outcome is not needed.
-    Walk(Option<Box<WalkTicket>>),
+    Scan(Option<Box<ScanTicket>>),
     /// No waiter, as for a replayed accepted call or an initialisation.
-    Nobody,
+    Discard,
 }
 
 /// Identifies one delivery of a shard's broadcast scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stop {
+pub struct ScanStep {
     /// The number of the scan within this epoch.
-    pub walk: u64,
+    pub scan: u64,
     /// The position of the actor within the scan.
     pub actor: u64,
     /// The index of the subscribed action.
@@ -245,11 +245,11 @@ pub struct Stop {
 
 /// Identifies the delivery of a channel message to one actor within a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct WalkTicket {
+pub struct ScanTicket {
     /// The worker's number for the shard's scanner.
-    pub walker: u64,
+    pub scanner: u64,
     /// The scanner's id for the delivery.
-    pub stop: Stop,
+    pub step: ScanStep,
 }
 
 impl ReplyTo {
@@ -277,11 +277,11 @@ impl ReplyTo {
             Self::Stream { sink, .. } => {
                 sink.batches.is_closed()
                     || self.is_named_in(cancelled)
-                    || self.outlet().is_some_and(Outlet::is_cut_off)
+                    || self.message_sink().is_some_and(MessageSink::is_cut_off)
             }
             Self::Unary(waiter) => waiter.is_closed(),
             Self::Turn { session, .. } => session.is_closed(),
-            Self::Delivery(_) | Self::Walk(_) | Self::Nobody => false,
+            Self::Delivery(_) | Self::Scan(_) | Self::Discard => false,
         }
     }
 }
@@ -298,15 +298,17 @@ pub struct StreamSink {
     pub memory: Budget,
     /// The channel for batches of replies. It is never full, because its capacity is the stream's in-flight limit and
     /// every batch completes at least one call.
-    pub batches: mpsc::Sender<Vec<StreamAnswer>>,
+    pub batches: mpsc::Sender<Vec<StreamOutcome>>,
 }
 
 impl StreamSink {
     /// Sends replies to the stream. Does nothing if the caller has disconnected.
-    pub fn send(&self, mut answers: Vec<StreamAnswer>) {
+    pub fn send(&self, mut answers: Vec<StreamOutcome>) {
         // Peers always read their replies, and apply the memory limit for their own callers.
         if !self.peer {
-            answers.iter_mut().for_each(|answer| leave_out(&mut answer.outcome, &self.memory));
+            answers
+                .iter_mut()
+                .for_each(|answer| drop_reply_if_memory_full(&mut answer.outcome, &self.memory));
         }
         let _ = self.batches.try_send(answers);
     }
@@ -314,7 +316,7 @@ impl StreamSink {
 
 /// Replaces a large reply with an error if memory is full. Small calls may produce large replies, which would fill the
 /// memory if their callers read slowly or not at all.
-pub fn leave_out(outcome: &mut Outcome, memory: &Budget) {
+pub fn drop_reply_if_memory_full(outcome: &mut Outcome, memory: &Budget) {
     let large = |reply: &Reply| reply.payload.data.len() >= limits::MEMORY_WEIGHED_BYTES_MIN;
     if outcome.as_ref().is_ok_and(large) && memory.is_at(100) {
         let text = "the call completed, but its reply was dropped because unread replies have filled limits.memory. \
@@ -326,7 +328,7 @@ pub fn leave_out(outcome: &mut Outcome, memory: &Budget) {
 
 /// The outcome of one call on a stream.
 #[derive(Debug)]
-pub struct StreamAnswer {
+pub struct StreamOutcome {
     /// The caller's id for the call within the stream.
     pub stream_id: u64,
     /// The call's outcome.
@@ -337,14 +339,14 @@ pub struct StreamAnswer {
 
 /// A request to convert a reply to JSON, for a caller that does not have the actor's protos.
 #[derive(Clone, Debug)]
-pub struct JsonFor {
+pub struct JsonConversion {
     /// The actor type that produces the reply.
     pub actor_type: Arc<TypeRuntime>,
     /// True for JSON text, false for a `google.protobuf.Value`.
     pub text: bool,
 }
 
-impl JsonFor {
+impl JsonConversion {
     /// Requests the reply as a `google.protobuf.Value`.
     #[must_use]
     pub fn value(actor_type: &Arc<TypeRuntime>) -> Self {
@@ -362,16 +364,16 @@ impl JsonFor {
 #[derive(Debug, Default)]
 pub struct StreamExtras {
     /// Set if the reply must be converted to JSON.
-    pub json_for: Option<JsonFor>,
+    pub json_for: Option<JsonConversion>,
     /// The request id, if the gateway generated it.
-    pub made_id: String,
+    pub generated_id: String,
     /// Set if the caller may not read the text of an exception.
-    pub concealed: Option<Concealed>,
+    pub concealed: Option<ErrorRedaction>,
     /// The schedule that makes the call later, or empty for an immediate call.
     pub schedule: String,
     /// The type and shard of a call that another node forwarded. They are needed to reply that the shard is not on this
     /// node.
     pub forwarded: Option<(Arc<TypeRuntime>, u32)>,
     /// Set if the caller reads the messages of a streaming action.
-    pub outlet: Option<Box<Outlet>>,
+    pub message_sink: Option<Box<MessageSink>>,
 }

@@ -1,7 +1,7 @@
 //! The data plane's form of the cluster view: actor types with the derived data that routing and conversion need.
 
 mod key_fields;
-mod seats;
+mod pool_permits;
 
 use std::{
     collections::HashMap,
@@ -27,7 +27,7 @@ use crate::{
 pub use key_fields::KeyFields;
 
 /// A shard, as (type id, number).
-pub type Place = (u32, u32);
+pub type TypeShard = (u32, u32);
 
 /// Descriptors that are decoded once for all types that share them.
 type LazyPool = Arc<OnceLock<Result<DescriptorPool, String>>>;
@@ -46,7 +46,7 @@ pub struct TypeRuntime {
     /// The number of activations on this node, shared by all versions of the type.
     active: Arc<AtomicU64>,
     /// The type's instances, if it is a pool.
-    seats: Option<Arc<Pool>>,
+    pool: Option<Arc<Pool>>,
     /// The resource usage of the type's system, shared with the system's other types.
     usage: Arc<Usage>,
 }
@@ -60,7 +60,8 @@ impl TypeRuntime {
         if self.definition.kind != Kind::Unnamed {
             return Ok(Arc::clone(&self.view.name));
         }
-        let text = format!("type {} has an actor per key, but the call specifies no key", self.view.name);
+        let text =
+            format!("type {} has an actor per key, but the call specifies no key", self.view.name);
         Err(CallError::new(ErrorKind::InvalidActorKey, text))
     }
 
@@ -73,20 +74,11 @@ impl TypeRuntime {
     ) -> Arc<Self> {
         let definition = Arc::new(view.definition.clone());
         let active = known.map_or_else(Arc::default, |known| Arc::clone(&known.active));
-        let seats = known.and_then(|known| known.seats.clone());
+        let pool = known.and_then(|known| known.pool.clone());
         let pooled = definition.kind == Kind::Pooled;
-        let seats = seats.or_else(|| pooled.then(|| Pool::new(view.shards.len())));
+        let pool = pool.or_else(|| pooled.then(|| Pool::new(view.shards.len())));
         let key_fields = OnceLock::new();
-        Arc::new(Self {
-            view,
-            definition,
-            evolution,
-            descriptors,
-            key_fields,
-            active,
-            seats,
-            usage,
-        })
+        Arc::new(Self { view, definition, evolution, descriptors, key_fields, active, pool, usage })
     }
 
     /// Returns the name of an action's request message, including for actions that only other versions of the type
@@ -109,7 +101,7 @@ impl TypeRuntime {
     /// Returns the type's instances, or `None` if it is not a pool.
     #[must_use]
     pub fn pool(&self) -> Option<&Arc<Pool>> {
-        self.seats.as_ref()
+        self.pool.as_ref()
     }
 
     /// Returns the resource usage of the type's system.

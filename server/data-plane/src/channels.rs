@@ -8,8 +8,8 @@
 pub mod machine_plan;
 pub mod machine_ring;
 pub mod machine_rings;
-pub mod machine_walk;
+pub mod machine_scan;
 pub mod message;
 pub mod token;
 
-pub use message::Said;
+pub use message::Publication;

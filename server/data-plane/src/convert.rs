@@ -19,7 +19,8 @@ pub const DEFAULT_SYSTEM: &str = "default";
 /// Returns `InvalidArgument` if the name begins with `$`.
 pub fn check_not_internal(action: &str) -> Result<(), CallError> {
     if action.starts_with('$') {
-        let text = "action names that begin with `$` are reserved for Callboard; the call was not run";
+        let text =
+            "action names that begin with `$` are reserved for Callboard; the call was not run";
         return Err(CallError::new(ErrorKind::InvalidArgument, text));
     }
     Ok(())

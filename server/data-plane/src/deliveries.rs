@@ -6,10 +6,10 @@
 
 pub mod broadcast;
 pub mod confirm;
+pub mod dead_letter;
 pub mod item;
-pub mod letter;
 pub mod machine;
-pub mod verdict;
+pub mod result;
 
 pub use broadcast::{BroadcastJob, BroadcastQueue};
 pub use item::{BroadcastItem, CallItem, Item, Output};

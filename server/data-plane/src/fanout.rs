@@ -4,8 +4,8 @@
 //! actors has recorded it. Failed sends are retried using the newest cluster view. The first round tries every node
 //! before the message counts as published, so messages from one source keep their order as long as nothing fails.
 
-mod listeners;
 mod local;
+mod subscribers;
 
 use std::{
     sync::{
@@ -20,50 +20,50 @@ use callboard_types::{CallError, ErrorKind, NodeId, Tick, limits};
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use tokio::sync::{mpsc, oneshot};
 
-pub use listeners::{Item, Listener, Listeners};
-pub use local::Local;
+pub use local::LocalDelivery;
+pub use subscribers::{Subscriber, Subscribers, SubscriptionItem};
 
-use local::{Shards, Taken};
+use local::{NodeReceipt, Shards};
 
 use crate::{
     call::{DeliveryWaiter, Reply},
     catalog::{Catalog, CatalogReader},
     channels::{
-        machine_plan::{Parcel, Plan, audience, is_too_wide},
-        message::Said,
+        machine_plan::{FanOutPlan, NodeTargets, count_subscribers, is_too_wide},
+        message::Publication,
     },
     deliveries::{BroadcastJob, BroadcastQueue},
     forward::Peers,
 };
 
 /// The maximum number of messages that are distributed concurrently.
-const SIDE_BY_SIDE_MAX: usize = 256;
+const CONCURRENT_MAX: usize = 256;
 /// The timeout for sending a message to a node that has subscribed shards.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for sending a message to a node that has no subscribed shards but may have subscribed clients.
-const EAR_TIMEOUT: Duration = Duration::from_millis(500);
+const CLIENTS_ONLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time limit for distributing the message of an outbox row, in milliseconds. The row's owner then retries if it
 /// still owns the row.
 const ROW_ATTEMPT_MS: u64 = 30_000;
 /// How long nodes without subscribed shards are retried in the background, in milliseconds.
-const EARS_MS: u64 = 5_000;
+const CLIENTS_ONLY_RETRY_MS: u64 = 5_000;
 /// The initial and maximum delay between rounds.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 
 /// A message to distribute.
 #[derive(Debug)]
-pub struct Job {
+pub struct PublishJob {
     /// The message.
-    pub said: Arc<Said>,
+    pub message: Arc<Publication>,
     /// The deadline for distributing the message.
     pub until: Tick,
     /// The recipient of the result.
-    pub done: Done,
+    pub done: PublishWaiter,
 }
 
 /// The waiter for the result of a publish.
 #[derive(Debug)]
-pub enum Done {
+pub enum PublishWaiter {
     /// A client, which receives the number of subscribed types or an error. If it drops its receiver, the message is
     /// abandoned.
     Publisher(oneshot::Sender<Result<u32, CallError>>),
@@ -74,24 +74,24 @@ pub enum Done {
 /// Queues messages for the fan-out. It is cheap to clone and never blocks.
 #[derive(Clone, Debug)]
 pub struct FanOutQueue {
-    jobs: mpsc::Sender<Job>,
+    jobs: mpsc::Sender<PublishJob>,
     catalog: CatalogReader,
 }
 
 /// The task that distributes messages.
 pub struct FanOut {
     node: NodeId,
-    jobs: mpsc::Receiver<Job>,
+    jobs: mpsc::Receiver<PublishJob>,
     catalog: CatalogReader,
     peers: Peers,
-    local: Local,
-    under_way: AtomicUsize,
+    local: LocalDelivery,
+    in_flight: AtomicUsize,
 }
 
 // === impl PublishWaiter ===
 
-impl Done {
-    fn tell(self, end: Result<u32, CallError>) {
+impl PublishWaiter {
+    fn complete(self, end: Result<u32, CallError>) {
         match self {
             // Sending fails only if the publisher has stopped waiting.
             Self::Publisher(publisher) => drop(publisher.send(end)),
@@ -112,7 +112,7 @@ impl Done {
 
 impl BroadcastQueue for FanOutQueue {
     fn send(&self, job: BroadcastJob) {
-        let said = Said {
+        let message = Publication {
             id: job.id,
             system: job.system,
             channel: job.channel.into(),
@@ -122,9 +122,10 @@ impl BroadcastQueue for FanOutQueue {
             published_at: job.created_at,
         };
         let until = Tick::now().plus_millis(ROW_ATTEMPT_MS);
-        let job = Job { said: Arc::new(said), until, done: Done::Row(job.done) };
-        if let Err((job, error)) = self.hand(job) {
-            job.done.tell(Err(error));
+        let job =
+            PublishJob { message: Arc::new(message), until, done: PublishWaiter::Row(job.done) };
+        if let Err((job, error)) = self.submit(job) {
+            job.done.complete(Err(error));
         }
     }
 }
@@ -135,9 +136,10 @@ impl FanOutQueue {
     /// # Errors
     /// Returns the job with `MailboxFull` if the queue is full, or with `QuotaExceeded` if too many shards subscribe to
     /// the channel.
-    pub fn hand(&self, job: Job) -> Result<(), (Job, CallError)> {
-        let said = &job.said;
-        let (_, shards) = audience(&self.catalog.load().view, &said.system, &said.channel);
+    pub fn submit(&self, job: PublishJob) -> Result<(), (PublishJob, CallError)> {
+        let message = &job.message;
+        let (_, shards) =
+            count_subscribers(&self.catalog.load().view, &message.system, &message.channel);
         if is_too_wide(shards) {
             let text = "the channel has more subscribed shards than one message may reach; the message was not \
                  published. Subscribe fewer types, or give them fewer shards";
@@ -161,12 +163,12 @@ impl FanOut {
         node: NodeId,
         catalog: CatalogReader,
         peers: Peers,
-        local: Local,
+        local: LocalDelivery,
     ) -> (Self, FanOutQueue) {
-        let waiting = limits::BROADCASTS_PENDING_MAX - SIDE_BY_SIDE_MAX;
+        let waiting = limits::BROADCASTS_PENDING_MAX - CONCURRENT_MAX;
         let (sender, jobs) = mpsc::channel(waiting);
         let queue = FanOutQueue { jobs: sender, catalog: catalog.clone() };
-        (Self { node, jobs, catalog, peers, local, under_way: AtomicUsize::new(0) }, queue)
+        (Self { node, jobs, catalog, peers, local, in_flight: AtomicUsize::new(0) }, queue)
     }
 
     /// Runs until all queue handles are dropped and the remaining messages are done.
@@ -174,29 +176,29 @@ impl FanOut {
         let (_, none) = mpsc::channel(1);
         let mut jobs = std::mem::replace(&mut self.jobs, none);
         let this = &self;
-        let mut under_way = FuturesUnordered::new();
+        let mut in_flight = FuturesUnordered::new();
         let mut open = true;
-        while open || !under_way.is_empty() {
+        while open || !in_flight.is_empty() {
             tokio::select! {
                 biased;
-                Some(()) = under_way.next() => {}
-                job = jobs.recv(), if open && under_way.len() < SIDE_BY_SIDE_MAX => match job {
-                    Some(job) => under_way.push(this.hand_out(job)),
+                Some(()) = in_flight.next() => {}
+                job = jobs.recv(), if open && in_flight.len() < CONCURRENT_MAX => match job {
+                    Some(job) => in_flight.push(this.distribute(job)),
                     None => open = false,
                 },
             }
-            this.under_way.store(under_way.len(), Ordering::Relaxed);
+            this.in_flight.store(in_flight.len(), Ordering::Relaxed);
         }
     }
 
-    async fn hand_out(&self, job: Job) {
-        let Job { said, until, done } = job;
-        let (mut plan, mut catalog) = (Plan::default(), self.catalog.clone());
+    async fn distribute(&self, job: PublishJob) {
+        let PublishJob { message, until, done } = job;
+        let (mut plan, mut catalog) = (FanOutPlan::default(), self.catalog.clone());
         let mut done = Some(done);
-        let ears_end = Tick::now().plus_millis(EARS_MS);
+        let retry_until = Tick::now().plus_millis(CLIENTS_ONLY_RETRY_MS);
         let mut pause = PAUSE.0;
         loop {
-            let full = self.round(&said, &mut plan, &catalog.load_full()).await;
+            let full = self.round(&message, &mut plan, &catalog.load_full()).await;
             let now = Tick::now();
             let end = if plan.missing() == 0 {
                 Some(Ok(plan.types()))
@@ -211,12 +213,12 @@ impl FanOut {
             if let Some(end) = end
                 && let Some(done) = done.take()
             {
-                done.tell(end);
+                done.complete(end);
             }
             let tail = done.is_none();
-            let crowded = self.under_way.load(Ordering::Relaxed) > SIDE_BY_SIDE_MAX / 2;
-            let tail_ends = plan.deaf() == 0 || crowded || ears_end <= now;
-            if over || (tail && tail_ends) || done.as_ref().is_some_and(Done::is_closed) {
+            let crowded = self.in_flight.load(Ordering::Relaxed) > CONCURRENT_MAX / 2;
+            let tail_ends = plan.unreached_nodes() == 0 || crowded || retry_until <= now;
+            if over || (tail && tail_ends) || done.as_ref().is_some_and(PublishWaiter::is_closed) {
                 return;
             }
             let wait = pause.min(until.duration_after(now).max(Duration::from_millis(1)));
@@ -228,19 +230,25 @@ impl FanOut {
     }
 
     /// Sends the message to all remaining recipients. Returns true if a shard is too full to record it.
-    async fn round(&self, said: &Arc<Said>, plan: &mut Plan, catalog: &Catalog) -> bool {
-        let parcels = plan.round(&catalog.view, &said.system, &said.channel);
-        let nodes = parcels.into_iter().map(|(node, parcel)| async move {
-            let patience = if parcel.shards.is_empty() { EAR_TIMEOUT } else { ATTEMPT_TIMEOUT };
-            let handed = self.hand_over(said, node, parcel, catalog);
-            (node, tokio::time::timeout(patience, handed).await.ok().flatten())
+    async fn round(
+        &self,
+        message: &Arc<Publication>,
+        plan: &mut FanOutPlan,
+        catalog: &Catalog,
+    ) -> bool {
+        let by_node = plan.round(&catalog.view, &message.system, &message.channel);
+        let nodes = by_node.into_iter().map(|(node, targets)| async move {
+            let timeout =
+                if targets.shards.is_empty() { CLIENTS_ONLY_TIMEOUT } else { ATTEMPT_TIMEOUT };
+            let handed = self.send_to_node(message, node, targets, catalog);
+            (node, tokio::time::timeout(timeout, handed).await.ok().flatten())
         });
         let mut full = false;
         for (node, taken) in join_all(nodes).await {
             let Some(taken) = taken else { continue };
             full |= !taken.full.is_empty();
             let recorded = taken.recorded.into_iter();
-            plan.took(
+            plan.on_received(
                 node,
                 recorded.flat_map(|(name, numbers)| {
                     numbers.into_iter().map(move |number| (Arc::clone(&name), number))
@@ -251,27 +259,27 @@ impl FanOut {
     }
 
     /// Sends the message to one node. Returns `None` if the node is unreachable.
-    async fn hand_over(
+    async fn send_to_node(
         &self,
-        said: &Arc<Said>,
+        message: &Arc<Publication>,
         node: NodeId,
-        parcel: Parcel,
+        targets: NodeTargets,
         catalog: &Catalog,
-    ) -> Option<Taken> {
+    ) -> Option<NodeReceipt> {
         if node == self.node {
-            return Some(self.local.take(said, &parcel.shards).await);
+            return Some(self.local.deliver(message, &targets.shards).await);
         }
         let (_, mut client) = self.peers.client(&catalog.view, node)?;
         let request = BroadcastRequest {
-            shards: to_proto(parcel.shards),
+            shards: to_proto(targets.shards),
             view_version: catalog.view.version,
-            ..said.to_request()
+            ..message.to_request()
         };
         match client.broadcast(request).await {
             Ok(response) => {
                 let response = response.into_inner();
                 let (recorded, full) = (from_proto(response.recorded), from_proto(response.full));
-                Some(Taken { recorded, full })
+                Some(NodeReceipt { recorded, full })
             }
             Err(status) => {
                 tracing::debug!(%node, %status, "failed to send a channel message to a node");

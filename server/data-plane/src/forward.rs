@@ -7,9 +7,9 @@
 //! A call that another node forwarded is never queued here. It is rejected with `NotOwner`, and that node looks up the
 //! owner again, so calls cannot be forwarded in a loop.
 
-mod custody;
 mod peer;
 mod peers;
+mod queue;
 pub(crate) mod wire;
 
 use std::{
@@ -23,14 +23,14 @@ use std::{
 use callboard_types::{CallError, Durability, ErrorKind, NodeId, Tick, limits, shard::key_hash};
 use tokio::sync::{Notify, mpsc};
 
-pub use custody::Custody;
 pub(crate) use peers::{Client, Peers};
+pub use queue::Forwarder;
 
 use crate::{
-    answers::Answers,
     call::{Link, ReplyTo},
     catalog::{Catalog, CatalogReader},
     deliveries::outcome_call,
+    replies::ReplyBuffer,
     workers::{RoutedCall, Workers},
 };
 
@@ -40,7 +40,7 @@ const PAUSE_MS: [u64; 3] = [50, 250, 1_000];
 
 /// How long a delivery waits in the queue for its shard to have an owner, in milliseconds. It is short because calls
 /// with waiting callers have priority.
-const DELIVERY_PATIENCE_MS: u64 = 5_000;
+const DELIVERY_TIMEOUT_MS: u64 = 5_000;
 
 /// Cancelled stream calls, as (sink id, stream id).
 pub(crate) type Cancelled = Arc<HashSet<(u64, u64)>>;
@@ -48,14 +48,14 @@ pub(crate) type Cancelled = Arc<HashSet<(u64, u64)>>;
 /// A handle that adds calls to the forwarding queue. It is cheap to clone and never blocks.
 #[derive(Clone, Debug)]
 pub struct ForwardQueue {
-    inbox: mpsc::Sender<News>,
+    inbox: mpsc::Sender<ForwardEvent>,
     /// The number of queued calls.
-    held: Arc<Held>,
+    held: Arc<QueueCount>,
 }
 
 /// Counts the calls in the forwarding queue.
 #[derive(Debug, Default)]
-struct Held {
+struct QueueCount {
     count: AtomicUsize,
     /// Notified when the count drops to zero.
     idle: Notify,
@@ -63,18 +63,18 @@ struct Held {
 
 /// An input to the forwarder.
 #[derive(Debug)]
-pub(crate) enum News {
+pub(crate) enum ForwardEvent {
     /// New calls to forward.
-    Calls(Vec<Parcel>),
+    Calls(Vec<PendingForward>),
     /// The listed calls were cancelled, and other callers may have disconnected.
     CallersGone(Cancelled),
     /// Calls that a peer's task has returned for rerouting.
-    Returned(Vec<Parcel>),
+    Returned(Vec<PendingForward>),
 }
 
 /// A call in the forwarding queue.
 #[derive(Debug)]
-pub(crate) struct Parcel {
+pub(crate) struct PendingForward {
     /// The call. Its version of the actor type records the owner that it was last sent to, if any.
     pub(crate) routed: RoutedCall,
     /// The number of times that an owner has rejected the call.
@@ -86,15 +86,15 @@ pub(crate) struct Parcel {
     /// True if an owner has already rejected the call once because its descriptors changed.
     pub(crate) refreshed: bool,
     /// When a delivery, which has no deadline, stops waiting for an owner. Its sender retries it afterwards.
-    pub(crate) patience: Tick,
+    pub(crate) expires_at: Tick,
     /// The call's slot in the queue, or `None` if the queue was full.
-    ticket: Option<Ticket>,
+    slot: Option<QueueSlot>,
 }
 
-impl Parcel {
+impl PendingForward {
     /// Returns true if sending the call twice could run it twice, because it changes an actor whose outcomes are not
     /// stored.
-    pub(crate) fn is_unguarded(&self) -> bool {
+    pub(crate) fn is_unsafe_to_resend(&self) -> bool {
         let (definition, call) = (&self.routed.actor_type.definition, &self.routed.call);
         let action = definition.actions.get(&call.action).filter(|_| !call.activates_only);
         definition.durability != Durability::Durable && action.is_some_and(|found| !found.read_only)
@@ -102,7 +102,7 @@ impl Parcel {
 
     /// Returns true if the waiter needs the result at the end of a chain, not only the first link.
     pub(crate) fn follows(&self) -> bool {
-        !matches!(self.routed.call.reply_to, ReplyTo::Delivery(_) | ReplyTo::Nobody)
+        !matches!(self.routed.call.reply_to, ReplyTo::Delivery(_) | ReplyTo::Discard)
     }
 
     /// Turns a call that was passed on into an outcome request to the linked actor, with the same waiter and deadline.
@@ -120,7 +120,7 @@ impl Parcel {
             );
             CallError::new(ErrorKind::OutcomeUnknown, text).retry_after(100)
         })?);
-        let to = std::mem::replace(&mut self.routed.call.reply_to, ReplyTo::Nobody);
+        let to = std::mem::replace(&mut self.routed.call.reply_to, ReplyTo::Discard);
         let call = outcome_call(to, self.routed.call.deadline, request_id);
         let (key_hash, shard) = (key_hash(&actor.key), actor_type.view.shard_of(&actor.key));
         let key = actor.key.to_string();
@@ -131,32 +131,32 @@ impl Parcel {
     }
 
     /// Records that the owner rejected the call, and delays the next attempt at the same owner.
-    pub(crate) fn come_back(&mut self, now: Tick) {
+    pub(crate) fn on_rejected(&mut self, now: Tick) {
         let pause = PAUSE_MS[(self.returns as usize).min(PAUSE_MS.len() - 1)];
         self.returns += 1;
         self.not_before = now.plus_millis(pause);
     }
 
     /// Fails the call. Its holder must drop it afterwards.
-    pub(crate) fn refuse(&mut self, answers: &mut Answers, why: fn(&Self) -> CallError) {
+    pub(crate) fn refuse(&mut self, answers: &mut ReplyBuffer, why: fn(&Self) -> CallError) {
         let error = why(self);
-        let to = std::mem::replace(&mut self.routed.call.reply_to, ReplyTo::Nobody);
+        let to = std::mem::replace(&mut self.routed.call.reply_to, ReplyTo::Discard);
         answers.refuse(to, error);
     }
 }
 
 /// A slot in the forwarding queue, which is released on drop.
 #[derive(Debug)]
-struct Ticket(Arc<Held>);
+struct QueueSlot(Arc<QueueCount>);
 
-impl Ticket {
-    fn draw(held: &Arc<Held>) -> Option<Self> {
-        let ticket = Self(Arc::clone(held));
-        (held.count.fetch_add(1, Ordering::AcqRel) < limits::FORWARDS_HELD_MAX).then_some(ticket)
+impl QueueSlot {
+    fn acquire(held: &Arc<QueueCount>) -> Option<Self> {
+        let slot = Self(Arc::clone(held));
+        (held.count.fetch_add(1, Ordering::AcqRel) < limits::FORWARDS_HELD_MAX).then_some(slot)
     }
 }
 
-impl Drop for Ticket {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         if self.0.count.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.idle.notify_waiters();
@@ -172,10 +172,10 @@ impl ForwardQueue {
         catalog: CatalogReader,
         workers: Workers,
         peers: Peers,
-    ) -> (Self, Custody) {
-        let (inbox, news) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-        let custody = Custody::new(node, (inbox.clone(), news), catalog, workers, peers);
-        (Self { inbox, held: Arc::default() }, custody)
+    ) -> (Self, Forwarder) {
+        let (inbox, events) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
+        let forwarder = Forwarder::new(node, (inbox.clone(), events), catalog, workers, peers);
+        (Self { inbox, held: Arc::default() }, forwarder)
     }
 
     /// Waits until the queue is empty.
@@ -191,42 +191,42 @@ impl ForwardQueue {
 
     /// Creates a queue whose events a test can receive.
     #[cfg(test)]
-    pub(crate) fn observed() -> (Self, mpsc::Receiver<News>) {
-        let (inbox, news) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-        (Self { inbox, held: Arc::default() }, news)
+    pub(crate) fn observed() -> (Self, mpsc::Receiver<ForwardEvent>) {
+        let (inbox, events) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
+        (Self { inbox, held: Arc::default() }, events)
     }
 
     /// Queues calls whose shard is not on this node or is about to move. Each call gets its owner's reply or an error
     /// by its deadline. Calls from other nodes are rejected immediately, as are all calls while the queue is full.
     pub fn send(&self, calls: Vec<RoutedCall>) {
-        let mut answers = Answers::default();
-        let mut parcels = Vec::with_capacity(calls.len());
+        let mut answers = ReplyBuffer::default();
+        let mut forwards = Vec::with_capacity(calls.len());
         for routed in calls {
             if routed.call.reply_to.is_peer() {
                 answers.refuse(routed.call.reply_to, not_owner());
                 continue;
             }
-            let ticket = Ticket::draw(&self.held);
+            let slot = QueueSlot::acquire(&self.held);
             let sent = routed.call.begun;
-            let patience = match routed.call.delivery {
-                true => Tick::now().plus_millis(DELIVERY_PATIENCE_MS),
+            let expires_at = match routed.call.delivery {
+                true => Tick::now().plus_millis(DELIVERY_TIMEOUT_MS),
                 false => Tick::NEVER,
             };
             let (returns, not_before, refreshed) = (0, Tick(0), false);
-            let mut parcel =
-                Parcel { routed, returns, not_before, sent, refreshed, patience, ticket };
-            if parcel.ticket.is_none() {
-                parcel.refuse(&mut answers, full);
+            let mut pending =
+                PendingForward { routed, returns, not_before, sent, refreshed, expires_at, slot };
+            if pending.slot.is_none() {
+                pending.refuse(&mut answers, full);
             } else {
-                parcels.push(parcel);
+                forwards.push(pending);
             }
         }
-        if !parcels.is_empty()
-            && let Err(unsent) = self.inbox.try_send(News::Calls(parcels))
-            && let News::Calls(parcels) = unsent.into_inner()
+        if !forwards.is_empty()
+            && let Err(unsent) = self.inbox.try_send(ForwardEvent::Calls(forwards))
+            && let ForwardEvent::Calls(forwards) = unsent.into_inner()
         {
-            for mut parcel in parcels {
-                parcel.refuse(&mut answers, full);
+            for mut pending in forwards {
+                pending.refuse(&mut answers, full);
             }
         }
         answers.flush();
@@ -236,14 +236,14 @@ impl ForwardQueue {
     pub fn callers_gone(&self, cancelled: &HashSet<(u64, u64)>) {
         if self.held.count.load(Ordering::Acquire) > 0 {
             // If the inbox is full, the notice is dropped. The waiting calls are checked again before they are sent.
-            let _ = self.inbox.try_send(News::CallersGone(Arc::new(cancelled.clone())));
+            let _ = self.inbox.try_send(ForwardEvent::CallersGone(Arc::new(cancelled.clone())));
         }
     }
 }
 
 /// Returns the error for a queued call whose deadline has passed.
-fn too_late(parcel: &Parcel) -> CallError {
-    if parcel.sent {
+fn too_late(pending: &PendingForward) -> CallError {
+    if pending.sent {
         return CallError::new(
             ErrorKind::DeadlineExceeded,
             "the deadline passed before the actor's node replied; the turn may still commit. Retry it with \
@@ -265,7 +265,7 @@ fn not_owner() -> CallError {
 
 /// Returns the error for a call that the owner may have run without storing an outcome, so that resending it could run
 /// it twice.
-fn maybe_run(_: &Parcel) -> CallError {
+fn maybe_run(_: &PendingForward) -> CallError {
     CallError::new(
         ErrorKind::OutcomeUnknown,
         "the reply from the actor's node was lost, and the call may have run. It was not resent, because \
@@ -274,15 +274,15 @@ fn maybe_run(_: &Parcel) -> CallError {
     )
 }
 
-fn cancelled(_: &Parcel) -> CallError {
+fn cancelled(_: &PendingForward) -> CallError {
     CallError::new(
         ErrorKind::Cancelled,
         "the caller cancelled the call; if it was already running, it may still be applied",
     )
 }
 
-fn full(parcel: &Parcel) -> CallError {
-    let (kind, text) = if parcel.sent {
+fn full(pending: &PendingForward) -> CallError {
+    let (kind, text) = if pending.sent {
         let text = "this node's forwarding queue is full, and an earlier attempt of the call may have been applied. \
              Retry it later with the same request id";
         (ErrorKind::OutcomeUnknown, text)

@@ -5,8 +5,8 @@
 //! that owns the actor makes every decision that depends on the actor itself.
 
 mod channels;
+pub(crate) mod delayed;
 mod identity;
-pub(crate) mod later;
 mod state;
 mod streaming;
 
@@ -22,9 +22,9 @@ use callboard_proto::gateway::v1::{
     InvokeMode, InvokeRequest, InvokeResponse, invoke_request::Argument, invoke_response,
 };
 use callboard_statestore::StateStore;
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{
-    CallError, ErrorKind, Millis, Permission, Target, Tick, limits, outside_request_id,
+    CallError, ErrorKind, Millis, Permission, Target, Tick, external_request_id, limits,
 };
 use futures::stream::BoxStream;
 use tokio::sync::oneshot;
@@ -33,13 +33,13 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     activation::machine::TIMER_ENTRY,
     activation::outcome::id_hash,
-    budget::Part,
-    call::{self, Call, Concealed, JsonFor, Payload, Reply, ReplyTo, sign},
+    budget::MemoryCategory,
+    call::{self, Call, ErrorRedaction, JsonConversion, Payload, Reply, ReplyTo, set_principal},
     catalog::Catalog,
     convert,
-    look::Looker,
+    inspect::Inspector,
     ports::Schedules,
-    router::{Asks, Router},
+    router::{Requester, Router},
     transcode,
     workers::RoutedCall,
 };
@@ -51,14 +51,14 @@ use identity::identity;
 pub type Items<T> = BoxStream<'static, Result<T, CallError>>;
 
 /// The maximum margin by which a call's deadline precedes that of its transport.
-const ANSWER_AHEAD: Duration = Duration::from_millis(15);
+const DEADLINE_MARGIN: Duration = Duration::from_millis(15);
 
 /// The gateway of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Gateway {
     pub(crate) router: Router,
     store: Arc<dyn StateStore>,
-    looker: Looker,
+    inspector: Inspector,
     schedules: Arc<dyn Schedules>,
     channels: Channels,
     /// The counter that generates the ids of this process's streams.
@@ -82,7 +82,7 @@ impl Gateway {
     pub fn new(
         router: Router,
         store: Arc<dyn StateStore>,
-        looker: Looker,
+        inspector: Inspector,
         schedules: Arc<dyn Schedules>,
         channels: Channels,
         sinks: Arc<AtomicU64>,
@@ -90,7 +90,7 @@ impl Gateway {
         Self {
             router,
             store,
-            looker,
+            inspector,
             schedules,
             channels,
             sinks,
@@ -120,32 +120,35 @@ impl Gateway {
 
     pub(crate) fn check(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         catalog: &Catalog,
         mut request: InvokeRequest,
         (tick, wall): (Tick, Millis),
-    ) -> Result<Checked, CallError> {
+    ) -> Result<CheckedCall, CallError> {
         let Some(actor) = request.actor else {
-            return Err(CallError::new(ErrorKind::InvalidArgument, "the call does not specify an actor"));
+            return Err(CallError::new(
+                ErrorKind::InvalidArgument,
+                "the call does not specify an actor",
+            ));
         };
         let target = convert::target_of(&actor).action(&request.action);
         let is_delayed = request.delay_ms > 0 || request.due_at_ms != 0;
-        let sees_failures = self.authorize(visitor, &target, is_delayed, tick)?;
+        let sees_failures = self.authorize(auth, &target, is_delayed, tick)?;
         convert::check_not_internal(&request.action)?;
         self.router.budget().admit()?;
         let mode = InvokeMode::try_from(request.mode).unwrap_or(InvokeMode::Unspecified);
         let asynchronous = mode == InvokeMode::Async;
-        let route = self.router.route_for(Asks::Caller { asynchronous }, catalog, actor)?;
+        let route = self.router.route_for(Requester::Caller { asynchronous }, catalog, actor)?;
         let view = &route.actor_type.view;
         if let Err(error) = view.definition.annotations.check_public(&view.name, &request.action) {
             let target =
                 Target::actor(&view.system, &view.name, &route.key).action(&request.action);
-            visitor.audit_refusal(Permission::Call, &target.to_string(), &error);
+            auth.audit_refusal(Permission::Call, &target.to_string(), &error);
             return Err(error);
         }
-        let permit = route.actor_type.usage().let_in(tick)?;
+        let permit = route.actor_type.usage().admit(tick)?;
         let latest = self.router.clock().latest_at(tick);
-        let due = later::due_at(request.delay_ms, request.due_at_ms, latest)?;
+        let due = delayed::due_at(request.delay_ms, request.due_at_ms, latest)?;
         let mut json_for = None;
         let mut argument = match request.argument {
             None => Payload::default(),
@@ -155,27 +158,27 @@ impl Gateway {
                 payload
             }
             Some(Argument::Json(value)) => {
-                json_for = Some(JsonFor::value(&route.actor_type));
+                json_for = Some(JsonConversion::value(&route.actor_type));
                 transcode::argument(&route.actor_type, &request.action, value)?
             }
             Some(Argument::JsonText(text)) => {
-                json_for = Some(JsonFor::text(&route.actor_type));
+                json_for = Some(JsonConversion::text(&route.actor_type));
                 transcode::argument_text(&route.actor_type, &request.action, text)?
             }
         };
         convert::check_size(argument.data.len())?;
         crate::key_field::check(&route.actor_type, &request.action, &argument, &route.key)?;
         convert::check_metadata(&request.metadata)?;
-        sign(&mut request.metadata, visitor.caller.name());
+        set_principal(&mut request.metadata, auth.caller.name());
         request.metadata.remove(TIMER_ENTRY);
-        argument.data = self.router.budget().hold(Part::Calls, argument.data);
+        argument.data = self.router.budget().hold(MemoryCategory::Calls, argument.data);
         let (request_id, created_at) =
             identity(request.request_id, (request.created_at_ms, request.age_ms), wall)?;
-        let concealed = (!sees_failures).then(|| Concealed { request_id: request_id.clone() });
-        let is_ordered = !request.after_request_id.is_empty() && route.seat.is_none();
+        let concealed = (!sees_failures).then(|| ErrorRedaction { request_id: request_id.clone() });
+        let is_ordered = !request.after_request_id.is_empty() && route.pool_permit.is_none();
         let call = Call {
             after: if is_ordered {
-                id_hash(&outside_request_id(request.after_request_id))
+                id_hash(&external_request_id(request.after_request_id))
             } else {
                 0
             },
@@ -190,10 +193,10 @@ impl Gateway {
             ..Call::of(request.action)
         };
         let queue = self.router.queue_of(&route);
-        Ok(Checked {
+        Ok(CheckedCall {
             queue,
             worker: route.worker,
-            routed: route.carry(call),
+            routed: route.with_call(call),
             json_for,
             due,
             concealed,
@@ -203,16 +206,16 @@ impl Gateway {
     /// Checks that the caller may make a call. Returns true if it may also read the call's exceptions.
     fn authorize(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         target: &Target<'_>,
         is_delayed: bool,
         now: Tick,
     ) -> Result<bool, CallError> {
         // A stream of calls was authenticated when it was opened, which may be long ago.
-        visitor.check_rules_current(self.router.lease(), now)?;
+        auth.check_rules_current(self.router.lease(), now)?;
         let needs = if is_delayed { Permission::Schedule } else { Permission::Call };
-        visitor.check_for(needs, target)?;
-        Ok(visitor.may(Permission::View, target))
+        auth.check_for(needs, target)?;
+        Ok(auth.may(Permission::View, target))
     }
 
     /// Returns the current monotonic time and cluster time.
@@ -227,20 +230,20 @@ impl Gateway {
     /// Returns the reason why the call was rejected or failed.
     pub async fn call(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: InvokeRequest,
     ) -> Result<InvokeResponse, CallError> {
         let (to, outcome) = oneshot::channel();
         let now = self.now();
         let catalog = self.router.catalog();
-        let checked = self.check(visitor, &catalog, request, now)?;
+        let checked = self.check(auth, &catalog, request, now)?;
         drop(catalog);
         if let Some(due) = checked.due {
             let request_id = checked.routed.call.request_id.clone();
-            let (schedule, reply) = self.make_later(checked, due).await?;
+            let (schedule, reply) = self.schedule_delayed(checked, due).await?;
             return Ok(InvokeResponse { schedule, ..respond(reply, request_id, None)? });
         }
-        let Checked { queue, worker, mut routed, json_for, concealed, .. } = checked;
+        let CheckedCall { queue, worker, mut routed, json_for, concealed, .. } = checked;
         routed.call.reply_to = ReplyTo::Unary(to);
         let request_id = routed.call.request_id.clone();
         let guard = CallGuard { router: &self.router, worker, waiting: true };
@@ -248,25 +251,25 @@ impl Gateway {
         let outcome = outcome.await;
         guard.answered();
         let mut outcome = outcome.map_err(|_| stopped())?;
-        call::leave_out(&mut outcome, self.router.budget());
-        let reply = outcome.map_err(|error| Concealed::apply(concealed.as_ref(), error))?;
+        call::drop_reply_if_memory_full(&mut outcome, self.router.budget());
+        let reply = outcome.map_err(|error| ErrorRedaction::apply(concealed.as_ref(), error))?;
         respond(reply, request_id, json_for.as_ref())
     }
 }
 
 /// A validated and authorised call, with its destination.
-pub(crate) struct Checked {
+pub(crate) struct CheckedCall {
     /// See [`Router::send`].
     pub(crate) queue: usize,
     /// The worker that serves the call while this node owns the shard.
     worker: usize,
     pub(crate) routed: RoutedCall,
     /// Set if the reply must be converted to JSON.
-    pub(crate) json_for: Option<JsonFor>,
+    pub(crate) json_for: Option<JsonConversion>,
     /// Set if the call is delayed.
-    pub(crate) due: Option<later::Due>,
+    pub(crate) due: Option<delayed::Due>,
     /// Set if the caller may not read the text of an exception.
-    pub(crate) concealed: Option<Concealed>,
+    pub(crate) concealed: Option<ErrorRedaction>,
 }
 
 /// Notifies the worker if a unary caller disconnects before its reply.
@@ -293,9 +296,9 @@ impl Drop for CallGuard<'_> {
 /// Returns the shorter of a request's timeout, where 0 means none, and its transport's timeout. The latter is reduced
 /// slightly, because the transport ends a call without an explanation and our error must arrive first.
 #[must_use]
-pub fn shorter(asked: u32, header: Option<Duration>) -> u32 {
+pub fn effective_timeout_ms(asked: u32, header: Option<Duration>) -> u32 {
     let Some(header) = header else { return asked };
-    let header = header.saturating_sub((header / 10).min(ANSWER_AHEAD));
+    let header = header.saturating_sub((header / 10).min(DEADLINE_MARGIN));
     let header = u32::try_from(header.as_millis()).unwrap_or(u32::MAX).max(1);
     if asked == 0 { header } else { asked.min(header) }
 }
@@ -310,14 +313,14 @@ fn timeout_ms(asked: u32) -> u64 {
 pub(crate) fn respond(
     reply: Reply,
     request_id: String,
-    json_for: Option<&JsonFor>,
+    json_for: Option<&JsonConversion>,
 ) -> Result<InvokeResponse, CallError> {
     let json = match json_for {
         None => None,
-        Some(JsonFor { actor_type, text: true }) => {
+        Some(JsonConversion { actor_type, text: true }) => {
             transcode::text(actor_type, &reply.payload)?.map(invoke_response::Reply::JsonText)
         }
-        Some(JsonFor { actor_type, text: false }) => {
+        Some(JsonConversion { actor_type, text: false }) => {
             transcode::value(actor_type, &reply.payload)?.map(invoke_response::Reply::Json)
         }
     };

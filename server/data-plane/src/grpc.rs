@@ -8,6 +8,6 @@ pub mod forward;
 pub mod gateway;
 pub mod host;
 pub mod insight;
-mod remains;
-pub mod survey;
+pub mod stats_query;
 mod tools;
+mod type_removal;

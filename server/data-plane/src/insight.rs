@@ -2,17 +2,19 @@
 //!
 //! Each worker keeps its own statistics and is queried by message, so reading them takes no lock.
 
+mod live_trace;
 mod spans;
 mod timing;
-mod watch;
 
 use std::cmp::{Ordering, Reverse};
 
 use callboard_proto::control::v1::{Actor, ActorOrder, HostRef};
 
-pub use spans::{Part, SampledTurn, Sampler, SpanIds, TRACE_CONTEXT, TRACEPARENT, trace_id_of};
-pub use timing::{BOUNDS_MICROS, Histogram, add_up};
-pub use watch::{Watch, Watched, check_trace};
+pub use live_trace::{LiveTrace, LiveTraceReader, check_trace};
+pub use spans::{
+    SampledTurn, Sampler, SpanIds, TRACE_CONTEXT, TRACEPARENT, TurnPhase, trace_id_of,
+};
+pub use timing::{BOUNDS_MICROS, Histogram, merge_activity};
 
 use crate::session::SessionLink;
 
@@ -33,7 +35,7 @@ pub fn host_ref(link: &SessionLink) -> HostRef {
 
 /// Truncates a text to at most `bytes_max` bytes, at a character boundary.
 #[must_use]
-pub fn beginning(text: &str, bytes_max: usize) -> &str {
+pub fn truncate(text: &str, bytes_max: usize) -> &str {
     &text[..text.floor_char_boundary(bytes_max)]
 }
 

@@ -23,10 +23,11 @@ impl<'a> Request<'a> {
     fn of(actor_type: &'a TypeRuntime, action: &str, argument: &Payload) -> Option<Self> {
         let (name, field) = actor_type.key_fields().get(action)?;
         let Payload { content_type, type_url, data } = argument;
-        let data = if transcode::is(content_type, JSON) {
-            transcode::heard(actor_type, action, argument).ok()?.data
+        let data = if transcode::has_content_type(content_type, JSON) {
+            transcode::to_argument(actor_type, action, argument).ok()?.data
         } else {
-            let is_protobuf = content_type.is_empty() || transcode::is(content_type, PROTOBUF);
+            let is_protobuf =
+                content_type.is_empty() || transcode::has_content_type(content_type, PROTOBUF);
             (is_protobuf && (type_url.is_empty() || type_url == name)).then(|| data.clone())?
         };
         Some(Self { name, field, data })

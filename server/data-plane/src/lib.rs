@@ -29,16 +29,16 @@ pub mod channels;
 pub mod deliveries;
 
 // Async shells that run the state machines.
-pub mod answers;
 pub mod fanout;
 pub mod forward;
+pub mod replies;
 pub mod store;
 pub mod worker;
 pub mod workers;
 
 // Authorisation and routing.
 pub mod gateway;
-pub mod look;
+pub mod inspect;
 pub mod router;
 
 // Sources of calls: gRPC services and the scheduler.

@@ -46,7 +46,7 @@ pub const DELIVERIES_TOTAL: &str = "callboard_deliveries_total";
 /// Accepted calls that were abandoned and became dead letters.
 pub const CALLS_GIVEN_UP_TOTAL: &str = "callboard_calls_given_up_total";
 /// Deliveries of channel messages to actors, by result: `done`, or `again` for a retry.
-pub const WALKED_TOTAL: &str = "callboard_channel_deliveries_total";
+pub const CHANNEL_DELIVERIES_TOTAL: &str = "callboard_channel_deliveries_total";
 /// Turns that produced a state of at least three quarters of the size limit, by `system` and `type`.
 pub const LARGE_STATES_TOTAL: &str = "callboard_large_states_total";
 /// Host sessions.
@@ -186,7 +186,7 @@ impl WorkerMetrics {
     }
 
     /// Counts an actor that was evicted before its idle timeout.
-    pub fn left_early(&self) {
+    pub fn evicted_early(&self) {
         counter!(ACTORS_LEFT_EARLY_TOTAL).increment(1);
     }
 

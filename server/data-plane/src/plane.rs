@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     budget::Budget,
-    fanout::{FanOut, Listeners, Local},
+    fanout::{FanOut, LocalDelivery, Subscribers},
     forward::{ForwardQueue, Peers},
     gateway::{Channels, Gateway},
     grpc::{
@@ -23,10 +23,10 @@ use crate::{
         dead_letters::DeadLetters,
         forward::Forwarding,
         host::{Hosts, Sessions},
-        survey::Surveyor,
+        stats_query::StatsCollector,
     },
     insight::{SampledTurn, Sampler},
-    look::Looker,
+    inspect::Inspector,
     ports::Directory,
     router::Router,
     scheduler::Scheduler,
@@ -82,7 +82,7 @@ pub struct Handle {
     /// `DeadLettersService` of `callboard.control.v1`.
     pub dead_letters: DeadLetters,
     /// `InsightService` of `callboard.control.v1`.
-    pub insight: Surveyor,
+    pub insight: StatsCollector,
     forwarding: Forwarding,
     channels: Channels,
     forwards: ForwardQueue,
@@ -109,12 +109,13 @@ impl DataPlane {
         let (workers, inboxes) = inboxes(options.workers);
         let (catalog, follow) = workers::follow(directory.view(), workers.clone());
         let peers = Peers::new(options.peers.clone(), budget.clone());
-        let (forwards, custody) =
+        let (forwards, forwarder) =
             ForwardQueue::new(node, catalog.clone(), workers.clone(), peers.clone());
         let lease = directory.lease();
-        let listeners = Listeners::new(lease.clock().clone());
-        let local = Local::new(listeners, catalog.clone(), workers.clone());
-        let (fan_out, said) = FanOut::new(node, catalog.clone(), peers.clone(), local.clone());
+        let subscribers = Subscribers::new(lease.clock().clone());
+        let local = LocalDelivery::new(subscribers, catalog.clone(), workers.clone());
+        let (fan_out, broadcasts) =
+            FanOut::new(node, catalog.clone(), peers.clone(), local.clone());
         let parts = inboxes.into_iter().enumerate().map(|(number, inbox)| WorkerParts {
             number,
             node,
@@ -125,19 +126,19 @@ impl DataPlane {
             forwards: forwards.clone(),
             lease: lease.clone(),
             directory: Arc::clone(&directory),
-            broadcasts: Arc::new(said.clone()),
+            broadcasts: Arc::new(broadcasts.clone()),
             budget: budget.clone(),
         });
         let built = parts.map(Worker::new).collect();
         let router = Router::new(node, catalog, workers.clone(), forwards.clone(), lease.clone());
-        let router = router.over(budget.clone());
-        let channels = Channels::new(router.clone(), said.clone(), local);
+        let router = router.with_budget(budget.clone());
+        let channels = Channels::new(router.clone(), broadcasts.clone(), local);
         let schedules = directory.schedules();
-        let looker = Looker::new(router.clone(), Arc::clone(&store), peers.clone());
-        let watch = looker.clone().watch_usage();
+        let inspector = Inspector::new(router.clone(), Arc::clone(&store), peers.clone());
+        let watch = inspector.clone().monitor_usage();
         let sinks = Arc::new(AtomicU64::new(1));
         let sessions = Sessions::default();
-        let insight = Surveyor::new(router.clone(), peers, sessions.clone());
+        let insight = StatsCollector::new(router.clone(), peers, sessions.clone());
         let announce = sessions.clone().announce_nodes(router.catalog_reader());
         let reader = |jobs| {
             let (store, budget) = (Arc::clone(&store), budget.clone());
@@ -145,19 +146,24 @@ impl DataPlane {
         };
         let scheduler =
             Scheduler::new(router.clone(), lease, Arc::clone(&schedules), Arc::clone(&store));
-        let told = (options.host_ping, options.version);
-        let hosts = Hosts::new(router.clone(), directory, sessions.clone(), told);
+        let host_options = (options.host_ping, options.version);
+        let hosts = Hosts::new(router.clone(), directory, sessions.clone(), host_options);
         let review = hosts.clone().review_schemas();
-        let (here, said_here) = (insight.clone(), channels.clone());
-        let forwarding =
-            Forwarding::new(router.clone(), looker.clone(), here, said_here, Arc::clone(&sinks));
+        let (here, local_channels) = (insight.clone(), channels.clone());
+        let forwarding = Forwarding::new(
+            router.clone(),
+            inspector.clone(),
+            here,
+            local_channels,
+            Arc::clone(&sinks),
+        );
         Self {
             workers: built,
             store_tasks: vec![
                 Box::pin(writer(workers.clone()).run()),
                 Box::pin(reader(read_jobs).run()),
                 Box::pin(reader(chore_jobs).run()),
-                Box::pin(custody.run()),
+                Box::pin(forwarder.run()),
                 Box::pin(fan_out.run()),
                 Box::pin(scheduler.run()),
             ],
@@ -166,14 +172,14 @@ impl DataPlane {
                 gateway: Gateway::new(
                     router.clone(),
                     Arc::clone(&store),
-                    looker.clone(),
+                    inspector.clone(),
                     Arc::clone(&schedules),
                     channels.clone(),
                     sinks,
                 ),
                 hosts,
-                dead_letters: DeadLetters::new(router.clone(), Arc::clone(&store), said),
-                actors: Actors::new(router.clone(), store, looker, insight.clone()),
+                dead_letters: DeadLetters::new(router.clone(), Arc::clone(&store), broadcasts),
+                actors: Actors::new(router.clone(), store, inspector, insight.clone()),
                 forwarding,
                 insight,
                 channels,
@@ -257,14 +263,14 @@ impl Handle {
     /// Returns the cluster-wide usage of the systems that have a quota, as far as it is known. Schedules are not
     /// included.
     pub async fn usage(&self) -> HashMap<Arc<str>, Amounts> {
-        self.forwarding.looker().usage().await
+        self.forwarding.inspector().usage().await
     }
 
     /// Rejects new calls, notifies the hosts, and waits until pending calls have completed and states are saved or
     /// `timeout` expires. Then ends the host sessions. Returns true if everything completed in time.
-    pub async fn drain(&self, patience: Duration) -> bool {
+    pub async fn drain(&self, timeout: Duration) -> bool {
         self.gateway.close();
-        self.sessions.announce_draining(patience);
+        self.sessions.announce_draining(timeout);
         let workers = self.router.workers();
         let mut done = Vec::new();
         for worker in 0..workers.count() {
@@ -282,14 +288,14 @@ impl Handle {
         let all = async {
             // Streaming calls may run until their deadline at their reader's pace, so they are cut off after a grace
             // period.
-            let grace = Duration::from_millis(limits::STREAMING_DRAIN_MS).min(patience / 2);
+            let grace = Duration::from_millis(limits::STREAMING_DRAIN_MS).min(timeout / 2);
             let mut all = std::pin::pin!(all);
             if tokio::time::timeout(grace, &mut all).await.is_err() {
                 self.router.cut_off_readers().await;
                 all.await;
             }
         };
-        let in_time = tokio::time::timeout(patience, all).await.is_ok();
+        let in_time = tokio::time::timeout(timeout, all).await.is_ok();
         self.sessions.close_all();
         in_time
     }

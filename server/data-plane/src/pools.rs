@@ -20,12 +20,12 @@ pub struct Pool {
     /// Calls per instance.
     calls: Box<[AtomicU32]>,
     /// The round-robin position for asynchronous calls, whose permits may be released before they have run.
-    turn: AtomicU32,
+    round_robin: AtomicU32,
 }
 
 /// A permit that counts a call against a pool instance until it is dropped.
 #[derive(Debug)]
-pub struct Seat {
+pub struct PoolPermit {
     pool: Arc<Pool>,
     number: u32,
     /// True if another instance has already rejected the call.
@@ -34,7 +34,7 @@ pub struct Seat {
 
 /// The criteria for choosing an instance.
 #[derive(Clone, Copy, Debug)]
-pub struct Wish<'a> {
+pub struct PoolRequest<'a> {
     /// The node that chooses.
     pub node: NodeId,
     /// True if the caller waits only for acceptance.
@@ -46,15 +46,15 @@ pub struct Wish<'a> {
 impl Pool {
     pub(crate) fn new(instances: usize) -> Arc<Self> {
         let calls = (0..instances).map(|_| AtomicU32::new(0)).collect();
-        Arc::new(Self { calls, turn: AtomicU32::new(0) })
+        Arc::new(Self { calls, round_robin: AtomicU32::new(0) })
     }
 
     /// Acquires a permit for an instance.
-    pub(crate) fn take(self: &Arc<Self>, number: u32) -> Seat {
+    pub(crate) fn acquire(self: &Arc<Self>, number: u32) -> PoolPermit {
         if let Some(calls) = self.calls.get(number as usize) {
             calls.fetch_add(1, Ordering::Relaxed);
         }
-        Seat { pool: Arc::clone(self), number, moved: false }
+        PoolPermit { pool: Arc::clone(self), number, moved: false }
     }
 
     /// Chooses the best instance that is not barred. It prefers, in order, instances that have an owner, that have
@@ -62,12 +62,12 @@ impl Pool {
     pub(crate) fn choose(
         &self,
         owners: &[ShardOwner],
-        wish: Wish<'_>,
+        wish: PoolRequest<'_>,
         barred: impl Fn(u32) -> bool,
     ) -> Option<u32> {
         let count = u32::try_from(owners.len().min(self.calls.len())).ok()?;
         let start = match wish.asynchronous {
-            true => self.turn.fetch_add(1, Ordering::Relaxed) % count.max(1),
+            true => self.round_robin.fetch_add(1, Ordering::Relaxed) % count.max(1),
             false => 0,
         };
         let mut best = None;
@@ -93,7 +93,7 @@ impl Pool {
     }
 }
 
-impl Drop for Seat {
+impl Drop for PoolPermit {
     fn drop(&mut self) {
         if let Some(calls) = self.pool.calls.get(self.number as usize) {
             calls.fetch_sub(1, Ordering::Relaxed);
@@ -101,7 +101,7 @@ impl Drop for Seat {
     }
 }
 
-impl Seat {
+impl PoolPermit {
     /// Returns the instance's number, which is also its shard.
     #[must_use]
     pub fn number(&self) -> u32 {
@@ -127,32 +127,32 @@ mod tests {
         nodes.iter().map(|node| ShardOwner::new(NodeId(*node), Epoch(1))).collect()
     }
 
-    fn wish(asynchronous: bool) -> Wish<'static> {
-        Wish { node: HERE, asynchronous, chain: &[] }
+    fn request(asynchronous: bool) -> PoolRequest<'static> {
+        PoolRequest { node: HERE, asynchronous, chain: &[] }
     }
 
     /// Acquires and holds `count` permits, one at a time.
-    fn fill(pool: &Arc<Pool>, owners: &[ShardOwner], count: usize) -> (Vec<u32>, Vec<Seat>) {
-        let mut seats = Vec::new();
+    fn fill(pool: &Arc<Pool>, owners: &[ShardOwner], count: usize) -> (Vec<u32>, Vec<PoolPermit>) {
+        let mut permits = Vec::new();
         for _ in 0..count {
-            let number = pool.choose(owners, wish(false), |_| false).expect("there is one");
-            seats.push(pool.take(number));
+            let number = pool.choose(owners, request(false), |_| false).expect("there is one");
+            permits.push(pool.acquire(number));
         }
-        (seats.iter().map(Seat::number).collect(), seats)
+        (permits.iter().map(PoolPermit::number).collect(), permits)
     }
 
     #[test]
     fn idle_instances_come_first_those_of_this_node_before_others_and_low_before_high() {
         let owners = owners(&[2, 1, 2, 1]);
         let pool = Pool::new(4);
-        let (numbers, mut seats) = fill(&pool, &owners, 5);
+        let (numbers, mut permits) = fill(&pool, &owners, 5);
         assert_eq!(numbers, [1, 3, 0, 2, 1]);
-        seats.remove(2);
+        permits.remove(2);
         assert_eq!(fill(&pool, &owners, 1).0, [0], "a permit is released when its call completes");
     }
 
     #[test]
-    fn an_instance_that_nobody_serves_is_chosen_only_if_there_is_no_other() {
+    fn instance_without_an_owner_is_chosen_last() {
         let mut owners = owners(&[0, 1, 1]);
         owners[1].moving_to = NodeId(2);
         let pool = Pool::new(3);
@@ -161,12 +161,12 @@ mod tests {
     }
 
     #[test]
-    fn calls_that_only_want_to_be_accepted_go_round() {
+    fn asynchronous_calls_are_spread_round_robin() {
         let owners = owners(&[1, 2, 2]);
         let pool = Pool::new(3);
-        let next = || pool.choose(&owners, wish(true), |_| false);
+        let next = || pool.choose(&owners, request(true), |_| false);
         assert_eq!([next(), next(), next(), next()], [Some(0), Some(1), Some(2), Some(0)]);
-        let _busy = pool.take(1);
-        assert_eq!(pool.choose(&owners, wish(true), |_| false), Some(2));
+        let _busy = pool.acquire(1);
+        assert_eq!(pool.choose(&owners, request(true), |_| false), Some(2));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_types::{
-    CallError, ClusterView, DueCursor, Epoch, Lease, Millis, Occurrence, OccurrenceEnd, ShardId,
+    CallError, ClusterView, DueCursor, Epoch, Lease, Millis, Occurrence, OccurrenceResult, ShardId,
     TypeDefinition, evolution::TypeGroup,
 };
 use tokio::sync::watch;
@@ -47,7 +47,10 @@ pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
     /// Fails like [`register_types`](Self::register_types). Also returns `DescriptorChanged` if a history was built
     /// from an outdated cluster view.
     async fn evolve_types(&self, _system: &str, _groups: Vec<TypeGroup>) -> Result<u64, CallError> {
-        Err(CallError::new(callboard_types::ErrorKind::Internal, "this node does not support schema histories"))
+        Err(CallError::new(
+            callboard_types::ErrorKind::Internal,
+            "this node does not support schema histories",
+        ))
     }
 
     /// Reports whether this node has hosts for the types, which are given as (system, type).
@@ -78,7 +81,7 @@ pub trait Schedules: std::fmt::Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns a retryable error while the control plane has no leader.
-    async fn ended(&self, ends: Vec<OccurrenceEnd>) -> Result<(), CallError>;
+    async fn ended(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError>;
 
     /// Creates a one-shot schedule for a delayed call and returns its name. The name is derived from the request id, so
     /// a retry does not create a second schedule. The schedule is deleted once it has fired.
@@ -115,7 +118,7 @@ impl Schedules for NoSchedules {
         None
     }
 
-    async fn ended(&self, _: Vec<OccurrenceEnd>) -> Result<(), CallError> {
+    async fn ended(&self, _: Vec<OccurrenceResult>) -> Result<(), CallError> {
         Ok(())
     }
 

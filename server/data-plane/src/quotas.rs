@@ -8,7 +8,7 @@
 //! Nodes exchange their usage once a second. Each node admits as much as the others leave unused, and at least an equal
 //! share of the quota.
 
-mod pace;
+mod rate_limit;
 
 use std::{
     collections::HashMap,
@@ -24,7 +24,7 @@ use callboard_types::{
 };
 use metrics::counter;
 
-use pace::{Pace, SECOND};
+use rate_limit::{RateLimit, SECOND};
 
 /// Requests and deliveries that exceeded a quota, by `limit`.
 pub const REFUSALS_TOTAL: &str = "callboard_quota_refusals_total";
@@ -34,13 +34,13 @@ pub const REFUSALS_TOTAL: &str = "callboard_quota_refusals_total";
 pub struct Usage {
     system: Arc<str>,
     /// This node's share of the quota, or `None` if the system has no quota.
-    part: ArcSwapOption<Part>,
+    part: ArcSwapOption<NodeShare>,
     /// The rate limiter's state: the time up to which admitted calls have used the rate. See [`RateLimit`].
     filled: AtomicU64,
     /// The retry time that was given to the last rejected caller.
-    turn: AtomicU64,
+    next_retry: AtomicU64,
     /// The number of calls admitted since the quota was set.
-    came: AtomicU64,
+    admitted: AtomicU64,
     /// The call count at the last sample, and the number of calls in the second before it.
     seen: AtomicU64,
     per_second: AtomicU64,
@@ -61,19 +61,19 @@ pub struct Usage {
 
 /// This node's share of a quota.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Part {
+struct NodeShare {
     /// The whole quota.
     limits: Amounts,
     /// The number of nodes that share the quota.
     nodes: u64,
     /// The usage on the other nodes, if they have reported it.
     others: Option<Amounts>,
-    pace: Pace,
+    pace: RateLimit,
 }
 
 /// The kind of resource that a [`Permit`] counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Counted {
+enum PermitKind {
     Call,
     Stream,
 }
@@ -82,7 +82,7 @@ enum Counted {
 #[derive(Debug)]
 pub struct Permit {
     of: Arc<Usage>,
-    counted: Counted,
+    counted: PermitKind,
 }
 
 /// The permits of one stream, which counts against every system that it calls.
@@ -90,7 +90,7 @@ pub struct Permit {
 pub struct StreamPermits(Vec<Permit>);
 
 /// The quota usage on other nodes, by system. A missing system has no usage.
-pub type Elsewhere = HashMap<String, Amounts>;
+pub type RemoteUsage = HashMap<String, Amounts>;
 
 /// The usage of every system.
 #[derive(Clone, Debug, Default)]
@@ -109,8 +109,8 @@ impl Usage {
             system: Arc::clone(system),
             part: ArcSwapOption::empty(),
             filled: AtomicU64::new(0),
-            turn: AtomicU64::new(0),
-            came: AtomicU64::new(0),
+            next_retry: AtomicU64::new(0),
+            admitted: AtomicU64::new(0),
             seen: AtomicU64::new(0),
             per_second: AtomicU64::new(0),
             running: AtomicU64::new(0),
@@ -125,10 +125,10 @@ impl Usage {
     }
 
     /// Sets the quota and the number of nodes that share it.
-    fn agree(&self, limits: Option<&Amounts>, nodes: u64) {
+    fn set_quota(&self, limits: Option<&Amounts>, nodes: u64) {
         let known = self.part.load();
         let others = known.as_deref().and_then(|part| part.others);
-        let part = limits.map(|limits| Part::of(*limits, nodes, others));
+        let part = limits.map(|limits| NodeShare::of(*limits, nodes, others));
         if known.as_deref() == part.as_ref() {
             return;
         }
@@ -141,7 +141,7 @@ impl Usage {
     /// Sets the usage on the other nodes, or `None` if it is unknown.
     pub(crate) fn set_others(&self, others: Option<Amounts>) {
         self.part.rcu(|part| {
-            part.as_deref().map(|part| Arc::new(Part::of(part.limits, part.nodes, others)))
+            part.as_deref().map(|part| Arc::new(NodeShare::of(part.limits, part.nodes, others)))
         });
     }
 
@@ -149,10 +149,10 @@ impl Usage {
     ///
     /// # Errors
     /// Returns `SystemOverQuota` with a retry delay.
-    pub fn let_in(self: &Arc<Self>, now: Tick) -> Result<Option<Permit>, CallError> {
+    pub fn admit(self: &Arc<Self>, now: Tick) -> Result<Option<Permit>, CallError> {
         let part = self.part.load();
         let Some(part) = part.as_deref() else { return Ok(None) };
-        let permit = self.enter(part, Counted::Call)?;
+        let permit = self.enter(part, PermitKind::Call)?;
         self.take(part, now, SECOND)?;
         Ok(Some(permit))
     }
@@ -161,7 +161,7 @@ impl Usage {
     ///
     /// # Errors
     /// Returns `SystemOverQuota`, after which the call must be retried.
-    pub fn take_up(&self, now: Tick) -> Result<(), CallError> {
+    pub fn admit_accepted(&self, now: Tick) -> Result<(), CallError> {
         let part = self.part.load();
         part.as_deref().map_or(Ok(()), |part| self.take(part, now, 2 * SECOND))
     }
@@ -170,37 +170,37 @@ impl Usage {
     /// other calls.
     pub fn charge(&self, now: Tick) {
         if let Some(part) = self.part.load().as_deref() {
-            self.came.fetch_add(1, Relaxed);
+            self.admitted.fetch_add(1, Relaxed);
             let now = nanos(now);
             let charge = |filled| Some(part.pace.charge(filled, now));
             let _always = self.filled.fetch_update(Relaxed, Relaxed, charge);
         }
     }
 
-    fn take(&self, part: &Part, now: Tick, ahead: u64) -> Result<(), CallError> {
+    fn take(&self, part: &NodeShare, now: Tick, ahead: u64) -> Result<(), CallError> {
         let now = nanos(now);
         let take = |filled| part.pace.take(filled, now, ahead).ok();
         if let Err(filled) = self.filled.fetch_update(Relaxed, Relaxed, take) {
             let wait = part.pace.take(filled, now, ahead).err().unwrap_or_default();
-            let line_up = |turn| Some(part.pace.line_up(turn, now + wait));
-            let turn = self.turn.fetch_update(Relaxed, Relaxed, line_up).unwrap_or_default();
+            let line_up = |turn| Some(part.pace.next_retry(turn, now + wait));
+            let turn = self.next_retry.fetch_update(Relaxed, Relaxed, line_up).unwrap_or_default();
             let wait_ms =
-                part.pace.line_up(turn, now + wait).saturating_sub(now).div_ceil(1_000_000);
+                part.pace.next_retry(turn, now + wait).saturating_sub(now).div_ceil(1_000_000);
             let limit = part.limits.calls_per_second.unwrap_or_default();
             let wait_ms = u32::try_from(wait_ms).unwrap_or(u32::MAX);
             return Err(self.refusal("calls_per_second", limit, wait_ms));
         }
-        self.came.fetch_add(1, Relaxed);
+        self.admitted.fetch_add(1, Relaxed);
         Ok(())
     }
 
-    fn enter(self: &Arc<Self>, part: &Part, counted: Counted) -> Result<Permit, CallError> {
+    fn enter(self: &Arc<Self>, part: &NodeShare, counted: PermitKind) -> Result<Permit, CallError> {
         let (limit, others, name) = match counted {
-            Counted::Call => {
+            PermitKind::Call => {
                 let others = part.others.and_then(|others| others.concurrent_calls);
                 (part.limits.concurrent_calls, others, "concurrent_calls")
             }
-            Counted::Stream => {
+            PermitKind::Stream => {
                 let others = part.others.and_then(|others| others.streams);
                 (part.limits.streams, others, "streams")
             }
@@ -277,15 +277,15 @@ impl Usage {
     }
 
     /// Updates the calls-per-second figure. Call it once a second.
-    pub(crate) fn look(&self) {
-        let came = self.came.load(Relaxed);
+    pub(crate) fn sample_rate(&self) {
+        let came = self.admitted.load(Relaxed);
         let before = self.seen.swap(came, Relaxed);
         self.per_second.store(came.saturating_sub(before), Relaxed);
     }
 
     /// Returns the system's usage of this node, and its stored usage if that is limited.
     #[must_use]
-    pub fn shown(&self) -> Amounts {
+    pub fn current(&self) -> Amounts {
         let is_counted = self.limits_stored() && self.counted.load(Relaxed);
         Amounts {
             calls_per_second: Some(self.per_second.load(Relaxed)),
@@ -305,11 +305,11 @@ fn nanos(now: Tick) -> u64 {
 
 // === impl NodeShare ===
 
-impl Part {
+impl NodeShare {
     fn of(limits: Amounts, nodes: u64, others: Option<Amounts>) -> Self {
         let nodes = nodes.max(1);
         let others_take = others.and_then(|others| others.calls_per_second);
-        let pace = Pace::of(limits.calls_per_second, others_take, nodes);
+        let pace = RateLimit::of(limits.calls_per_second, others_take, nodes);
         Self { limits, nodes, others, pace }
     }
 
@@ -325,8 +325,8 @@ impl Part {
 impl Permit {
     fn count(&self) -> &AtomicU64 {
         match self.counted {
-            Counted::Call => &self.of.running,
-            Counted::Stream => &self.of.streams,
+            PermitKind::Call => &self.of.running,
+            PermitKind::Stream => &self.of.streams,
         }
     }
 }
@@ -348,7 +348,7 @@ impl StreamPermits {
         let part = usage.part.load();
         let Some(part) = part.as_deref() else { return Ok(()) };
         if !self.0.iter().any(|permit| Arc::ptr_eq(&permit.of, usage)) {
-            self.0.push(usage.enter(part, Counted::Stream)?);
+            self.0.push(usage.enter(part, PermitKind::Stream)?);
         }
         Ok(())
     }
@@ -369,7 +369,7 @@ impl Systems {
         let by_name = view.systems.iter().map(|name| {
             let known = previous.of(name).cloned();
             let usage = known.unwrap_or_else(|| Arc::new(Usage::new(name)));
-            usage.agree(view.quotas.get(name), nodes);
+            usage.set_quota(view.quotas.get(name), nodes);
             (Arc::clone(name), usage)
         });
         let by_name = Arc::new(by_name.collect());
@@ -385,8 +385,8 @@ impl Systems {
     ///
     /// # Errors
     /// Fails like [`Usage::admit`].
-    pub fn let_in(&self, system: &str, now: Tick) -> Result<Option<Permit>, CallError> {
-        self.of(system).map_or(Ok(None), |usage| usage.let_in(now))
+    pub fn admit(&self, system: &str, now: Tick) -> Result<Option<Permit>, CallError> {
+        self.of(system).map_or(Ok(None), |usage| usage.admit(now))
     }
 
     /// Returns the usage of a system.

@@ -3,7 +3,7 @@
 use std::{collections::HashSet, sync::Arc};
 
 use callboard_proto::types::v1 as pb;
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{
     ActorId, CallError, Caller, ClusterClock, ErrorKind, Kind, Lease, NodeId, ShardOwner, Target,
     Tick, actor_id::check_key, shard::key_hash,
@@ -16,7 +16,7 @@ use crate::{
     catalog::{Catalog, CatalogReader, TypeRuntime},
     convert,
     forward::ForwardQueue,
-    pools::{Seat, Wish},
+    pools::{PoolPermit, PoolRequest},
     workers::{Message, RoutedCall, Workers},
 };
 
@@ -48,12 +48,12 @@ pub struct Route {
     /// The number of the shard.
     pub shard: u32,
     /// The call's permit, if the actor is an instance of a pool.
-    pub seat: Option<Seat>,
+    pub pool_permit: Option<PoolPermit>,
 }
 
 /// The party that specifies the actor of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asks {
+pub enum Requester {
     /// A client, which may not choose a pool instance.
     Caller {
         /// True if the client waits only for acceptance.
@@ -87,7 +87,7 @@ impl Router {
 
     /// Sets the node's memory budget.
     #[must_use]
-    pub fn over(self, budget: Budget) -> Self {
+    pub fn with_budget(self, budget: Budget) -> Self {
         Self { budget, ..self }
     }
 
@@ -131,12 +131,12 @@ impl Router {
     ///
     /// # Errors
     /// Returns `PermissionDenied` or `Unauthenticated`, or `LeaseLost` if the rules may be out of date.
-    pub fn admit(&self, visitor: &Visitor, target: &Target<'_>) -> Result<(), CallError> {
-        if matches!(visitor.caller, Caller::Trusted) {
+    pub fn admit(&self, auth: &AuthContext, target: &Target<'_>) -> Result<(), CallError> {
+        if matches!(auth.caller, Caller::Trusted) {
             return Ok(());
         }
-        visitor.check_rules_current(&self.lease, Tick::now())?;
-        visitor.check(target)
+        auth.check_rules_current(&self.lease, Tick::now())?;
+        auth.check(target)
     }
 
     /// Returns the node's lease.
@@ -157,7 +157,7 @@ impl Router {
     /// Fails if a part of the name is unknown or invalid. A node without a lease may have an outdated cluster view, so
     /// it returns a retryable error instead of reporting an unknown type, which clients would not retry.
     pub fn route(&self, catalog: &Catalog, actor: pb::ActorId) -> Result<Route, CallError> {
-        self.route_for(Asks::Caller { asynchronous: false }, catalog, actor)
+        self.route_for(Requester::Caller { asynchronous: false }, catalog, actor)
     }
 
     /// Like [`route`](Self::route), but `requester` determines whether the key may name a pool instance.
@@ -166,17 +166,16 @@ impl Router {
     /// Fails like [`route`](Self::route).
     pub fn route_for(
         &self,
-        asks: Asks,
+        requester: Requester,
         catalog: &Catalog,
         actor: pb::ActorId,
     ) -> Result<Route, CallError> {
         let system = convert::system_or_default(&actor.system);
-        let actor_type = catalog
-            .require(system, &actor.r#type)
-            .map_err(|unknown| self.unless_behind(unknown))?;
+        let actor_type =
+            catalog.require(system, &actor.r#type).map_err(|unknown| self.unless_stale(unknown))?;
         if actor_type.definition.kind == Kind::Pooled {
-            let seat = self.seat(asks, actor_type, &actor.key)?;
-            return Ok(self.to(actor_type, seat.key(), Some(seat)));
+            let seat = self.acquire_pool_permit(requester, actor_type, &actor.key)?;
+            return Ok(self.route_to(actor_type, seat.key(), Some(seat)));
         }
         let named = actor_type.definition.kind == Kind::Named;
         let key = match actor.key {
@@ -193,10 +192,15 @@ impl Router {
                 ),
             ));
         }
-        Ok(self.to(actor_type, key, None))
+        Ok(self.route_to(actor_type, key, None))
     }
 
-    fn seat(&self, asks: Asks, pool: &TypeRuntime, key: &str) -> Result<Seat, CallError> {
+    fn acquire_pool_permit(
+        &self,
+        requester: Requester,
+        pool: &TypeRuntime,
+        key: &str,
+    ) -> Result<PoolPermit, CallError> {
         let none = || {
             let name = &pool.view.name;
             let text = match key {
@@ -207,21 +211,26 @@ impl Router {
             };
             CallError::new(ErrorKind::InvalidActorKey, text)
         };
-        let asynchronous = match asks {
-            Asks::Node => {
+        let asynchronous = match requester {
+            Requester::Node => {
                 let number = pool.view.instance_of(key).ok_or_else(none)?;
-                return pool.pool().map(|seats| seats.take(number)).ok_or_else(none);
+                return pool.pool().map(|instances| instances.acquire(number)).ok_or_else(none);
             }
-            Asks::Caller { asynchronous } => asynchronous,
+            Requester::Caller { asynchronous } => asynchronous,
         };
-        let wish = Wish { node: self.node, asynchronous, chain: &[] };
-        pool.seat(key, wish)?.ok_or_else(none)
+        let request = PoolRequest { node: self.node, asynchronous, chain: &[] };
+        pool.acquire_pool_permit(key, request)?.ok_or_else(none)
     }
 
     /// Builds the route to an actor whose key has been validated.
-    fn to(&self, actor_type: &Arc<TypeRuntime>, key: String, seat: Option<Seat>) -> Route {
+    fn route_to(
+        &self,
+        actor_type: &Arc<TypeRuntime>,
+        key: String,
+        seat: Option<PoolPermit>,
+    ) -> Route {
         let hash = key_hash(&key);
-        let number = seat.as_ref().map(Seat::number);
+        let number = seat.as_ref().map(PoolPermit::number);
         let shard = number.unwrap_or_else(|| actor_type.view.shard_of_hash(hash));
         let owner = actor_type.view.shards[shard as usize];
         Route {
@@ -231,7 +240,7 @@ impl Router {
             key,
             key_hash: hash,
             shard,
-            seat,
+            pool_permit: seat,
         }
     }
 
@@ -243,14 +252,14 @@ impl Router {
         if system == convert::DEFAULT_SYSTEM || catalog.view.has_system(system) {
             return Ok(());
         }
-        catalog.require(system, "").map(|_| ()).map_err(|unknown| self.unless_behind(unknown))
+        catalog.require(system, "").map(|_| ()).map_err(|unknown| self.unless_stale(unknown))
     }
 
     /// Returns the not-found error `unknown` if this node holds a lease. Otherwise returns a retryable error, because
     /// its cluster view may be outdated.
     #[must_use]
-    pub fn unless_behind(&self, unknown: CallError) -> CallError {
-        if self.lease.holds_at(Tick::now()) { unknown } else { behind() }
+    pub fn unless_stale(&self, unknown: CallError) -> CallError {
+        if self.lease.is_valid_at(Tick::now()) { unknown } else { not_synced() }
     }
 
     /// Returns the number of call queues: one per worker, plus the forwarding queue.
@@ -316,13 +325,13 @@ impl Router {
 impl Route {
     /// Combines the route with a call.
     #[must_use]
-    pub fn carry(self, call: Call) -> RoutedCall {
+    pub fn with_call(self, call: Call) -> RoutedCall {
         RoutedCall {
             actor_type: self.actor_type,
             key: self.key,
             key_hash: self.key_hash,
             shard: self.shard,
-            call: Call { seat: self.seat, ..call },
+            call: Call { pool_permit: self.pool_permit, ..call },
         }
     }
 
@@ -340,7 +349,7 @@ impl Route {
 }
 
 /// Returns the error for a node that does not have the current cluster metadata yet.
-pub(crate) fn behind() -> CallError {
+pub(crate) fn not_synced() -> CallError {
     CallError::new(
         ErrorKind::LeaseLost,
         "the node does not have the cluster time and types yet, because it has not reached a majority; the \

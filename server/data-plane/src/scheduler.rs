@@ -5,7 +5,7 @@
 //! firing, the target's next owner fires it again with the same request id. The `machine` module decides which
 //! occurrences are fired, retried and forgotten.
 
-mod letters;
+mod dead_letters;
 mod machine;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -13,18 +13,18 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use callboard_statestore::StateStore;
 use callboard_types::{
     ActorId, CallError, Durability, ErrorKind, Lease, Millis, NodeId, NodeState, Occurrence,
-    OccurrenceEnd, Tick,
+    OccurrenceResult, Tick,
 };
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
-use self::machine::{Ending, FIRINGS_MAX, Fire, Firings, Gone, Now, Place};
+use self::machine::{Assignment, AttemptResult, CompletedFiring, FIRINGS_MAX, Fire, Firings, Now};
 use crate::{
-    call::{Call, DeliveryEnd, DeliveryWaiter, Metadata, Payload, ReplyTo},
+    call::{Call, DeliveryOutcome, DeliveryWaiter, Metadata, Payload, ReplyTo},
     catalog::Catalog,
     deliveries::{
-        confirm::{self, Confirmed},
-        verdict::{self, Fate},
+        confirm::{self, Confirmation},
+        result::{self, DeliveryResult},
     },
     metrics,
     ports::Schedules,
@@ -39,24 +39,24 @@ pub const SCHEDULE_ENTRY: &str = "callboard-schedule";
 /// The number of occurrences per read. The task yields between reads.
 const PAGE: usize = 256;
 /// The maximum number of results per round of the loop.
-const ROUND_ENDS: usize = 1_024;
+const ROUND_RESULTS_MAX: usize = 1_024;
 /// The maximum number of results per report to the cluster.
-const TELL_MAX: usize = 2_048;
+const REPORT_MAX: usize = 2_048;
 /// The minimum interval between the starts of two passes, in milliseconds.
 const PASS_MS: u64 = 20;
 /// Passes use at most 1/`PASS_SHARE` of the thread's time.
 const PASS_SHARE: u64 = 10;
 /// The delay before a failed report is retried, in milliseconds.
-const TELL_AGAIN_MS: u64 = 100;
+const REPORT_RETRY_MS: u64 = 100;
 /// How long after its due time an occurrence waits for an unknown type or system, in milliseconds. This node's cluster
 /// view may lag.
-const UNKNOWN_PATIENCE: i64 = 10_000;
+const UNKNOWN_TYPE_TIMEOUT_MS: i64 = 10_000;
 /// The maximum sleep before a future occurrence, in milliseconds. It is short because the wall clock may jump.
 const SLEEP_MAX_MS: u64 = 500;
 /// The maximum number of deliveries per confirmation call.
 const CONFIRM_MAX: usize = 256;
 
-type Told = (Vec<OccurrenceEnd>, Result<(), CallError>);
+type ReportResult = (Vec<OccurrenceResult>, Result<(), CallError>);
 
 /// The firing loop of one node.
 pub struct Scheduler {
@@ -65,12 +65,12 @@ pub struct Scheduler {
     schedules: Arc<dyn Schedules>,
     store: Arc<dyn StateStore>,
     firings: Firings,
-    waiters: mpsc::Sender<DeliveryEnd>,
-    ends: mpsc::Receiver<DeliveryEnd>,
-    tell_after: Tick,
+    waiters: mpsc::Sender<DeliveryOutcome>,
+    ends: mpsc::Receiver<DeliveryOutcome>,
+    report_after: Tick,
     pass_after: Tick,
     /// The time of the last check for due occurrences.
-    looked_at: Millis,
+    checked_at: Millis,
 }
 
 impl std::fmt::Debug for Scheduler {
@@ -98,9 +98,9 @@ impl Scheduler {
             firings: Firings::default(),
             waiters,
             ends,
-            tell_after: Tick::default(),
+            report_after: Tick::default(),
             pass_after: Tick::default(),
-            looked_at: Millis::default(),
+            checked_at: Millis::default(),
         }
     }
 
@@ -109,63 +109,69 @@ impl Scheduler {
         let mut changed = self.schedules.changed();
         let mut catalog = self.router.catalog_reader();
         let mut followed = true;
-        let mut telling: Option<BoxFuture<'static, Told>> = None;
-        let mut round = Vec::with_capacity(ROUND_ENDS);
-        self.firings.look_again();
+        let mut reporting: Option<BoxFuture<'static, ReportResult>> = None;
+        let mut round = Vec::with_capacity(ROUND_RESULTS_MAX);
+        self.firings.request_pass();
         loop {
-            let sleep = tokio::time::sleep(self.sleep(telling.is_some()));
-            let told = async {
-                match telling.as_mut() {
-                    Some(telling) => telling.await,
+            let sleep = tokio::time::sleep(self.sleep(reporting.is_some()));
+            let reported = async {
+                match reporting.as_mut() {
+                    Some(reporting) => reporting.await,
                     None => std::future::pending().await,
                 }
             };
             tokio::select! {
-                _ = self.ends.recv_many(&mut round, ROUND_ENDS) => {}
-                told = told => {
-                    telling = None;
-                    self.on_told(told).await;
+                _ = self.ends.recv_many(&mut round, ROUND_RESULTS_MAX) => {}
+                reported = reported => {
+                    reporting = None;
+                    self.on_reported(reported).await;
                 }
                 news = changed.changed(), if followed => {
                     followed = news.is_ok();
-                    self.firings.look_again();
+                    self.firings.request_pass();
                 }
-                () = catalog.changed() => self.firings.look_again(),
+                () = catalog.changed() => self.firings.request_pass(),
                 () = sleep => {}
             }
             let now = self.now();
-            for DeliveryEnd { ticket, outcome } in round.drain(..) {
-                let ending = match verdict::of(&outcome) {
-                    Fate::Again => Ending::Again,
-                    Fate::ByPolicy(policy) => Ending::Failed(policy, outcome.err()),
-                    Fate::AgainForAWhile => Ending::Unknown(outcome.err()),
-                    Fate::Delivered | Fate::Dead => Ending::Over(outcome.err()),
+            for DeliveryOutcome { ticket, outcome } in round.drain(..) {
+                let ending = match result::classify(&outcome) {
+                    DeliveryResult::Again => AttemptResult::Again,
+                    DeliveryResult::ByPolicy(policy) => {
+                        AttemptResult::Failed(policy, outcome.err())
+                    }
+                    DeliveryResult::AgainUntilTimeout => AttemptResult::Unknown(outcome.err()),
+                    DeliveryResult::Delivered | DeliveryResult::Dead => {
+                        AttemptResult::Completed(outcome.err())
+                    }
                 };
                 metrics::schedule_answered(match &ending {
-                    Ending::Again | Ending::Unknown(_) | Ending::Failed(..) => "again",
-                    Ending::Over(None) => "ok",
-                    Ending::Over(Some(_)) => "error",
+                    AttemptResult::Again
+                    | AttemptResult::Unknown(_)
+                    | AttemptResult::Failed(..) => "again",
+                    AttemptResult::Completed(None) => "ok",
+                    AttemptResult::Completed(Some(_)) => "error",
                 });
-                self.firings.answered(now, ticket, ending, spread(ticket));
+                self.firings.on_result(now, ticket, ending, jitter(ticket));
             }
             self.fire().await;
-            telling = telling.or_else(|| self.tell());
+            reporting = reporting.or_else(|| self.report_results());
         }
     }
 
     /// Returns how long the loop can sleep if no event arrives.
-    fn sleep(&self, is_telling: bool) -> Duration {
+    fn sleep(&self, is_reporting: bool) -> Duration {
         let now = self.now();
         let mut wake = Tick::NEVER;
         if self.firings.is_stale() {
             wake = wake.min(self.pass_after);
         }
-        if !is_telling && self.firings.has_ends() {
-            wake = wake.min(self.tell_after);
+        if !is_reporting && self.firings.has_results() {
+            wake = wake.min(self.report_after);
         }
         wake = wake.min(self.firings.next_pause().max(self.pass_after));
         // Start from the last check, because nothing else wakes the loop for occurrences that became due since then.
-        if let Some(due) = self.schedules.next_due(self.looked_at.min(now.wall)) {
+        if let Some(due) = self.schedules.next_due(self.checked_at.min(now.wall)) {
             let millis = u64::try_from(due.0.saturating_sub(now.wall.0)).unwrap_or(0);
             wake = wake.min(now.tick.plus_millis(millis.min(SLEEP_MAX_MS)));
         }
@@ -182,11 +188,11 @@ impl Scheduler {
     /// Fires the due occurrences, up to the in-flight limit.
     async fn fire(&mut self) {
         let began = self.now();
-        self.looked_at = began.wall;
+        self.checked_at = began.wall;
         let catalog = self.router.catalog_reader().load_full();
-        if !self.lease.holds_for(began.tick, catalog.view.version) {
+        if !self.lease.is_valid_for(began.tick, catalog.view.version) {
             // Other nodes may own the targets by now. A new pass finds the missed occurrences once the lease is back.
-            self.firings.look_again();
+            self.firings.request_pass();
             self.pass_after = began.tick.plus_millis(PASS_MS);
             return;
         }
@@ -203,9 +209,10 @@ impl Scheduler {
             }
             let page = self.schedules.due(after, now.wall, most);
             let last = page.len() < most;
-            let (node, speaks) = (self.router.node(), speaks(&catalog, self.router.node()));
-            let place = |one: &Occurrence| place(&catalog, node, speaks, now.wall, one);
-            let fires = self.firings.walk(now, page, last, place);
+            let (node, speaks) =
+                (self.router.node(), reports_failures(&catalog, self.router.node()));
+            let place = |one: &Occurrence| assignment(&catalog, node, speaks, now.wall, one);
+            let fires = self.firings.on_page(now, page, last, place);
             if !fires.is_empty() {
                 self.send(&catalog, fires, now).await;
             }
@@ -230,7 +237,7 @@ impl Scheduler {
             let waiter = DeliveryWaiter::new(self.waiters.clone(), ticket);
             let mut call = call(occurrence, created_at, ReplyTo::Delivery(waiter));
             call.tries = tries;
-            match fitted(catalog, &target, call) {
+            match convert_argument(catalog, &target, call) {
                 Ok(call) => self.route(catalog, &target, call, &mut queues),
                 Err(refused) => refuse(refused.0, refused.1),
             }
@@ -246,7 +253,7 @@ impl Scheduler {
         call: Call,
         queues: &mut [Vec<RoutedCall>],
     ) {
-        match aimed(self.router.node(), catalog, target, call) {
+        match route_call(self.router.node(), catalog, target, call) {
             Ok(routed) => queues[self.router.queue_for(&routed)].push(routed),
             Err(refused) => refuse(refused.0, refused.1),
         }
@@ -263,47 +270,49 @@ impl Scheduler {
     // === results ===
 
     /// Starts reporting the next batch of results to the cluster.
-    fn tell(&mut self) -> Option<BoxFuture<'static, Told>> {
-        if !self.firings.has_ends() || Tick::now() < self.tell_after {
+    fn report_results(&mut self) -> Option<BoxFuture<'static, ReportResult>> {
+        if !self.firings.has_results() || Tick::now() < self.report_after {
             return None;
         }
-        let ends = self.firings.take_ends(TELL_MAX);
-        let letters = letters::of(&*self.schedules, &ends, |end| self.firings.due_of(end));
+        let ends = self.firings.take_results(REPORT_MAX);
+        let letters =
+            dead_letters::for_results(&*self.schedules, &ends, |end| self.firings.due_of(end));
         let (schedules, store) = (Arc::clone(&self.schedules), Arc::clone(&self.store));
         Some(Box::pin(async move {
             // Insert the dead letters first, because committing a schedule's last result deletes the schedule.
-            let buried = if letters.is_empty() { Ok(()) } else { store.bury(letters).await };
-            let told = match buried {
+            let inserted =
+                if letters.is_empty() { Ok(()) } else { store.insert_dead_letters(letters).await };
+            let reported = match inserted {
                 Ok(()) => schedules.ended(ends.clone()).await,
                 Err(error) => Err(CallError::new(ErrorKind::StoreUnavailable, error.to_string())),
             };
-            (ends, told)
+            (ends, reported)
         }))
     }
 
-    async fn on_told(&mut self, (ends, told): Told) {
+    async fn on_reported(&mut self, (ends, reported): ReportResult) {
         let now = self.now();
-        match told {
+        match reported {
             Ok(()) => {
-                let gone = self.firings.agreed(now, &ends);
+                let gone = self.firings.on_committed(now, &ends);
                 self.confirm(gone, now.tick).await;
             }
             Err(error) => {
                 tracing::warn!(%error, ends = ends.len(), "failed to commit schedule results; retrying");
-                self.firings.not_agreed(ends);
-                self.tell_after = now.tick.plus_millis(TELL_AGAIN_MS);
+                self.firings.on_commit_failed(ends);
+                self.report_after = now.tick.plus_millis(REPORT_RETRY_MS);
             }
         }
     }
 
     /// Confirms completed firings to their durable targets, which can then drop the delivery markers.
-    async fn confirm(&self, gone: Vec<Gone>, now: Tick) {
+    async fn confirm(&self, gone: Vec<CompletedFiring>, now: Tick) {
         let catalog = self.router.catalog_reader().load_full();
-        let mut by_target: HashMap<ActorId, Vec<Confirmed>> = HashMap::new();
-        for Gone { target, request_id, restamped } in gone {
+        let mut by_target: HashMap<ActorId, Vec<Confirmation>> = HashMap::new();
+        for CompletedFiring { target, request_id, restamped } in gone {
             let known = catalog.type_of(&target.system, &target.actor_type);
             if known.is_some_and(|known| known.definition.durability == Durability::Durable) {
-                let confirmed = Confirmed { request_id, restamped };
+                let confirmed = Confirmation { request_id, restamped };
                 by_target.entry(target).or_default().push(confirmed);
             }
         }
@@ -320,28 +329,35 @@ impl Scheduler {
 }
 
 /// Derives a pseudo-random number from a ticket, for retry jitter.
-fn spread(ticket: u64) -> u64 {
+fn jitter(ticket: u64) -> u64 {
     ticket.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 
 /// Returns true if this node reports the failure of occurrences that no node can fire. Only the live node with the
 /// lowest id does.
-fn speaks(catalog: &Catalog, node: NodeId) -> bool {
+fn reports_failures(catalog: &Catalog, node: NodeId) -> bool {
     let up = catalog.view.nodes.iter().filter(|one| one.state == NodeState::Up);
     up.map(|one| one.id).min() == Some(node)
 }
 
 /// Decides whether this node fires an occurrence. A pool has no single owner, so each of its schedules is assigned to
 /// the owner of one instance.
-fn place(catalog: &Catalog, node: NodeId, speaks: bool, wall: Millis, one: &Occurrence) -> Place {
-    let hopeless = |error| if speaks { Place::Hopeless(error) } else { Place::NotMine };
+fn assignment(
+    catalog: &Catalog,
+    node: NodeId,
+    speaks: bool,
+    wall: Millis,
+    one: &Occurrence,
+) -> Assignment {
+    let hopeless = |error| if speaks { Assignment::Unfireable(error) } else { Assignment::NotMine };
     let actor_type = match catalog.require(&one.target.system, &one.target.actor_type) {
         Ok(found) => found,
-        Err(_) if wall <= one.at.due.plus(UNKNOWN_PATIENCE) => return Place::Unknown,
+        Err(_) if wall <= one.at.due.plus(UNKNOWN_TYPE_TIMEOUT_MS) => return Assignment::Unknown,
         Err(error) => return hopeless(error),
     };
     if one.action.starts_with('$') {
-        let text = "actions that begin with $ are reserved for Callboard; the occurrence was not fired";
+        let text =
+            "actions that begin with $ are reserved for Callboard; the occurrence was not fired";
         return hopeless(CallError::new(ErrorKind::InvalidArgument, text));
     }
     let view = &actor_type.view;
@@ -351,8 +367,8 @@ fn place(catalog: &Catalog, node: NodeId, speaks: bool, wall: Millis, one: &Occu
     };
     let owner = usize::try_from(shard).ok().and_then(|shard| view.shards.get(shard));
     match owner {
-        Some(owner) if owner.node == node && !owner.is_moving() => Place::Mine,
-        _ => Place::NotMine,
+        Some(owner) if owner.node == node && !owner.is_moving() => Assignment::Mine,
+        _ => Assignment::NotMine,
     }
 }
 
@@ -374,7 +390,7 @@ fn call(occurrence: Occurrence, created_at: Millis, reply_to: ReplyTo) -> Call {
 }
 
 /// Routes a call to its actor.
-fn aimed(
+fn route_call(
     node: NodeId,
     catalog: &Catalog,
     target: &ActorId,
@@ -386,11 +402,11 @@ fn aimed(
     };
     // A pool chooses the instance, regardless of the schedule's key.
     let key = if actor_type.pool().is_some() { "" } else { &*target.key };
-    RoutedCall::aim(node, actor_type, key, call)
+    RoutedCall::route(node, actor_type, key, call)
 }
 
 /// Converts a call's JSON argument into the request message of the target's action.
-fn fitted(
+fn convert_argument(
     catalog: &Catalog,
     target: &ActorId,
     mut call: Call,
@@ -398,8 +414,8 @@ fn fitted(
     let Some(actor_type) = catalog.type_of(&target.system, &target.actor_type) else {
         return Ok(call);
     };
-    if transcode::is(&call.argument.content_type, transcode::JSON) {
-        match transcode::heard(actor_type, &call.action, &call.argument) {
+    if transcode::has_content_type(&call.argument.content_type, transcode::JSON) {
+        match transcode::to_argument(actor_type, &call.action, &call.argument) {
             Ok(argument) => call.argument = argument,
             Err(error) => return Err(Box::new((call, error))),
         }

@@ -9,12 +9,12 @@ mod writer;
 use callboard_statestore::Error;
 use callboard_types::{CallError, ErrorKind};
 
-pub use reader::{InboxRead, OutboxRead, ReadJob, ReadQueue, Reader, WalkRead};
+pub use reader::{InboxRead, OutboxRead, ReadJob, ReadQueue, Reader, ScanRead};
 pub use writer::{WriteJob, WriteQueue, Writer};
 
 /// Converts a failed store read into an error for the caller.
 #[must_use]
-pub fn not_read(error: &Error) -> CallError {
+pub fn read_error(error: &Error) -> CallError {
     match error {
         Error::Rejected(_) => CallError::new(ErrorKind::Internal, error.to_string()),
         _ => CallError::new(ErrorKind::StoreUnavailable, format!("{error}. Retry the read")),

@@ -20,7 +20,7 @@ pub const PROTOBUF: &str = "application/protobuf";
 
 /// Returns true if a content type is `kind`, ignoring its parameters. States carry their version in a parameter.
 #[must_use]
-pub fn is(content_type: &str, kind: &str) -> bool {
+pub fn has_content_type(content_type: &str, kind: &str) -> bool {
     let named = content_type.split(';').next().unwrap_or_default();
     named.trim().eq_ignore_ascii_case(kind)
 }
@@ -83,9 +83,9 @@ pub fn text(actor_type: &TypeRuntime, payload: &Payload) -> Result<Option<String
     if content_type.is_empty() {
         return Ok(Some("null".to_owned()));
     }
-    let text = if is(content_type, JSON) {
+    let text = if has_content_type(content_type, JSON) {
         payload.data.to_vec()
-    } else if is(content_type, PROTOBUF)
+    } else if has_content_type(content_type, PROTOBUF)
         && let Ok(descriptor) = message(actor_type, &payload.type_url)
     {
         message_text(&decoded(descriptor, payload)?)?
@@ -172,8 +172,8 @@ pub fn valid_text(payload: &Payload) -> Option<String> {
 }
 
 fn read(payload: &Payload) -> Option<(&str, Json)> {
-    let text =
-        is(&payload.content_type, JSON).then(|| std::str::from_utf8(&payload.data).ok())??;
+    let text = has_content_type(&payload.content_type, JSON)
+        .then(|| std::str::from_utf8(&payload.data).ok())??;
     Some((text, Json::parse(text).ok()?))
 }
 
@@ -181,16 +181,20 @@ fn read(payload: &Payload) -> Option<(&str, Json)> {
 ///
 /// # Errors
 /// Returns `InvalidArgument` if the payload does not match the action.
-pub fn heard(actor_type: &TypeRuntime, action: &str, said: &Payload) -> Result<Payload, CallError> {
+pub fn to_argument(
+    actor_type: &TypeRuntime,
+    action: &str,
+    payload: &Payload,
+) -> Result<Payload, CallError> {
     match actor_type.input_type(action) {
-        Some(input) if is(&said.content_type, JSON) => {
+        Some(input) if has_content_type(&payload.content_type, JSON) => {
             let text =
-                std::str::from_utf8(&said.data).map_err(|error| invalid(error.to_string()))?;
+                std::str::from_utf8(&payload.data).map_err(|error| invalid(error.to_string()))?;
             Ok(encoded(&message_from_text(&message(actor_type, input)?, text)?))
         }
         _ => {
-            check(actor_type, action, said)?;
-            Ok(said.clone())
+            check(actor_type, action, payload)?;
+            Ok(payload.clone())
         }
     }
 }
@@ -221,7 +225,7 @@ pub fn check(actor_type: &TypeRuntime, action: &str, payload: &Payload) -> Resul
     else {
         return Ok(());
     };
-    if !is(&payload.content_type, PROTOBUF) {
+    if !has_content_type(&payload.content_type, PROTOBUF) {
         return Err(invalid(format!(
             "the action takes {PROTOBUF} ({input}), not {}; send it encoded, or use the json field",
             payload.content_type.escape_debug()

@@ -47,7 +47,7 @@ use std::{
 };
 
 use async_recursion::async_recursion as boxed;
-use callboard_statestore::Verdict;
+use callboard_statestore::CommitResult;
 use callboard_types::{Lease, NodeId, Tick, shard::key_hash};
 use tokio::sync::{mpsc, oneshot};
 
@@ -55,14 +55,14 @@ pub(crate) use errors::{lease_lost, shutting_down};
 
 use crate::{
     budget::Budget,
-    call::DeliveryEnd,
+    call::DeliveryOutcome,
     catalog::Catalog,
     deliveries::BroadcastQueue,
     forward::ForwardQueue,
     metrics::WorkerMetrics,
     ports::Directory,
     store::{ReadQueue, WriteQueue},
-    workers::{Message, Workers, WriteVerdict, Written},
+    workers::{Message, Workers, WriteKind, WriteResult},
 };
 use admission::Admission;
 use broadcasts::Broadcasts;
@@ -115,7 +115,7 @@ pub struct WorkerParts {
 #[derive(Debug)]
 pub struct Worker {
     inbox: mpsc::Receiver<Message>,
-    delivery_results: mpsc::Receiver<DeliveryEnd>,
+    delivery_results: mpsc::Receiver<DeliveryOutcome>,
     executor: Executor,
     ownership: Ownership,
     admission: Admission,
@@ -210,7 +210,7 @@ impl Worker {
             Message::Read { turn_id, bytes } => {
                 host_events::on_stream_read(executor, turn_id, bytes);
             }
-            Message::Said(published) => broadcasts.on_published(executor, published),
+            Message::Broadcast(published) => broadcasts.on_published(executor, published),
 
             Message::Offered { session, types } => {
                 for offered in &types {
@@ -231,7 +231,7 @@ impl Worker {
             Message::SessionCalls { session, calls } => {
                 calls.into_iter().for_each(|call| turn_calls::on_call(executor, &session, call));
             }
-            Message::Alive { session, turns } => {
+            Message::Heartbeat { session, turns } => {
                 host_events::on_heartbeat(executor, session, &turns);
             }
             Message::CreditsChanged => dispatcher.retry_all(),
@@ -257,30 +257,30 @@ impl Worker {
             Message::OutboxRead { place, page } => {
                 executor.deliveries.on_page(&mut executor.cx, place, page);
             }
-            Message::Walk(read) => broadcasts.on_read(&executor.cx, read),
+            Message::ScanRead(read) => broadcasts.on_read(&executor.cx, read),
             Message::Claimed { type_id, number, shards } => {
                 let (ownership, mut users) = self.ownership();
                 ownership.on_claimed(&mut users, (type_id, number), shards);
             }
-            Message::Written(results) => self.on_written(results),
+            Message::WriteResults(results) => self.on_written(results),
             Message::WriterReady => {
                 executor.cx.out.retry_writes();
                 dispatcher.retry_all();
             }
 
             Message::Catalog(catalog) => self.on_catalog(catalog),
-            Message::Passed(to) => drop(to.send(())),
+            Message::Barrier(to) => drop(to.send(())),
             Message::Inspect { type_id, key, to } => {
                 let stats = self.query().inspect(type_id, &key);
                 if self.executor.cx.lease_is_valid() {
                     drop(to.send(stats));
                 }
             }
-            Message::Survey { about, from, to } => {
+            Message::StatsQuery { about, from, to } => {
                 let busy = executor.busy_slots();
                 drop(to.send(self.query().run(&about, from, busy)));
             }
-            Message::Watch(trace) => executor.stats.add_live_trace(trace),
+            Message::LiveTrace(trace) => executor.stats.add_live_trace(trace),
             Message::Sample(sampler) => executor.stats.set_sampler(sampler),
             Message::Drain(to) => {
                 executor.cx.round.draining = true;
@@ -299,23 +299,23 @@ impl Worker {
     }
 
     /// Passes each write result to the component that submitted the write.
-    fn on_written(&mut self, results: Vec<WriteVerdict>) {
+    fn on_written(&mut self, results: Vec<WriteResult>) {
         let executor = &mut self.executor;
         let mut fenced = BTreeMap::new();
-        for WriteVerdict { slot, what, verdict: result } in results {
+        for WriteResult { slot, what, result } in results {
             match what {
-                Written::Delivered(ticket) => {
+                WriteKind::Delivered(ticket) => {
                     let Executor { cx, deliveries, .. } = executor;
                     if let Some(confirmation) = deliveries.on_row_deleted(cx, ticket, result) {
                         confirm(executor, &confirmation);
                     }
                 }
-                Written::Broadcast(ticket) => {
+                WriteKind::Broadcast(ticket) => {
                     fenced.extend(self.broadcasts.on_written(executor, ticket, result));
                 }
-                Written::Turns(_) | Written::Accepted(_) | Written::Snapshot => {
+                WriteKind::Turns(_) | WriteKind::Accepted(_) | WriteKind::Snapshot => {
                     commits::on_written(executor, slot, what, result);
-                    if let Some(Verdict::FenceLost { stored }) = result {
+                    if let Some(CommitResult::FenceLost { stored }) = result {
                         fenced.extend(executor.table.get(slot).map(|it| (it.shard_key(), stored)));
                     }
                 }
@@ -328,7 +328,7 @@ impl Worker {
     }
 
     /// Applies `results`, together with further results that have arrived in the meantime.
-    fn on_delivery_results(&mut self, results: &mut Vec<DeliveryEnd>) {
+    fn on_delivery_results(&mut self, results: &mut Vec<DeliveryOutcome>) {
         while results.len() < ROUND_MESSAGES_MAX
             && let Ok(result) = self.delivery_results.try_recv()
         {

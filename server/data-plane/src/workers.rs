@@ -8,7 +8,9 @@ use callboard_proto::{
     control::v1::Actor,
     peer::v1::{SurveyResponse, survey_request::About},
 };
-use callboard_statestore::{ActorRecord, BroadcastRow, Claimed, InboxRow, StateBlob, Verdict};
+use callboard_statestore::{
+    ActorRecord, BroadcastRow, ClaimResult, CommitResult, InboxRow, StateBlob,
+};
 use callboard_types::{
     ActorId, CallError, ClusterView, Epoch, ErrorKind, Kind, NodeId, Revision, SessionId,
     TypeDefinition, host_settings::HostSettings, shard::key_hash,
@@ -16,13 +18,13 @@ use callboard_types::{
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
-    activation::{machine::TurnEnd, outcome::LookedUp},
-    call::{Call, Payload, Yielded},
-    catalog::{Catalog, CatalogReader, Place, TypeRuntime},
-    channels::Said,
+    activation::{machine::TurnCompletion, outcome::StoreLookup},
+    call::{Call, Payload, StreamedMessage},
+    catalog::{Catalog, CatalogReader, TypeRuntime, TypeShard},
+    channels::Publication,
     deliveries::machine::Page,
-    insight::{Sampler, Watch},
-    pools::Seat,
+    insight::{LiveTrace, Sampler},
+    pools::PoolPermit,
     session::SessionLink,
 };
 
@@ -42,24 +44,24 @@ impl Slot {
 
 /// A channel message for the shards of one worker.
 #[derive(Debug)]
-pub struct SaidHere {
+pub struct WorkerBroadcast {
     /// The message.
-    pub said: Arc<Said>,
+    pub message: Arc<Publication>,
     /// The shards that must record the message for all of their actors.
-    pub record: Vec<Place>,
+    pub record: Vec<TypeShard>,
     /// The shards that must push the message to their active actors.
-    pub push: Vec<Place>,
+    pub push: Vec<TypeShard>,
     /// Receives the result once every shard has recorded the message or failed to.
-    pub to: oneshot::Sender<HeardHere>,
+    pub to: oneshot::Sender<BroadcastReceipt>,
 }
 
 /// The result of a [`WorkerBroadcast`].
 #[derive(Debug, Default)]
-pub struct HeardHere {
+pub struct BroadcastReceipt {
     /// The shards that have durably recorded the message.
-    pub recorded: Vec<Place>,
+    pub recorded: Vec<TypeShard>,
     /// The shards that have reached their limit of undelivered messages.
-    pub full: Vec<Place>,
+    pub full: Vec<TypeShard>,
 }
 
 /// A call with its routing information.
@@ -83,7 +85,7 @@ impl RoutedCall {
     /// # Errors
     /// Returns the call with `InvalidActorKey` if a NAMED type has no such actor, or with an error from
     /// [`TypeRuntime::acquire_pool_permit`].
-    pub fn aim(
+    pub fn route(
         node: NodeId,
         actor_type: Arc<TypeRuntime>,
         key: &str,
@@ -97,32 +99,33 @@ impl RoutedCall {
             let error = CallError::new(ErrorKind::InvalidActorKey, text);
             return Err(Box::new((call, error)));
         }
-        match actor_type.seat(key, call.wish(node)) {
-            Ok(Some(seat)) => call.seat = Some(seat),
+        match actor_type.acquire_pool_permit(key, call.pool_request(node)) {
+            Ok(Some(permit)) => call.pool_permit = Some(permit),
             Ok(None) => {}
             Err(error) => return Err(Box::new((call, error))),
         }
-        let key = call.seat.as_ref().map_or_else(|| key.to_owned(), Seat::key);
+        let key = call.pool_permit.as_ref().map_or_else(|| key.to_owned(), PoolPermit::key);
         let (key_hash, shard) = (key_hash(&key), actor_type.view.shard_of(&key));
         Ok(Self { actor_type, key, key_hash, shard, call })
     }
 
     /// Returns the type id and the shard number of the call's target.
-    pub(crate) fn shard_key(&self) -> Place {
+    pub(crate) fn shard_key(&self) -> TypeShard {
         (self.actor_type.view.id, self.shard)
     }
 
     /// Moves the call to another instance of its pool, because its instance is full. Returns false if there is none, or
     /// if the call was already moved once.
-    pub(crate) fn move_seat(&mut self, node: NodeId) -> bool {
-        let seat = self.call.seat.as_ref();
-        let Some(other) = seat.and_then(|seat| self.actor_type.other_seat(node, seat)) else {
+    pub(crate) fn move_to_other_instance(&mut self, node: NodeId) -> bool {
+        let permit = self.call.pool_permit.as_ref();
+        let Some(other) = permit.and_then(|permit| self.actor_type.other_pool_permit(node, permit))
+        else {
             return false;
         };
         self.key = other.key();
         self.key_hash = key_hash(&self.key);
         self.shard = other.number();
-        self.call.seat = Some(other);
+        self.call.pool_permit = Some(other);
         true
     }
 }
@@ -167,7 +170,7 @@ pub struct ClaimedShard {
     /// The epoch that was claimed.
     pub epoch: Epoch,
     /// The state of the shard's fence row.
-    pub claimed: Claimed,
+    pub claimed: ClaimResult,
     /// The accepted calls that have not completed, in sequence order.
     pub inbox: Vec<StoredCall>,
     /// The highest sequence number in the shard's outbox, or 0 if it is empty.
@@ -176,16 +179,16 @@ pub struct ClaimedShard {
 
 /// The result of a read for a shard's broadcast scan.
 #[derive(Debug)]
-pub struct WalkNews {
+pub struct ScanReadResult {
     /// The scanner that requested the read. See [`ScanTicket`](crate::call::ScanTicket).
-    pub walker: u64,
+    pub scanner: u64,
     /// The page that was read.
-    pub found: WalkFound,
+    pub found: ScanPage,
 }
 
 /// A page that was read for a broadcast scan.
 #[derive(Debug)]
-pub enum WalkFound {
+pub enum ScanPage {
     /// Messages that the shard has recorded and not delivered, and whether there may be more.
     Rows(Vec<BroadcastRow>, bool),
     /// The next actor keys, for the scan with this number.
@@ -197,18 +200,18 @@ pub type LoadedRow = (Slot, Result<Option<ActorRecord>, String>);
 
 /// The result of a job that was submitted to the commit writer.
 #[derive(Debug)]
-pub struct WriteVerdict {
+pub struct WriteResult {
     /// The activation that submitted the job.
     pub slot: Slot,
     /// The kind of write.
-    pub what: Written,
+    pub what: WriteKind,
     /// The store's result, or `None` if it is unknown.
-    pub verdict: Option<Verdict>,
+    pub result: Option<CommitResult>,
 }
 
 /// The kind of a write job, with the id that its submitter needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Written {
+pub enum WriteKind {
     /// Turns up to this number.
     Turns(u64),
     /// The inbox row of an accepted call.
@@ -235,9 +238,9 @@ pub struct ActorStats {
     /// The newest tags, encoded.
     pub tags: Bytes,
     /// The error that keeps the actor from making progress, if any.
-    pub trouble: Option<CallError>,
+    pub blocking_error: Option<CallError>,
     /// The actor's current activity, if it is in memory.
-    pub doing: Option<Actor>,
+    pub activity: Option<Actor>,
 }
 
 /// An actor type as one session hosts it.
@@ -265,14 +268,14 @@ pub enum Message {
         /// The session.
         session: Arc<SessionLink>,
         /// The results, by turn id.
-        results: Vec<(u64, TurnEnd)>,
+        results: Vec<(u64, TurnCompletion)>,
     },
     /// Messages of a session's streaming actions, in order.
     Yielded {
         /// The session.
         session: Arc<SessionLink>,
         /// The messages.
-        messages: Vec<Yielded>,
+        messages: Vec<StreamedMessage>,
     },
     /// The caller of a streaming action has read messages.
     Read {
@@ -296,7 +299,7 @@ pub enum Message {
         types: Vec<Offered>,
     },
     /// A host's heartbeat for turns that are in progress.
-    Alive {
+    Heartbeat {
         /// The host's session.
         session: SessionId,
         /// The turns.
@@ -311,7 +314,7 @@ pub enum Message {
     /// Actor rows that were loaded.
     Loaded(Vec<LoadedRow>),
     /// The results of outcome lookups.
-    LookedUp(Vec<(Slot, String, Result<LookedUp, String>)>),
+    LookedUp(Vec<(Slot, String, Result<StoreLookup, String>)>),
     /// Shards of a type that were claimed.
     Claimed {
         /// The type.
@@ -342,15 +345,15 @@ pub enum Message {
         page: Page,
     },
     /// A channel message for shards of this worker.
-    Said(SaidHere),
+    Broadcast(WorkerBroadcast),
     /// Messages or actor keys that were read for a broadcast scan.
-    Walk(WalkNews),
+    ScanRead(ScanReadResult),
     /// Results from the commit writer.
-    Written(Vec<WriteVerdict>),
+    WriteResults(Vec<WriteResult>),
     /// The commit writer has capacity again.
     WriterReady,
     /// A barrier: reply once all earlier messages have been processed.
-    Passed(oneshot::Sender<()>),
+    Barrier(oneshot::Sender<()>),
     /// Report on one actor. The worker does not reply if it has no lease.
     Inspect {
         /// The actor's type.
@@ -361,7 +364,7 @@ pub enum Message {
         to: oneshot::Sender<ActorStats>,
     },
     /// Run a stats query.
-    Survey {
+    StatsQuery {
         /// The query.
         about: Arc<About>,
         /// The index in the worker's table at which to start scanning actors.
@@ -370,7 +373,7 @@ pub enum Message {
         to: oneshot::Sender<(SurveyResponse, usize)>,
     },
     /// A live trace has started.
-    Watch(Arc<Watch>),
+    LiveTrace(Arc<LiveTrace>),
     /// Start exporting the turns of sampled traces.
     Sample(Sampler),
     /// Reject new calls, finish pending work, save unsaved state, and then reply.

@@ -29,7 +29,7 @@ pub enum Level {
 
 /// One breaking change.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Break {
+pub struct BreakingChange {
     /// The severity of the change.
     pub level: Level,
     /// The name of an action, or the full name of a declaration.
@@ -42,7 +42,7 @@ pub struct Break {
 #[derive(Clone, Debug, Default)]
 pub struct Diff {
     /// The breaking changes, most severe first. Excludes removals that the old schema had already recorded.
-    pub breaks: BTreeSet<Break>,
+    pub breaks: BTreeSet<BreakingChange>,
     /// The names that are in the old schema but not in the new one.
     pub removed: BTreeSet<String>,
 }
@@ -72,7 +72,7 @@ impl Level {
     }
 }
 
-impl fmt::Display for Break {
+impl fmt::Display for BreakingChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} ({})", self.subject, self.change, self.level.name())
     }
@@ -97,16 +97,16 @@ pub fn add_methods(interface: &mut Interface, pool: &DescriptorPool) {
 /// between versions.
 #[must_use]
 pub fn diff((old, old_pool): Side<'_>, (new, new_pool): Side<'_>) -> Diff {
-    let mut walk = Walk {
+    let mut walk = Comparison {
         removed_before: &old.removed,
         pools: (old_pool, new_pool),
         seen: HashSet::new(),
-        waiting: Vec::new(),
+        pending: Vec::new(),
         steps: 0,
         diff: Diff::default(),
     };
     if !old.service.is_empty() && old.service != new.service {
-        walk.note(Level::Json, &old.service, format!("is replaced by {:?}", new.service));
+        walk.record(Level::Json, &old.service, format!("is replaced by {:?}", new.service));
     }
     if old.state_version == new.state_version {
         let fixed =
@@ -121,38 +121,38 @@ pub fn diff((old, old_pool): Side<'_>, (new, new_pool): Side<'_>) -> Diff {
         }
     }
     // Use a work list instead of recursion, because a chain of messages can have any length.
-    while let Some(pair) = walk.waiting.pop() {
+    while let Some(pair) = walk.pending.pop() {
         match pair {
             (Kind::Message(old), Kind::Message(new)) => walk.message(&old, &new),
             (Kind::Enum(old), Kind::Enum(new)) => walk.enumeration(&old, &new),
             _ => {}
         }
         if walk.steps > 2 * limits::PROTO_DECLARATIONS_MAX {
-            walk.note(Level::Wire, "the schema", "differs too much to be compared".into());
+            walk.record(Level::Wire, "the schema", "differs too much to be compared".into());
             break;
         }
     }
     walk.diff
 }
 
-struct Walk<'a> {
+struct Comparison<'a> {
     removed_before: &'a BTreeSet<String>,
     pools: (&'a DescriptorPool, &'a DescriptorPool),
     seen: HashSet<(String, String)>,
-    waiting: Vec<(Kind, Kind)>,
+    pending: Vec<(Kind, Kind)>,
     steps: usize,
     diff: Diff,
 }
 
-impl Walk<'_> {
-    fn note(&mut self, level: Level, subject: &str, change: String) {
-        self.diff.breaks.insert(Break { level, subject: subject.to_owned(), change });
+impl Comparison<'_> {
+    fn record(&mut self, level: Level, subject: &str, change: String) {
+        self.diff.breaks.insert(BreakingChange { level, subject: subject.to_owned(), change });
     }
 
     fn removed(&mut self, subject: &str) {
         self.diff.removed.insert(subject.to_owned());
         if !self.removed_before.contains(subject) {
-            self.note(Level::Removal, subject, "is removed".into());
+            self.record(Level::Removal, subject, "is removed".into());
         }
     }
 
@@ -160,15 +160,15 @@ impl Walk<'_> {
     fn renamed(&mut self, subject: &str, number: i64, name: &str) {
         if self.removed_before.contains(subject) {
             let change = format!("was removed, and {name} reuses its number {number}");
-            self.note(Level::Wire, subject, change);
+            self.record(Level::Wire, subject, change);
         } else {
-            self.note(Level::Json, subject, format!("is renamed to {name}"));
+            self.record(Level::Json, subject, format!("is renamed to {name}"));
         }
     }
 
     fn visit(&mut self, old: Kind, new: Kind) {
         if self.seen.insert((type_name(&old), type_name(&new))) {
-            self.waiting.push((old, new));
+            self.pending.push((old, new));
         }
     }
 
@@ -183,7 +183,7 @@ impl Walk<'_> {
     ) -> Option<[MessageDescriptor; 2]> {
         if old != new {
             let [old, new] = [old, new].map(|name| if name.is_empty() { "JSON" } else { name });
-            self.note(level, subject, format!("changes from {old} to {new}"));
+            self.record(level, subject, format!("changes from {old} to {new}"));
         }
         let old = self.pools.0.get_message_by_name(old)?;
         let new = self.pools.1.get_message_by_name(new)?;
@@ -194,7 +194,7 @@ impl Walk<'_> {
     fn action(&mut self, name: &str, old: &Signature, new: &Signature) {
         if old.streaming != new.streaming {
             let now = if new.streaming { "streaming" } else { "unary" };
-            self.note(Level::Wire, name, format!("becomes {now}"));
+            self.record(Level::Wire, name, format!("becomes {now}"));
         }
         self.root(Level::Json, &format!("the reply of {name}"), &old.output_type, &new.output_type);
         let subject = format!("the request of {name}");
@@ -202,7 +202,7 @@ impl Walk<'_> {
         if let Some([Some(was), now]) = requests.map(|both| both.map(|it| it.fields().find(is_key)))
             && now.as_ref().is_none_or(|now| now.number() != was.number())
         {
-            self.note(Level::Wire, was.full_name(), "is no longer the actor_id".into());
+            self.record(Level::Wire, was.full_name(), "is no longer the actor_id".into());
         }
     }
 
@@ -215,7 +215,7 @@ impl Walk<'_> {
             match (new.get_field(number), moved) {
                 // Reusing the name of a removed field does not affect the wire format.
                 (None, Some(now)) if is_gone => {
-                    self.note(
+                    self.record(
                         Level::Json,
                         subject,
                         format!("was removed, and is added again with number {}", now.number()),
@@ -229,14 +229,14 @@ impl Walk<'_> {
                 }
                 (Some(now), _) => self.field(&was, &now),
                 (None, None) if is_required(&was) => {
-                    self.note(Level::Wire, subject, "is removed although it is required".into());
+                    self.record(Level::Wire, subject, "is removed although it is required".into());
                 }
                 (None, None) => self.removed(subject),
             }
         }
         for now in new.fields().filter(is_required) {
             if !old.get_field(now.number()).is_some_and(|was| is_required(&was)) {
-                self.note(Level::Wire, now.full_name(), "becomes required".into());
+                self.record(Level::Wire, now.full_name(), "becomes required".into());
             }
         }
         for oneof in new.oneofs() {
@@ -246,13 +246,13 @@ impl Walk<'_> {
                 && groups.any(|group| group.is_none() || group != first)
             {
                 let change = "contains fields that could previously be set together".into();
-                self.note(Level::Wire, oneof.full_name(), change);
+                self.record(Level::Wire, oneof.full_name(), change);
             }
         }
     }
 
     fn renumbered(&mut self, subject: &str, old: i64, new: i64) {
-        self.note(Level::Wire, subject, format!("changes its number from {old} to {new}"));
+        self.record(Level::Wire, subject, format!("changes its number from {old} to {new}"));
     }
 
     fn field(&mut self, old: &FieldDescriptor, new: &FieldDescriptor) {
@@ -260,7 +260,11 @@ impl Walk<'_> {
         if old.name() != new.name() {
             self.renamed(subject, old.number().into(), new.name());
         } else if old.json_name() != new.json_name() {
-            self.note(Level::Json, subject, format!("changes its JSON name to {}", new.json_name()));
+            self.record(
+                Level::Json,
+                subject,
+                format!("changes its JSON name to {}", new.json_name()),
+            );
         }
         let (was, now) = (old.kind(), new.kind());
         if shape(old) != shape(new) {
@@ -268,15 +272,15 @@ impl Walk<'_> {
             let delimited = matches!(was, Kind::String | Kind::Bytes | Kind::Message(_));
             let readable = delimited && new.cardinality() == Cardinality::Repeated;
             let level = if readable { Level::Json } else { Level::Wire };
-            self.note(level, subject, format!("changes from {} to {}", shape(old), shape(new)));
+            self.record(level, subject, format!("changes from {} to {}", shape(old), shape(new)));
         }
         if old.is_group() != new.is_group() {
-            self.note(Level::Wire, subject, "changes between group and message".into());
+            self.record(Level::Wire, subject, "changes between group and message".into());
         }
         if let Some(level) = type_change(&was, &now) {
             let change =
                 format!("changes its type from {} to {}", type_name(&was), type_name(&now));
-            self.note(level, subject, change);
+            self.record(level, subject, change);
         }
         self.visit(was, now);
     }

@@ -43,7 +43,7 @@ impl Descriptors {
         check::at_most("bytes", bytes.len(), limits::DESCRIPTOR_SET_BYTES_MAX)?;
         let mut set = raw::Set::decode(bytes).map_err(unreadable)?;
         // Check the limits first, because lowering editions also builds full names.
-        check::shape(&set)?;
+        check::check_structure(&set)?;
         if let Cow::Owned(lowered) = editions::lower(bytes).map_err(unreadable)? {
             set = raw::Set::decode(lowered.as_slice()).map_err(unreadable)?;
         }
@@ -82,11 +82,11 @@ impl Descriptors {
     ///
     /// # Errors
     /// Fails if no single set can contain both, for example because files would import each other.
-    pub fn covering(&self, other: &Self) -> Result<Self, CallError> {
+    pub fn merged_with(&self, other: &Self) -> Result<Self, CallError> {
         let mut comments = other.comments.clone();
         comments.extend(self.comments.clone());
         let merged = merge::merge(self.set.clone(), &other.set);
-        check::shape(&merged)?;
+        check::check_structure(&merged)?;
         Self::build(merged, comments)
     }
 
@@ -94,7 +94,7 @@ impl Descriptors {
     /// in, or on the files that come with a protobuf runtime.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
-        let files = self.set.file.iter().filter(|file| !is_provided(file));
+        let files = self.set.file.iter().filter(|file| !is_bundled(file));
         let hashes = files.flat_map(elements).map(|Element { name, part, .. }| {
             let comment = self.comments.get(&name).map_or("", |text| text.trim());
             xxh3_64_with_seed(&part.own_bytes(), xxh3_64(format!("{name} {comment}").as_bytes()))
@@ -122,7 +122,7 @@ impl Descriptors {
 }
 
 fn take_comments(file: &mut raw::File, comments: &mut BTreeMap<String, String>) {
-    let Some(info) = file.source_code_info.take().filter(|_| !is_provided(file)) else { return };
+    let Some(info) = file.source_code_info.take().filter(|_| !is_bundled(file)) else { return };
     let texts = info.location.into_iter();
     let mut texts: HashMap<Vec<i32>, String> = texts
         .filter_map(|at| Some((at.path, at.leading_comments.or(at.trailing_comments)?)))
@@ -131,22 +131,19 @@ fn take_comments(file: &mut raw::File, comments: &mut BTreeMap<String, String>) 
 }
 
 /// Returns true for files that ship with a protobuf runtime or an SDK, and therefore vary between its releases.
-fn is_provided(file: &raw::File) -> bool {
-    matches!(file.package(), "google.protobuf" | "google.api") || is_callboards(file.package())
+fn is_bundled(file: &raw::File) -> bool {
+    matches!(file.package(), "google.protobuf" | "google.api") || is_callboard_name(file.package())
 }
 
 /// Returns true if `name` is in a package of Callboard's protocol.
-pub(crate) fn is_callboards(name: &str) -> bool {
+pub(crate) fn is_callboard_name(name: &str) -> bool {
     let package = name.strip_prefix("callboard.").and_then(|rest| rest.split('.').next());
     package.is_some_and(|package| OWN_PACKAGES.contains(&package))
 }
 
 fn unreadable(cause: impl std::fmt::Display) -> CallError {
     let cause: String = cause.to_string().chars().take(512).collect();
-    CallError::new(
-        ErrorKind::InvalidArgument,
-        format!("invalid descriptor set: {cause}"),
-    )
+    CallError::new(ErrorKind::InvalidArgument, format!("invalid descriptor set: {cause}"))
 }
 
 #[cfg(test)]

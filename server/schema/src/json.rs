@@ -103,6 +103,8 @@ fn packed_type(pools: &[&DescriptorPool], type_url: &str) -> Result<MessageDescr
     };
     let mut pools = pools.iter().copied().chain([&*WELL_KNOWN]);
     pools.find_map(|pool| pool.get_message_by_name(name)).ok_or_else(|| {
-        Error::new(format!("an Any contains {name:?}, which the actor type's proto does not import"))
+        Error::new(format!(
+            "an Any contains {name:?}, which the actor type's proto does not import"
+        ))
     })
 }

@@ -15,8 +15,8 @@ use prost_reflect::DescriptorPool;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
-    compat::{self, Break},
-    descriptors::{Descriptors, is_callboards},
+    compat::{self, BreakingChange},
+    descriptors::{Descriptors, is_callboard_name},
 };
 
 /// The maximum number of breaking changes listed in an error or a log line. `types diff` lists all of them.
@@ -35,7 +35,7 @@ pub struct Candidate {
 
 /// The reason for registering a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Occasion {
+pub enum RegistrationReason {
     /// A host is registering it. If its schema is already known, the current schema does not change.
     Offered,
     /// It was accepted earlier and is to become the current schema.
@@ -65,7 +65,9 @@ impl Candidate {
     ) -> Result<Self, CallError> {
         let invalid = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
         let service = interface.service.trim_start_matches('.');
-        if is_callboards(service) || service.starts_with("grpc.") || service.starts_with("google.")
+        if is_callboard_name(service)
+            || service.starts_with("grpc.")
+            || service.starts_with("google.")
         {
             return invalid(format!(
                 "type {}: the package of service {service} is reserved for Callboard, gRPC or Google; move the service \
@@ -113,17 +115,17 @@ pub fn plan(
     view: &ClusterView,
     system: &str,
     offered: &Descriptors,
-    candidates: &[(Candidate, Occasion)],
+    candidates: &[(Candidate, RegistrationReason)],
 ) -> Result<Plan, CallError> {
     let (mut plan, mut staying, default) =
         (Plan::default(), TypeGroup::default(), Evolution::default());
     // Group the types by their registered descriptors, so that each shared set is merged once and stays shared.
     let mut changing: BTreeMap<&str, Vec<Change<'_>>> = BTreeMap::new();
-    for (candidate, occasion) in candidates {
+    for (candidate, reason) in candidates {
         let known = view.type_of(system, &candidate.definition.name).map(AsRef::as_ref);
         let evolution = known.and_then(|known: &TypeView| view.evolutions.get(&known.id));
         let Evolution { policy, history, .. } = evolution.map_or(&default, AsRef::as_ref);
-        let is_offered = *occasion == Occasion::Offered;
+        let is_offered = *reason == RegistrationReason::Offered;
         if history.rank(candidate.schema).is_some()
             && (is_offered || history.current == candidate.schema)
         {
@@ -158,7 +160,7 @@ impl Plan {
         // An earlier release may have registered a set that fails validation in this release. Such a set is replaced.
         let registered = set.and_then(|set| Descriptors::read(set).ok());
         let merged = registered.as_ref().and_then(|registered| {
-            self.cover(&changes[0].candidate.definition.name, offered, registered)
+            self.merge_descriptors(&changes[0].candidate.definition.name, offered, registered)
         });
         let merged = merged.as_ref().unwrap_or(offered);
         let pool = registered.as_ref().map(|it| it.pool().clone()).unwrap_or_default();
@@ -180,7 +182,7 @@ impl Plan {
                     (&history.interface, &pool),
                     (&candidate.interface, offered.pool()),
                 );
-                self.judge(name, &diff.breaks, *policy)?;
+                self.check_policy(name, &diff.breaks, *policy)?;
                 removed = diff.removed;
             }
             history.revision += 1;
@@ -200,8 +202,13 @@ impl Plan {
 
     /// Merges the old descriptors into the new ones. A failure only adds a warning, because it must not block a
     /// deployment.
-    fn cover(&mut self, name: &str, new: &Descriptors, old: &Descriptors) -> Option<Descriptors> {
-        let merged = new.covering(old).inspect_err(|error| {
+    fn merge_descriptors(
+        &mut self,
+        name: &str,
+        new: &Descriptors,
+        old: &Descriptors,
+    ) -> Option<Descriptors> {
+        let merged = new.merged_with(old).inspect_err(|error| {
             self.warnings.push(format!(
                 "type {name}: failed to merge the descriptors of earlier schemas, so declarations that only \
                      they have are dropped: {}",
@@ -211,13 +218,13 @@ impl Plan {
         merged.ok()
     }
 
-    fn judge(
+    fn check_policy(
         &mut self,
         name: &str,
-        breaks: &BTreeSet<Break>,
+        breaks: &BTreeSet<BreakingChange>,
         policy: Policy,
     ) -> Result<(), CallError> {
-        let (refused, admitted): (Vec<&Break>, _) =
+        let (refused, admitted): (Vec<&BreakingChange>, _) =
             breaks.iter().partition(|one| one.level.is_refused_by(policy));
         if !refused.is_empty() {
             let text = format!(
@@ -238,7 +245,7 @@ impl Plan {
     }
 }
 
-fn listed(breaks: &[&Break]) -> String {
+fn listed(breaks: &[&BreakingChange]) -> String {
     let mut shown: Vec<String> =
         breaks.iter().take(BREAKS_SHOWN).map(ToString::to_string).collect();
     if breaks.len() > BREAKS_SHOWN {
@@ -285,7 +292,7 @@ pub fn prune(before: &SchemaHistory, schemas: &[(&Candidate, &[u8])]) -> Result<
         let own = Descriptors::read(set)?;
         let diff =
             compat::diff((&history.interface, merged.pool()), (&candidate.interface, own.pool()));
-        merged = plan.cover(&candidate.definition.name, &own, &merged).unwrap_or(own);
+        merged = plan.merge_descriptors(&candidate.definition.name, &own, &merged).unwrap_or(own);
         promote(&mut history, candidate, diff.removed, merged.pool());
     }
     if let Some((newest, _)) = schemas.last() {

@@ -61,15 +61,17 @@ impl Reader {
 
     /// Reads the next frame. Returns `None` at the end of a complete file.
     pub(super) fn next_frame(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let length = self.checked(8)?.try_into().expect("eight bytes were read");
-        let body = self.checked(u64::from_be_bytes(length))?;
+        let length = self.read_checked(8)?.try_into().expect("eight bytes were read");
+        let body = self.read_checked(u64::from_be_bytes(length))?;
         if body.is_empty() && self.file.read(&mut [0])? > 0 {
-            return Err(io::Error::other("the file is damaged: there is data after its end marker"));
+            return Err(io::Error::other(
+                "the file is damaged: there is data after its end marker",
+            ));
         }
         Ok(Some(body).filter(|body| !body.is_empty()))
     }
 
-    fn checked(&mut self, length: u64) -> io::Result<Vec<u8>> {
+    fn read_checked(&mut self, length: u64) -> io::Result<Vec<u8>> {
         let from = self.position;
         let bytes = self.bytes(length)?;
         self.checksum.update(&bytes);
@@ -85,7 +87,10 @@ impl Reader {
         let read = self.file.by_ref().take(length).read_to_end(&mut bytes)? as u64;
         self.position += read;
         if read < length {
-            return Err(io::Error::other(format!("the file is truncated after {} bytes", self.position)));
+            return Err(io::Error::other(format!(
+                "the file is truncated after {} bytes",
+                self.position
+            )));
         }
         Ok(bytes)
     }
@@ -93,7 +98,7 @@ impl Reader {
 
 /// Returns true if `head` is the start of a full backup.
 #[must_use]
-pub fn begins(head: &[u8]) -> bool {
+pub fn has_magic(head: &[u8]) -> bool {
     head.starts_with(MAGIC)
 }
 
@@ -104,7 +109,7 @@ pub fn is_full(path: &Path) -> bool {
     let mut head = [0; MAGIC.len()];
     path.is_file()
         && File::open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok()
-        && begins(&head)
+        && has_magic(&head)
 }
 
 /// Reads a full backup to its end and verifies its checksums.

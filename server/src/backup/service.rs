@@ -4,12 +4,12 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use callboard_control_plane::{Handle, recover::Agreed};
+use callboard_control_plane::{Handle, recover::MetadataSnapshot};
 use callboard_proto::control::v1::{
     CreateBackupRequest, CreateBackupResponse, backup_service_server::BackupService,
 };
 use callboard_statestore_sql::{SqlStore, dump::Snapshot};
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, ErrorKind, Target, Tick, limits};
 use futures::{
     StreamExt as _, TryFutureExt as _,
@@ -29,7 +29,7 @@ const ATTEMPTS_MAX: u32 = 50;
 pub(crate) struct Backups {
     control: Handle,
     store: Arc<SqlStore>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Backups {
@@ -37,27 +37,27 @@ impl Backups {
         Self {
             control,
             store: Arc::clone(store),
-            places: Arc::new(Semaphore::new(limits::BACKUPS_MAX)),
+            permits: Arc::new(Semaphore::new(limits::BACKUPS_MAX)),
         }
     }
 
     async fn send(&self, to: mpsc::Sender<CreateBackupResponse>) -> Result<(), CallError> {
-        let mut snapshot = Snapshot::prepare(&self.store).await.map_err(not_read)?;
-        let (agreed, warning) = self.moment(&mut snapshot).await?;
-        let mut out = Out { to, file: Writer::default(), warning };
+        let mut snapshot = Snapshot::prepare(&self.store).await.map_err(backup_failed)?;
+        let (metadata, warning) = self.take_consistent_snapshot(&mut snapshot).await?;
+        let mut out = FrameSender { to, file: Writer::default(), warning };
         let (pieces, mut read) = mpsc::channel(1);
         let passing = async {
             // Receive the first chunk right away, because the snapshot locks its tables before it produces that chunk,
             // and should do so promptly.
             let mut next: Option<Vec<u8>> = read.recv().await;
-            out.frame(&self.control.backup_of(&agreed)?).await?;
+            out.frame(&self.control.backup_of(&metadata)?).await?;
             while let Some(piece) = next {
                 out.frame(&piece).await?;
                 next = read.recv().await;
             }
             Ok(())
         };
-        tokio::try_join!(snapshot.send(pieces).map_err(not_read), passing)?;
+        tokio::try_join!(snapshot.send(pieces).map_err(backup_failed), passing)?;
         out.frame(&[]).await
     }
 
@@ -66,13 +66,16 @@ impl Backups {
     ///
     /// The schedules are consistent with the rows if they are equal in both reads. If no attempt achieves that, this
     /// also returns a warning.
-    async fn moment(&self, snapshot: &mut Snapshot) -> Result<(Agreed, String), CallError> {
+    async fn take_consistent_snapshot(
+        &self,
+        snapshot: &mut Snapshot,
+    ) -> Result<(MetadataSnapshot, String), CallError> {
         let mut attempts = 0;
         loop {
             let begun = Tick::now();
-            let before = self.control.agreed().await?;
-            snapshot.take().await.map_err(not_read)?;
-            let mut after = self.control.agreed().await?;
+            let before = self.control.committed_metadata().await?;
+            snapshot.take().await.map_err(backup_failed)?;
+            let mut after = self.control.committed_metadata().await?;
             if after.has_schedules_of(&before) {
                 return Ok((after, String::new()));
             }
@@ -91,13 +94,13 @@ impl Backups {
 }
 
 /// Sends the frames of a backup to the client.
-struct Out {
+struct FrameSender {
     to: mpsc::Sender<CreateBackupResponse>,
     file: Writer,
     warning: String,
 }
 
-impl Out {
+impl FrameSender {
     async fn frame(&mut self, body: &[u8]) -> Result<(), CallError> {
         let stall = Duration::from_millis(limits::BACKUP_STALL_MS);
         let frame = Bytes::from(self.file.frame(body));
@@ -116,7 +119,7 @@ impl Out {
     }
 }
 
-fn not_read(error: impl std::fmt::Display) -> CallError {
+fn backup_failed(error: impl std::fmt::Display) -> CallError {
     CallError::new(ErrorKind::StoreUnavailable, format!("the backup failed: {error}"))
 }
 
@@ -128,11 +131,10 @@ impl BackupService for Backups {
         &self,
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Self::CreateBackupStream>, Status> {
-        Visitor::of(&request)
-            .check(&Target::CLUSTER)
-            .map_err(|error| to_status(&error))?;
-        let place = Arc::clone(&self.places).try_acquire_owned().map_err(|_| {
-            let text = "the node is already sending the maximum number of backups; wait for one to finish";
+        AuthContext::of(&request).check(&Target::CLUSTER).map_err(|error| to_status(&error))?;
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
+            let text =
+                "the node is already sending the maximum number of backups; wait for one to finish";
             to_status(
                 &CallError::new(ErrorKind::MailboxFull, text).with("limit", limits::BACKUPS_MAX),
             )
@@ -141,12 +143,15 @@ impl BackupService for Backups {
         let backups = self.clone();
         let work = move || async move {
             let sent = Box::pin(backups.send(to)).await;
-            drop(place);
+            drop(permit);
             let _gone = done.send(sent);
         };
-        threads::spawn("backup".to_owned(), work).map_err(|error| to_status(&not_read(error)))?;
+        threads::spawn("backup".to_owned(), work)
+            .map_err(|error| to_status(&backup_failed(error)))?;
         let failure = stream::once(end).filter_map(|end| async {
-            let sent = end.unwrap_or_else(|_| Err(not_read("its thread exited unexpectedly; see the node's log")));
+            let sent = end.unwrap_or_else(|_| {
+                Err(backup_failed("its thread exited unexpectedly; see the node's log"))
+            });
             sent.err().map(|error| Err(to_status(&error)))
         });
         Ok(Response::new(ReceiverStream::new(chunks).map(Ok).chain(failure).boxed()))

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use callboard_transport::{door::secret::unquoted, peer::SECRET_BYTES_MIN};
+use callboard_transport::{auth::api_key::unquoted, peer::SECRET_BYTES_MIN};
 use serde::{Deserialize, Serialize};
 
 use super::{Error, Secret, secret};
@@ -71,8 +71,8 @@ impl AccessConfig {
     /// # Errors
     /// Fails if the key is too short, or if the file is unreadable or world-readable.
     pub fn read_admin_key(&self) -> Result<Option<String>, Error> {
-        let (said, file) = (&self.admin_key, &self.admin_key_file);
-        let key = secret::read("access.admin_key", said, file, SECRET_BYTES_MIN)?;
+        let (inline, file) = (&self.admin_key, &self.admin_key_file);
+        let key = secret::read("access.admin_key", inline, file, SECRET_BYTES_MIN)?;
         Ok(key.map(|key| unquoted(&key).to_owned()))
     }
 }

@@ -6,7 +6,7 @@ use callboard_transport::peer::SECRET_BYTES_MIN;
 use serde::{Deserialize, Serialize};
 
 use super::{Config, Error, Secret, secret};
-use crate::discovery::Place;
+use crate::discovery::PeerSource;
 
 /// Cluster settings. All nodes of a cluster must use the same secret and timing settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -153,13 +153,13 @@ impl ClusterConfig {
     /// # Errors
     /// Same as [`read_secret`](Self::read_secret).
     pub fn read_previous_secret(&self) -> Result<Option<String>, Error> {
-        let (said, file) = (&self.previous_secret, &self.previous_secret_file);
-        secret::read_at_times("cluster.previous_secret", said, file, SECRET_BYTES_MIN)
+        let (inline, file) = (&self.previous_secret, &self.previous_secret_file);
+        secret::read_optional("cluster.previous_secret", inline, file, SECRET_BYTES_MIN)
     }
 
     pub(super) fn check(&self, config: &Config) -> Result<(), Error> {
         for peer in &self.peers {
-            peer.parse::<Place>().map_err(Error::Invalid)?;
+            peer.parse::<PeerSource>().map_err(Error::Invalid)?;
         }
         let usable = self.lease_ms.saturating_sub(self.lease_margin_ms + self.renewal());
         if usable <= 2 * self.election_max_ms {

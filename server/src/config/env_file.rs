@@ -25,7 +25,7 @@ pub fn clean(text: &str) -> &str {
 }
 
 pub(super) fn trim(text: &str) -> &str {
-    text.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}')
+    text.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}')
 }
 
 /// The text to use for a setting.
@@ -61,7 +61,7 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
         )));
     }
     if key == "node.data" || (key == "store.url" && text.starts_with("sqlite:")) {
-        check_folder(path_in(key, text)).map_err(|why| format!("{key} {why}"))?;
+        check_directory(path_in(key, text)).map_err(|why| format!("{key} {why}"))?;
     }
     // A mistyped claim name is missing from every token, so rules that deny a group would never apply.
     if let Some(flaw) =
@@ -92,7 +92,7 @@ fn path_in<'a>(key: &str, text: &'a str) -> &'a str {
     rest.split_once('?').map_or(rest, |(folder, _)| folder)
 }
 
-fn check_folder(folder: &str) -> Result<(), String> {
+fn check_directory(folder: &str) -> Result<(), String> {
     if folder.is_empty() {
         // An empty path means the working directory. Allow it only if a node already stores its files there.
         return match Path::new("control/identity.json").exists() {

@@ -157,8 +157,8 @@ fn single_underscores<'a>(
     name: &str,
     mut keys: impl Iterator<Item = &'a String>,
 ) -> Option<&'a String> {
-    let said = name.strip_prefix("CALLBOARD_")?.to_lowercase();
-    keys.find(|key| key.starts_with("access.") && key.replace('.', "_") == said)
+    let given = name.strip_prefix("CALLBOARD_")?.to_lowercase();
+    keys.find(|key| key.starts_with("access.") && key.replace('.', "_") == given)
 }
 
 struct Layers {

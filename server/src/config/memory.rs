@@ -5,11 +5,11 @@ use std::{fmt, fs, path::Path, str::FromStr};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// The smallest budget that a node can work with, in bytes.
-const LEAST: u64 = 64_000_000;
+const BUDGET_BYTES_MIN: u64 = 64_000_000;
 /// The memory that an idle node uses, including thread stacks, in bytes.
-const OWN: u64 = 160_000_000;
+const IDLE_BYTES: u64 = 160_000_000;
 /// The memory size to assume if it cannot be detected, in bytes.
-const UNKNOWN: u64 = 4_000_000_000;
+const FALLBACK_BYTES: u64 = 4_000_000_000;
 /// The mount point of Linux control groups.
 const CGROUPS: &str = "/sys/fs/cgroup";
 
@@ -29,8 +29,8 @@ impl Memory {
         match self {
             Self::Bytes(bytes) => bytes,
             Self::Share(percent) => {
-                let left = available().saturating_sub(OWN);
-                (left / 100 * u64::from(percent)).max(LEAST)
+                let left = available().saturating_sub(IDLE_BYTES);
+                (left / 100 * u64::from(percent)).max(BUDGET_BYTES_MIN)
             }
         }
     }
@@ -63,10 +63,10 @@ impl FromStr for Memory {
             };
         }
         let bytes = size(trimmed).ok_or_else(wrong)?;
-        if bytes < LEAST {
+        if bytes < BUDGET_BYTES_MIN {
             return Err(format!(
                 "limits.memory must be at least {}MB, but is \"{trimmed}\"",
-                LEAST / 1_000_000
+                BUDGET_BYTES_MIN / 1_000_000
             ));
         }
         Ok(Self::Bytes(bytes))
@@ -130,7 +130,12 @@ fn available() -> u64 {
     let own = read("/proc/self/limits");
     let own = ["Max data size", "Max address space"].map(|name| soft_limit(&own, name));
     let group = group_limit(Path::new(CGROUPS), &read("/proc/self/cgroup"));
-    machine.into_iter().chain(own.into_iter().flatten()).chain(group).min().unwrap_or(UNKNOWN)
+    machine
+        .into_iter()
+        .chain(own.into_iter().flatten())
+        .chain(group)
+        .min()
+        .unwrap_or(FALLBACK_BYTES)
 }
 
 /// Returns the value, in bytes, of a line such as `MemTotal:  16309012 kB`.
@@ -197,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tightest_limit_around_the_process_counts() {
+    fn the_lowest_cgroup_limit_applies() {
         let folder = std::env::temp_dir().join(format!("callboard-groups-{}", std::process::id()));
         let write = |path: &str, text: &str| {
             let path = folder.join(path);

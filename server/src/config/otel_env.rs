@@ -52,7 +52,7 @@ pub(super) struct Translation {
 /// Returns the reason why a node would ignore `OTEL_EXPORTER_OTLP_ENDPOINT`. Returns `None` if the variable is usable
 /// or not set.
 #[must_use]
-pub fn otlp_passed_over(env: &[(String, String)]) -> Option<&'static str> {
+pub fn otlp_endpoint_ignored(env: &[(String, String)]) -> Option<&'static str> {
     read(env, &OtlpConfig::default(), &|_| false).endpoint_ignored
 }
 
@@ -90,8 +90,10 @@ pub(super) fn read(
     }
     reader.exporters();
     reader.resource(own);
-    reader
-        .ignore_all(|name| name.starts_with("OTEL_TRACES_SAMPLER"), "use otlp.sample to configure sampling");
+    reader.ignore_all(
+        |name| name.starts_with("OTEL_TRACES_SAMPLER"),
+        "use otlp.sample to configure sampling",
+    );
     reader.ignore_all(
         |name| RELEVANT.iter().any(|prefix| name.starts_with(prefix)),
         "nodes do not support it",
@@ -161,7 +163,7 @@ impl<'a> Reader<'a> {
         let mut unusable = Vec::new();
         for signal in Signal::ALL {
             let Some((variable, url)) = self.option(signal, "ENDPOINT") else { continue };
-            match self.obstacle(signal, url) {
+            match self.unusable_reason(signal, url) {
                 None => usable.push((signal, variable, url)),
                 Some(why) => unusable.push((signal, variable, why)),
             }
@@ -203,7 +205,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the reason why a signal cannot be sent to its endpoint, if there is one.
-    fn obstacle(&mut self, signal: Signal, url: &str) -> Option<&'static str> {
+    fn unusable_reason(&mut self, signal: Signal, url: &str) -> Option<&'static str> {
         match self.option(signal, "PROTOCOL") {
             Some((_, protocol)) if protocol.eq_ignore_ascii_case("grpc") => return Some(NO_GRPC),
             Some((name, protocol)) if !protocol.eq_ignore_ascii_case("http/protobuf") => {

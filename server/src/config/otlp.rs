@@ -64,7 +64,7 @@ impl Default for OtlpConfig {
 
 /// A number from 0 to 1.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(try_from = "Said")]
+#[serde(try_from = "NumberOrText")]
 pub struct Share(pub f64);
 
 // Parsing rejects NaN, so equality is reflexive.
@@ -72,25 +72,27 @@ impl Eq for Share {}
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Said {
+enum NumberOrText {
     Number(f64),
     Text(String),
 }
 
-impl TryFrom<Said> for Share {
+impl TryFrom<NumberOrText> for Share {
     type Error = &'static str;
 
-    fn try_from(said: Said) -> Result<Self, Self::Error> {
+    fn try_from(given: NumberOrText) -> Result<Self, Self::Error> {
         let number = |text: &str| text.trim().parse::<f64>().ok();
-        let share = match said {
-            Said::Number(share) => Some(share),
-            Said::Text(text) => match text.trim().strip_suffix('%') {
+        let share = match given {
+            NumberOrText::Number(share) => Some(share),
+            NumberOrText::Text(text) => match text.trim().strip_suffix('%') {
                 Some(percent) => number(percent).map(|percent| percent / 100.0),
                 None => number(&text),
             },
         };
         let share = share.filter(|share| (0.0..=1.0).contains(share));
-        share.map(Self).ok_or("otlp.sample must be a number from 0 to 1, such as 0.01, or a percentage such as 1%")
+        share.map(Self).ok_or(
+            "otlp.sample must be a number from 0 to 1, such as 0.01, or a percentage such as 1%",
+        )
     }
 }
 

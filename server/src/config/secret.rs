@@ -13,18 +13,18 @@ pub struct Secret(pub String);
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.for_people())
+        f.write_str(self.redacted())
     }
 }
 
 impl Serialize for Secret {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.for_people())
+        serializer.serialize_str(self.redacted())
     }
 }
 
 impl Secret {
-    fn for_people(&self) -> &'static str {
+    fn redacted(&self) -> &'static str {
         if self.0.is_empty() { "" } else { "redacted" }
     }
 }
@@ -33,11 +33,11 @@ impl Secret {
 /// is set.
 pub(super) fn read(
     key: &str,
-    said: &Secret,
+    inline: &Secret,
     file: &Path,
     bytes_min: usize,
 ) -> Result<Option<String>, Error> {
-    let Some((text, origin)) = find(key, said, file)? else {
+    let Some((text, origin)) = find(key, inline, file)? else {
         return Ok(None);
     };
     if text.len() < bytes_min {
@@ -51,21 +51,21 @@ pub(super) fn read(
 }
 
 /// Like [`read`], but returns `None` for an empty file.
-pub(super) fn read_at_times(
+pub(super) fn read_optional(
     key: &str,
-    said: &Secret,
+    inline: &Secret,
     file: &Path,
     bytes_min: usize,
 ) -> Result<Option<String>, Error> {
-    match find(key, said, file)? {
+    match find(key, inline, file)? {
         Some((text, _)) if text.is_empty() => Ok(None),
-        _ => read(key, said, file, bytes_min),
+        _ => read(key, inline, file, bytes_min),
     }
 }
 
 /// Returns the secret and the name of the setting that it came from.
-fn find(key: &str, said: &Secret, file: &Path) -> Result<Option<(String, String)>, Error> {
-    match (said.0.trim(), file.as_os_str().is_empty()) {
+fn find(key: &str, inline: &Secret, file: &Path) -> Result<Option<(String, String)>, Error> {
+    match (inline.0.trim(), file.as_os_str().is_empty()) {
         ("", true) => Ok(None),
         ("", false) => {
             let origin = format!("{key}_file");

@@ -34,7 +34,7 @@ impl StoreConfig {
 
     /// Returns the URL without its password.
     #[must_use]
-    pub fn url_for_people(&self) -> String {
+    pub fn redacted_url(&self) -> String {
         without_password(&self.url)
     }
 
@@ -43,8 +43,8 @@ impl StoreConfig {
     /// # Errors
     /// Fails if a line is not a valid key, or if the file is unreadable or world-readable.
     pub fn read_encryption_keys(&self) -> Result<Keys, Error> {
-        let (said, file) = (&self.encryption_keys, &self.encryption_keys_file);
-        let Some(text) = secret::read("store.encryption_keys", said, file, 0)? else {
+        let (inline, file) = (&self.encryption_keys, &self.encryption_keys_file);
+        let Some(text) = secret::read("store.encryption_keys", inline, file, 0)? else {
             return Ok(Keys::default());
         };
         let origin = match file.as_os_str().is_empty() {
@@ -58,7 +58,7 @@ impl StoreConfig {
 impl fmt::Debug for StoreConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("StoreConfig")
-            .field("url", &self.url_for_people())
+            .field("url", &self.redacted_url())
             .field("encryption_keys", &self.encryption_keys)
             .field("encryption_keys_file", &self.encryption_keys_file)
             .finish()

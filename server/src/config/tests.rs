@@ -30,7 +30,7 @@ fn a_misspelt_setting_is_an_error_that_names_the_right_one() {
 }
 
 #[test]
-fn listening_beyond_loopback_needs_to_be_said() {
+fn listening_beyond_loopback_requires_insecure() {
     let flags = [("listen.gateway", "0.0.0.0:7070".to_owned())];
     let error = load(None, [], &flags).expect_err("refused");
     assert!(error.to_string().contains("--insecure"), "{error}");
@@ -43,7 +43,8 @@ fn the_admin_port_opens_without_insecure_and_the_gateway_stays_guarded() {
     let mut flags = vec![("listen.admin", "0.0.0.0:7071".to_owned())];
     load(None, [], &flags).expect("only health and metrics are exposed");
     flags.push(("listen.gateway", "0.0.0.0:7070".to_owned()));
-    let error = load(None, [], &flags).expect_err("the gateway would be open to everyone").to_string();
+    let error =
+        load(None, [], &flags).expect_err("the gateway would be open to everyone").to_string();
     assert!(error.contains("listen.gateway") && error.contains("listen.insecure"), "{error}");
     flags.extend([
         ("access.required", "true".to_owned()),
@@ -53,7 +54,7 @@ fn the_admin_port_opens_without_insecure_and_the_gateway_stays_guarded() {
 }
 
 #[test]
-fn a_number_that_is_none_is_refused_with_its_origin() {
+fn an_invalid_number_is_rejected_with_its_origin() {
     let error = load(None, env("CALLBOARD__NODE__WORKERS", "many"), &[]).expect_err("refused");
     assert!(error.to_string().contains("CALLBOARD__NODE__WORKERS"), "{error}");
 }
@@ -87,7 +88,7 @@ fn a_cluster_with_peers_a_secret_and_a_shared_store_is_fine_and_shows_no_secret(
 }
 
 #[test]
-fn a_slip_in_a_file_is_told_without_the_line_that_has_it() {
+fn a_syntax_error_is_reported_without_quoting_the_line() {
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("callboard.toml");
     for text in
@@ -114,7 +115,7 @@ fn a_list_is_written_with_commas_or_as_in_a_file() {
 }
 
 #[test]
-fn what_no_cluster_can_run_with_is_refused_with_what_to_do() {
+fn invalid_cluster_settings_are_rejected_with_advice() {
     let refused: [(&[(&str, &str)], &str); 9] = [
         (&[(SECRET, "")], "openssl rand"),
         (&[(SECRET, "short")], "could be guessed"),
@@ -133,7 +134,7 @@ fn what_no_cluster_can_run_with_is_refused_with_what_to_do() {
 }
 
 #[test]
-fn a_secret_that_everybody_may_read_is_refused() {
+fn a_world_readable_secret_is_rejected() {
     use std::os::unix::fs::PermissionsExt;
 
     let folder = tempfile::tempdir().expect("a folder");

@@ -8,7 +8,7 @@ use std::{
 };
 
 use callboard_transport::{
-    certificates::{self, Fault, Files, Part},
+    certificates::{self, Files, Part, TlsFileError},
     peer::MutualTls,
 };
 use callboard_types::Millis;
@@ -101,7 +101,7 @@ impl TlsFiles {
     /// # Errors
     /// Fails if a file is unusable. The error names the setting, the file and the reason.
     pub(crate) fn server_config(&self, now: Millis) -> Result<ServerConfig, Error> {
-        certificates::server_config(self.files(), now).map_err(|fault| self.wrong(fault))
+        certificates::server_config(self.files(), now).map_err(|fault| self.to_error(fault))
     }
 
     /// Builds the mutual TLS configuration for connections between nodes. `name` is `cluster.tls_name`.
@@ -113,7 +113,7 @@ impl TlsFiles {
         let shared = shared.map_err(|_| {
             Error::Invalid(format!("cluster.tls_name must be a DNS name, not {name:?}"))
         })?;
-        MutualTls::new(self.files(), shared, now).map_err(|fault| self.wrong(fault))
+        MutualTls::new(self.files(), shared, now).map_err(|fault| self.to_error(fault))
     }
 
     fn files(&self) -> Files<'_> {
@@ -130,16 +130,16 @@ impl TlsFiles {
     /// Same as [`server_config`](Self::server_config).
     pub(crate) fn validity(&self, now: Millis) -> Result<(Millis, Millis), Error> {
         let validity = certificates::validity(&self.certificate.bytes, &self.key.bytes, now);
-        validity.map_err(|fault| self.wrong(fault))
+        validity.map_err(|fault| self.to_error(fault))
     }
 
-    fn wrong(&self, Fault { part, reason }: Fault) -> Error {
+    fn to_error(&self, TlsFileError { part, reason }: TlsFileError) -> Error {
         let source = match part {
             Part::Certificate => &self.certificate,
             Part::Key => &self.key,
             Part::ClientCa => self.client_ca.as_ref().unwrap_or(&self.certificate),
         };
-        source.wrong(&reason)
+        source.to_error(&reason)
     }
 }
 
@@ -157,14 +157,14 @@ impl Source {
         });
         match read {
             Ok(bytes) if bytes as u64 > FILE_BYTES_MAX => {
-                Err(source.wrong(&format!("is larger than {FILE_BYTES_MAX} bytes")))
+                Err(source.to_error(&format!("is larger than {FILE_BYTES_MAX} bytes")))
             }
             Ok(_) => Ok(source),
-            Err(error) => Err(source.wrong(&format!("cannot be read: {error}"))),
+            Err(error) => Err(source.to_error(&format!("cannot be read: {error}"))),
         }
     }
 
-    fn wrong(&self, reason: &str) -> Error {
+    fn to_error(&self, reason: &str) -> Error {
         Error::Invalid(format!("{} {} {reason}", self.setting, self.path.display()))
     }
 }

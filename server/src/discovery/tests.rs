@@ -73,7 +73,7 @@ async fn discovery(zone: &Zone, places: &[&str]) -> Discovery {
     let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
     let resolver = Discovery::tuned(builder).build().expect("a resolver");
     let places = places.iter().map(|place| place.parse().expect("a place")).collect();
-    Discovery { places, resolver: Some(resolver) }
+    Discovery { sources: places, resolver: Some(resolver) }
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn names_give_every_address_and_srv_records_give_ports_too() {
         "srv:_peer._tcp.nodes.example",
         "10.0.0.9:7072",
     ];
-    let found = discovery(&zone, &places).await.look().await;
+    let found = discovery(&zone, &places).await.resolve().await;
     let expected = [
         "10.0.0.9:7072",
         "192.0.2.1:7072",
@@ -111,7 +111,7 @@ async fn names_give_every_address_and_srv_records_give_ports_too() {
 async fn nodes_that_come_and_go_are_noticed_and_a_silent_name_server_changes_nothing() {
     let zone: Zone = Arc::default();
     let discovery = discovery(&zone, &["dns:nodes.example:7072"]).await;
-    assert!(discovery.look().await.is_empty(), "no peer exists yet");
+    assert!(discovery.resolve().await.is_empty(), "no peer exists yet");
     let (sender, mut seen) = watch::channel(Vec::new());
     let run = tokio::spawn(discovery.run(sender));
     let set = |records: Vec<(Name, RData)>| *zone.lock().expect("not poisoned") = records;
@@ -127,10 +127,10 @@ async fn nodes_that_come_and_go_are_noticed_and_a_silent_name_server_changes_not
 }
 
 #[test]
-fn places_that_nobody_can_mean_are_refused() {
+fn malformed_peer_addresses_are_rejected() {
     let sound = ["a:1", "[::1]:7072", "10.0.0.1:7072", "dns:name.svc:7072", "srv:_peer._tcp.name"];
     for text in sound {
-        text.parse::<Place>().expect(text);
+        text.parse::<PeerSource>().expect(text);
     }
     let wrong = [
         "",
@@ -151,7 +151,7 @@ fn places_that_nobody_can_mean_are_refused() {
         "u@a:1",
     ];
     for text in wrong {
-        let error = text.parse::<Place>().expect_err(text);
+        let error = text.parse::<PeerSource>().expect_err(text);
         assert!(error.contains("dns:name:port"), "{error}");
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use callboard_transport::{accept::Tls, metrics::CERTIFICATE_EXPIRES};
 use callboard_types::Millis;
 
-use super::files::Files;
+use super::reload::Reloadable;
 use crate::config::{Error, ListenConfig, TlsFiles};
 
 /// The gateway's TLS configuration and the files that it was built from.
@@ -23,7 +23,7 @@ pub(super) struct Expiry {
     /// The start and end of the certificate's validity period.
     validity: (Millis, Millis),
     /// The earliest time of the next expiry warning, which is logged once a day.
-    next_word: Millis,
+    next_warning: Millis,
 }
 
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -41,14 +41,14 @@ fn is_overdue((begins, ends): (Millis, Millis), now: Millis) -> bool {
 
 impl Expiry {
     pub(super) fn of(files: &TlsFiles, now: Millis) -> Result<Self, Error> {
-        Ok(Self { validity: files.validity(now)?, next_word: now })
+        Ok(Self { validity: files.validity(now)?, next_warning: now })
     }
 
     /// Sets the expiry gauge, and logs a warning if the certificate in `file` is overdue for renewal.
     pub(super) fn report(&mut self, gauge: &'static str, file: &Path, now: Millis) {
         ::metrics::gauge!(gauge).set((self.validity.1.0 / 1_000) as f64);
-        if is_overdue(self.validity, now) && now >= self.next_word {
-            self.next_word = now.plus(DAY_MS);
+        if is_overdue(self.validity, now) && now >= self.next_warning {
+            self.next_warning = now.plus(DAY_MS);
             let hours = (self.validity.1.0 - now.0) / 3_600_000;
             tracing::warn!(
                 "the certificate {} expires in {hours} hours, after which connections will fail; replace the \
@@ -81,10 +81,10 @@ impl Certificates {
     }
 }
 
-impl Files for Certificates {
+impl Reloadable for Certificates {
     const WHAT: &'static str = "the certificate";
 
-    fn look(&mut self) -> Result<(), Error> {
+    fn reload(&mut self) -> Result<(), Error> {
         let now = Millis::now();
         if let Some(files) = TlsFiles::read(&self.listen)?
             && files != self.used

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use callboard_api::Front;
+use callboard_api::HttpRouter;
 use callboard_control_plane::{
     Handle as ControlHandle,
     grpc::{
@@ -33,7 +33,7 @@ use callboard_proto::{
     host::v1::host_service_server::HostServiceServer,
 };
 use callboard_statestore_sql::SqlStore;
-use callboard_transport::{accept, door::Door, server::configure};
+use callboard_transport::{accept, server::configure};
 use callboard_types::limits;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -41,22 +41,22 @@ use tokio_util::sync::CancellationToken;
 use tonic::{service::Routes, transport::Server};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
-use super::process::Process;
+use super::node_service::NodeControl;
 use crate::{backup::Backups, threads};
 
 /// How long connections may take to send their last replies when the node stops.
 const LAST_REPLIES: Duration = Duration::from_secs(1);
 
 /// A drop guard that notifies the node when a worker's thread exits unexpectedly.
-struct Alarm(watch::Sender<Option<String>>);
+struct ExitGuard(watch::Sender<Option<String>>);
 
-impl Alarm {
+impl ExitGuard {
     fn disarm(self) {
         std::mem::forget(self);
     }
 }
 
-impl Drop for Alarm {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
         self.0.send_replace(Some(
             "a shard worker or the commit writer stopped unexpectedly; see the log".to_owned(),
@@ -66,7 +66,7 @@ impl Drop for Alarm {
 
 /// The signals that shut connections down.
 #[derive(Clone)]
-pub(super) struct Ends {
+pub(super) struct ShutdownSignals {
     /// Stops new requests. Requests in progress continue.
     pub(super) closing: CancellationToken,
     /// Closes the connections.
@@ -74,23 +74,23 @@ pub(super) struct Ends {
 }
 
 /// One worker's share of the connections, and the service that handles them.
-struct Served {
+struct Connections {
     incoming: accept::Incoming,
-    front: Front,
+    router: HttpRouter,
 }
 
 /// Starts one thread per worker, each with its share of the connections. The store's tasks run on the first thread.
 pub(super) fn spawn(
     workers: impl Iterator<Item = (Worker, accept::Incoming)>,
     mut store_tasks: Vec<BoxFuture<'static, ()>>,
-    front: &Front,
-    ends: &Ends,
+    router: &HttpRouter,
+    signals: &ShutdownSignals,
     alarm: &watch::Sender<Option<String>>,
 ) -> std::io::Result<Vec<std::thread::JoinHandle<()>>> {
     let spawn = |(number, (worker, incoming))| {
-        let (beside, served) =
-            (std::mem::take(&mut store_tasks), Served { incoming, front: front.clone() });
-        let serving = serve(worker, beside, served, ends.clone(), Alarm(alarm.clone()));
+        let (extra_tasks, served) =
+            (std::mem::take(&mut store_tasks), Connections { incoming, router: router.clone() });
+        let serving = serve(worker, extra_tasks, served, signals.clone(), ExitGuard(alarm.clone()));
         threads::spawn(format!("worker-{number}"), move || serving)
     };
     workers.enumerate().map(spawn).collect()
@@ -99,17 +99,17 @@ pub(super) fn spawn(
 /// The body of a worker thread. Runs the worker and any extra tasks, and serves the worker's share of the connections.
 async fn serve(
     worker: Worker,
-    beside: Vec<BoxFuture<'static, ()>>,
-    Served { incoming, front }: Served,
-    Ends { closing, stop }: Ends,
-    alarm: Alarm,
+    extra_tasks: Vec<BoxFuture<'static, ()>>,
+    Connections { incoming, router }: Connections,
+    ShutdownSignals { closing, stop }: ShutdownSignals,
+    alarm: ExitGuard,
 ) {
     let server = configure(Server::builder()).accept_http1(true);
-    let serving = server.serve_with_incoming_shutdown(front, incoming, closing.cancelled_owned());
+    let serving = server.serve_with_incoming_shutdown(router, incoming, closing.cancelled_owned());
     let serving = tokio::task::spawn_local(serving);
-    for task in beside {
+    for task in extra_tasks {
         // If the task exits or panics, the node must stop, because nothing else accesses the store.
-        let alarm = Alarm(alarm.0.clone());
+        let alarm = ExitGuard(alarm.0.clone());
         tokio::task::spawn_local(async move {
             task.await;
             drop(alarm);
@@ -140,7 +140,7 @@ pub(super) async fn routes(
     data: &DataHandle,
     control: &ControlHandle,
     store: &Arc<SqlStore>,
-    process: Process,
+    process: NodeControl,
 ) -> (HealthReporter, Routes) {
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter.set_service_status("liveness", ServingStatus::Serving).await;

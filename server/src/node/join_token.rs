@@ -10,7 +10,7 @@ use bytes::Bytes;
 use callboard_transport::peer::{JoinToken, PeerError, PeerIdentity};
 use callboard_types::Tick;
 
-use super::{Error, membership::places};
+use super::{Error, membership::peer_sources};
 use crate::{Config, discovery::Discovery};
 
 /// The pause after a round in which no member responded.
@@ -24,9 +24,9 @@ pub(super) async fn redeem(
     identity: &PeerIdentity,
     token: &JoinToken,
 ) -> Result<(), Error> {
-    let secret = ask_members(&Discovery::new(places(config)?), identity, token).await?;
-    let file = config.kept_secret_file().display().to_string();
-    keep(config, &secret).map_err(|error| {
+    let secret = ask_members(&Discovery::new(peer_sources(config)?), identity, token).await?;
+    let file = config.stored_secret_file().display().to_string();
+    save_secret(config, &secret).map_err(|error| {
         Error::Cluster(format!("failed to save the cluster secret in {file}: {error}"))
     })?;
     tracing::info!(file, "the join token was exchanged for the cluster's secret");
@@ -43,7 +43,7 @@ async fn ask_members(
         let mut errors = Vec::new();
         // Ask one member at a time, so that the secret is sent only once. Continue after a rejection, which may come
         // from a stale address.
-        for address in discovery.look().await {
+        for address in discovery.resolve().await {
             match Box::pin(identity.redeem(token, &address)).await {
                 Ok(secret) => return Ok(secret),
                 Err(error) => errors.push(error),
@@ -62,12 +62,12 @@ async fn ask_members(
 }
 
 /// Writes the secret atomically to a file that only the current user can read.
-fn keep(config: &Config, secret: &[u8]) -> io::Result<()> {
+fn save_secret(config: &Config, secret: &[u8]) -> io::Result<()> {
     let folder = &config.node.data;
     fs::create_dir_all(folder)?;
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
     file.write_all(secret)?;
     file.as_file().sync_all()?;
-    file.persist(config.kept_secret_file())?;
+    file.persist(config.stored_secret_file())?;
     File::open(folder)?.sync_all()
 }

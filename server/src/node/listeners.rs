@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use callboard_transport::accept;
 
-use super::{Error, Secrets, certificates::Certificates, peers, settings};
+use super::{Error, Secrets, certificates::Certificates, config_error, peers};
 use crate::Config;
 
 /// The bound ports of a node.
@@ -38,7 +38,7 @@ impl Listeners {
         let address = config.listen.gateway;
         let gateway =
             accept::listen(address, limits, config.worker_count()).map_err(wrong(address))?;
-        let secrets = Secrets::load(config).map_err(|error| settings(&error))?;
+        let secrets = Secrets::load(config).map_err(|error| config_error(&error))?;
         let mut peer = None;
         if let Some(secrets) = &secrets {
             let limits = accept::Options {
@@ -48,9 +48,9 @@ impl Listeners {
                 ..accept::Options::default()
             };
             let address = config.listen.peer;
-            let (acceptor, mut lanes) =
+            let (acceptor, mut incoming_streams) =
                 accept::listen(address, limits, 1).map_err(wrong(address))?;
-            peer = lanes.pop().map(|lane| (acceptor, lane));
+            peer = incoming_streams.pop().map(|incoming| (acceptor, incoming));
         }
         Ok(Self { gateway, certificates, peer, secrets })
     }

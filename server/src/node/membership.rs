@@ -13,22 +13,22 @@ use callboard_transport::peer::PeerIdentity;
 use callboard_types::NodeId;
 use tokio::sync::watch;
 
-use super::{Error, settings};
+use super::{Error, config_error};
 use crate::{
     Config, VERSION,
-    discovery::{Discovery, Place},
+    discovery::{Discovery, PeerSource},
 };
 
 /// How long a starting node waits for its database. Machines that boot together become ready in any order.
-const STORE_PATIENCE: Duration = Duration::from_secs(30);
+const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between attempts to reach the store.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
 /// How long to wait for the first node to write the cluster id to the store after it has admitted other nodes.
-const NAME_PATIENCE: Duration = Duration::from_secs(20);
+const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reads the node's encryption keys.
 pub(crate) fn encryption_keys(config: &Config) -> Result<Keys, Error> {
-    config.store.read_encryption_keys().map_err(|error| settings(&error))
+    config.store.read_encryption_keys().map_err(|error| config_error(&error))
 }
 
 /// Opens the state store and checks that the node has the keys that it was encrypted with. Waits if the database is not
@@ -36,7 +36,7 @@ pub(crate) fn encryption_keys(config: &Config) -> Result<Keys, Error> {
 pub(crate) async fn open_store(config: &Config) -> Result<SqlStore, Error> {
     let keys = encryption_keys(config)?;
     let store = connect_store(config).await?;
-    match patiently(|| Encrypted::check(&store, &keys)).await {
+    match retry_while_unavailable(|| Encrypted::check(&store, &keys)).await {
         Ok(()) => Ok(store),
         Err(error) => {
             store.close().await;
@@ -55,15 +55,18 @@ async fn connect_store(config: &Config) -> Result<SqlStore, Error> {
     }
     let mut options = SharedOptions::new(&config.store.url);
     options.lease = Duration::from_millis(config.cluster.lease_ms);
-    Ok(patiently(|| SqlStore::open_shared(options.clone())).await?)
+    Ok(retry_while_unavailable(|| SqlStore::open_shared(options.clone())).await?)
 }
 
 /// Retries a startup step while the database is unavailable. A failover can happen during any step.
-pub(super) async fn patiently<T, Step: Future<Output = Result<T, callboard_statestore::Error>>>(
+pub(super) async fn retry_while_unavailable<
+    T,
+    Step: Future<Output = Result<T, callboard_statestore::Error>>,
+>(
     step: impl Fn() -> Step,
 ) -> Result<T, callboard_statestore::Error> {
-    let until = tokio::time::Instant::now() + STORE_PATIENCE;
-    let mut told = String::new();
+    let until = tokio::time::Instant::now() + STORE_TIMEOUT;
+    let mut last_logged = String::new();
     loop {
         // An attempt has no timeout, because it may be running a migration.
         let why = match step().await {
@@ -73,22 +76,22 @@ pub(super) async fn patiently<T, Step: Future<Output = Result<T, callboard_state
         if tokio::time::Instant::now() >= until {
             return Err(callboard_statestore::Error::Refused(format!(
                 "{why}. Gave up after {} s; start or repair the database, or correct store.url",
-                STORE_PATIENCE.as_secs()
+                STORE_TIMEOUT.as_secs()
             )));
         }
-        if why != told {
+        if why != last_logged {
             tracing::warn!(%why, "the state store is not available yet; retrying");
             super::startup::report(&format!(
                 "opening the state store; the last attempt failed: {why}"
             ));
-            told = why;
+            last_logged = why;
         }
         tokio::time::sleep(STORE_PAUSE).await;
     }
 }
 
 /// Builds the control plane options that do not depend on the node's identity.
-pub(crate) fn timings(config: &Config, address: String) -> Result<Options, Error> {
+pub(crate) fn base_options(config: &Config, address: String) -> Result<Options, Error> {
     let cluster = &config.cluster;
     let millis = Duration::from_millis;
     let mut options = Options::new(&config.node.data, address);
@@ -115,7 +118,7 @@ pub(super) async fn control_options(
     identity: Option<&PeerIdentity>,
     store: &SqlStore,
 ) -> Result<Options, Error> {
-    let mut options = timings(config, address)?;
+    let mut options = base_options(config, address)?;
     if let Some(identity) = identity {
         options.peer = identity.clone();
         options.peer_address = peer_address;
@@ -125,17 +128,17 @@ pub(super) async fn control_options(
 }
 
 /// Parses `cluster.peers`.
-pub(super) fn places(config: &Config) -> Result<Vec<Place>, Error> {
+pub(super) fn peer_sources(config: &Config) -> Result<Vec<PeerSource>, Error> {
     config.cluster.peers.iter().map(|peer| peer.parse().map_err(Error::Failed)).collect()
 }
 
 /// Decides whether a node with an empty data directory creates a cluster or joins one. It never creates a cluster on a
 /// store that already belongs to one.
 async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Error> {
-    let taken = patiently(|| store.cluster_id()).await?;
+    let taken = retry_while_unavailable(|| store.cluster_id()).await?;
     // The control plane writes this file only after the node has become a member.
     let is_new = !config.node.data.join("control/identity.json").exists();
-    let places = places(config)?;
+    let places = peer_sources(config)?;
     if places.is_empty() {
         if let (Some(cluster), true) = (taken, is_new) {
             return Err(Error::Cluster(format!(
@@ -147,7 +150,7 @@ async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Er
         return Ok(FirstStart::Bootstrap);
     }
     let discovery = Discovery::new(places);
-    let (found, seen) = watch::channel(discovery.look().await);
+    let (found, seen) = watch::channel(discovery.resolve().await);
     // The task ends when the control plane drops the receiver.
     tokio::spawn(discovery.run(found));
     let seeds = Seeds::watched(seen);
@@ -185,8 +188,8 @@ pub(super) async fn bind_store(
     // Count only the time between successful queries, so that an unavailable database is not mistaken for the wrong
     // one.
     let mut waited = Duration::ZERO;
-    while !may_name && patiently(|| store.cluster_id()).await?.is_none() {
-        if has_served || waited >= NAME_PATIENCE {
+    while !may_name && retry_while_unavailable(|| store.cluster_id()).await?.is_none() {
+        if has_served || waited >= CLUSTER_ID_TIMEOUT {
             return Err(Error::Cluster(format!(
                 "this node belongs to cluster {cluster}, but its store does not have that cluster's id and \
                      so does not contain its actors; set store.url to the cluster's store. To move to another \
@@ -197,7 +200,9 @@ pub(super) async fn bind_store(
         tokio::time::sleep(STORE_PAUSE).await;
         waited += STORE_PAUSE;
     }
-    patiently(|| store.bind_cluster(cluster)).await?;
+    retry_while_unavailable(|| store.bind_cluster(cluster)).await?;
     let keys = encryption_keys(config)?;
-    Ok(Arc::new(patiently(|| Encrypted::open(Arc::clone(store) as _, keys.clone())).await?))
+    Ok(Arc::new(
+        retry_while_unavailable(|| Encrypted::open(Arc::clone(store) as _, keys.clone())).await?,
+    ))
 }

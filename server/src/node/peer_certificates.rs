@@ -3,7 +3,7 @@
 use callboard_transport::{metrics::PEER_CERTIFICATE_EXPIRES, peer::PeerIdentity};
 use callboard_types::Millis;
 
-use super::{certificates::Expiry, files::Files};
+use super::{certificates::Expiry, reload::Reloadable};
 use crate::config::{ClusterConfig, Error, TlsFiles};
 
 /// A peer identity with certificates, and the files that they were read from.
@@ -34,10 +34,10 @@ impl PeerCertificates {
     }
 }
 
-impl Files for PeerCertificates {
+impl Reloadable for PeerCertificates {
     const WHAT: &'static str = "the peer certificate";
 
-    fn look(&mut self) -> Result<(), Error> {
+    fn reload(&mut self) -> Result<(), Error> {
         let now = Millis::now();
         if let Some(files) = TlsFiles::of_cluster(&self.cluster)?
             && files != self.used

@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use callboard_control_plane::Opened;
+use callboard_control_plane::OpenedControlPlane;
 use callboard_data_plane::grpc::forward::Forwarding;
 use callboard_proto::peer::v1::forward_service_server::ForwardServiceServer;
 use callboard_transport::{
@@ -68,7 +68,7 @@ impl Service<Request<Body>> for LateForwarding {
 pub(super) fn serve(
     incoming: accept::Incoming,
     identity: &PeerIdentity,
-    opened: &Opened,
+    opened: &OpenedControlPlane,
     forwarding: LateForwarding,
     stop: CancellationToken,
 ) -> impl Future<Output = ()> + Send + use<> {

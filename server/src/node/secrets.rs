@@ -1,16 +1,14 @@
 //! Loads the secret with which nodes authenticate each other, and reloads it during a rotation.
 
 use callboard_transport::{
-    door::secret::draw,
+    auth::api_key::generate,
     peer::{JoinToken, PeerIdentity},
 };
 
 use super::{
-    Background,
-    files::{Files, follow},
-    join_token,
+    Background, config_error, join_token,
     peer_certificates::PeerCertificates,
-    settings,
+    reload::{Reloadable, reload_periodically},
 };
 use crate::{Config, config::Error};
 
@@ -38,7 +36,7 @@ impl Secrets {
         }
         let join_token = config.pending_join_token()?;
         // Until its token is redeemed, the node uses a random secret that no other node has.
-        let used = if join_token.is_some() { (draw(), None) } else { config.read_secrets()? };
+        let used = if join_token.is_some() { (generate(), None) } else { config.read_secrets()? };
         let certificates = PeerCertificates::load(&config.cluster, &used.0)?;
         let identity = match &certificates {
             Some(certificates) => certificates.identity(),
@@ -57,13 +55,13 @@ impl Secrets {
     /// Exchanges the join token for the secret if necessary, then starts reloading the files.
     pub(super) async fn start(mut self, background: &mut Background) -> Result<(), super::Error> {
         if let Some(certificates) = self.certificates.take() {
-            background.spawn(follow(certificates));
+            background.spawn(reload_periodically(certificates));
         }
         if let Some(token) = self.join_token.take() {
             Box::pin(join_token::redeem(&self.config, &self.identity, &token)).await?;
-            self.look().map_err(|error| settings(&error))?;
+            self.reload().map_err(|error| config_error(&error))?;
         }
-        background.spawn(follow(self));
+        background.spawn(reload_periodically(self));
         Ok(())
     }
 
@@ -72,10 +70,10 @@ impl Secrets {
     }
 }
 
-impl Files for Secrets {
+impl Reloadable for Secrets {
     const WHAT: &'static str = "the cluster's secret";
 
-    fn look(&mut self) -> Result<(), Error> {
+    fn reload(&mut self) -> Result<(), Error> {
         let found = self.config.read_secrets()?;
         if found != self.used {
             self.identity.renew(&found.0, found.1.as_ref());
@@ -113,13 +111,13 @@ mod tests {
         assert_eq!(secrets.used, (FIRST.to_owned(), None));
         write(&previous, FIRST);
         write(&secret, &format!("{SECOND}\r\n"));
-        secrets.look().expect("good");
+        secrets.reload().expect("good");
         assert_eq!(secrets.used, (SECOND.to_owned(), Some(FIRST.to_owned())));
         write(&secret, "short");
-        secrets.look().expect_err("the secret is too short");
+        secrets.reload().expect_err("the secret is too short");
         write(&secret, SECOND);
         write(&previous, "");
-        secrets.look().expect("good");
+        secrets.reload().expect("good");
         assert_eq!(secrets.used, (SECOND.to_owned(), None));
     }
 }

@@ -28,7 +28,7 @@ use super::scrape::Scraper;
 use crate::{
     VERSION,
     config::{Error, OtlpConfig, Signal},
-    web,
+    http_client,
 };
 use metrics::Exemplars;
 use sender::Sender;
@@ -62,7 +62,7 @@ impl Exporter {
         if traces.is_none() && metrics.is_none() {
             return Ok(None);
         }
-        let web = web::client("otlp.ca", &config.ca).map_err(Error::Invalid)?;
+        let web = http_client::client("otlp.ca", &config.ca).map_err(Error::Invalid)?;
         let mut attributes = config.attributes()?;
         attributes.insert("service.name".to_owned(), config.service_name.clone());
         attributes.entry("service.version".to_owned()).or_insert_with(|| VERSION.to_owned());
@@ -158,7 +158,8 @@ impl Source {
         loop {
             tokio::time::sleep(every).await;
             let exemplars = std::mem::take(&mut *self.exemplars());
-            let encode = move |snapshot| metrics::encode(&snapshot, (began, now_nanos()), &exemplars);
+            let encode =
+                move |snapshot| metrics::encode(&snapshot, (began, now_nanos()), &exemplars);
             let metrics = scraper.collect(encode).await;
             let scope_metrics = vec![ScopeMetrics {
                 scope: Some(self.scope.clone()),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use callboard_data_plane::{
-    insight::{BOUNDS_MICROS, add_up},
+    insight::{BOUNDS_MICROS, merge_activity},
     metrics::OTLP_DROPPED_TOTAL,
     plane::Handle as DataHandle,
 };
@@ -70,7 +70,10 @@ impl Scraper {
         describe_gauge!(LEASE_HELD, "1 while the node holds its lease, otherwise 0");
         describe_gauge!(STORE_UP, "0 while commits are failing, otherwise 1");
         describe_gauge!(STORE_SIZE_BYTES, "The size of the database");
-        describe_counter!(OTLP_DROPPED_TOTAL, "Telemetry that could not be sent to the OTLP collector");
+        describe_counter!(
+            OTLP_DROPPED_TOTAL,
+            "Telemetry that could not be sent to the OTLP collector"
+        );
         self.0.get_or_init(|| Parts { data, lease, store, size_due: Mutex::default() });
     }
 
@@ -88,11 +91,11 @@ impl Scraper {
         if let Some(parts) = self.0.get() {
             let is_up = parts.data.store_failure().is_none();
             gauge!(STORE_UP).set(u8::from(is_up));
-            gauge!(LEASE_HELD).set(u8::from(parts.lease.holds_at(Tick::now())));
+            gauge!(LEASE_HELD).set(u8::from(parts.lease.is_valid_at(Tick::now())));
             if is_up {
                 parts.measure_store().await;
             }
-            types = add_up(parts.data.insight.own_activity().await);
+            types = merge_activity(parts.data.insight.own_activity().await);
         }
         // Encoding thousands of series on the async runtime could delay a Raft heartbeat.
         let render = move || {

@@ -63,7 +63,9 @@ impl Snapshot {
     /// Encodes the snapshot in the Prometheus text format.
     pub(super) fn into_text(self) -> String {
         let families: Vec<MetricFamily> = self.0.into_values().collect();
-        TextEncoder::new().encode_to_string(&families).expect("every family has a name and a series")
+        TextEncoder::new()
+            .encode_to_string(&families)
+            .expect("every family has a name and a series")
     }
 }
 

@@ -17,8 +17,8 @@ use std::{path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use callboard_statestore::{
-    ActorCommit, ActorRecord, CommitBatch, OutboxDone, OutboxInsert, ShardClaim, SpillPack,
-    StateBlob, StateStore, Verdict,
+    ActorCommit, ActorRecord, CommitBatch, CommitResult, OutboxDone, OutboxInsert, ShardClaim,
+    SpillPack, StateBlob, StateStore,
 };
 use callboard_statestore_sql::{SharedOptions, SqlStore, SqliteOptions};
 use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId, Tick};
@@ -32,8 +32,8 @@ const OUTCOME_BYTES: usize = 170;
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1);
     let place = arguments.next().unwrap_or_else(|| {
-        let folder = std::env::temp_dir().join(format!("callboard-ceiling-{}", std::process::id()));
-        folder.display().to_string()
+        let dir = std::env::temp_dir().join(format!("callboard-ceiling-{}", std::process::id()));
+        dir.display().to_string()
     });
     let seconds: u64 = arguments.next().map_or(Ok(5), |text| text.parse())?;
     let page_size: u32 = arguments.next().map_or(Ok(4_096), |text| text.parse())?;
@@ -58,9 +58,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         bench.effects = false;
     }
     bench.commits(&store, 1, seconds, false).await?;
-    if store.lanes() > 1 {
+    if store.write_partitions() > 1 {
         for batch in [1, 16, 64, 256] {
-            side_by_side(&store, batch, seconds).await?;
+            commit_concurrently(&store, batch, seconds).await?;
         }
     }
     expiry.abort();
@@ -74,11 +74,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         store.close().await;
         return Ok(());
     }
-    let folder = PathBuf::from(place);
-    println!("log: {} KiB", file_kib(&folder, "store.db-wal"));
-    println!("database: {} KiB", file_kib(&folder, "store.db"));
+    let dir = PathBuf::from(place);
+    println!("log: {} KiB", file_kib(&dir, "store.db-wal"));
+    println!("database: {} KiB", file_kib(&dir, "store.db"));
     store.close().await;
-    std::fs::remove_dir_all(&folder)?;
+    std::fs::remove_dir_all(&dir)?;
     Ok(())
 }
 
@@ -92,7 +92,7 @@ async fn open(place: &str, page_size: u32) -> Result<SqlStore, callboard_statest
 }
 
 /// Commits on all write partitions concurrently, each with its own shard and actors.
-async fn side_by_side(
+async fn commit_concurrently(
     store: &Arc<SqlStore>,
     size: usize,
     seconds: u64,
@@ -100,13 +100,13 @@ async fn side_by_side(
     let local = tokio::task::LocalSet::new();
     let (start, cpu) = (Tick::now(), cpu_micros());
     let mut tasks = vec![];
-    for lane in 0..store.lanes() {
-        let in_lane = |number: &u32| store.lane(&claim(*number).shard) == lane;
-        let number = (0..).find(in_lane).unwrap_or(0);
+    for partition in 0..store.write_partitions() {
+        let in_partition = |number: &u32| store.write_partition(&claim(*number).shard) == partition;
+        let number = (0..).find(in_partition).unwrap_or(0);
         store.claim(&[claim(number)]).await?;
         let store = Arc::clone(store);
         tasks.push(local.spawn_local(async move {
-            let mut bench = Bench::new(&format!("lane-{lane}-{size}"), ACTORS);
+            let mut bench = Bench::new(&format!("lane-{partition}-{size}"), ACTORS);
             bench.shard = number;
             let mut commits = 0_u64;
             while Tick::now().micros_since(start) < seconds * 1_000_000 {
@@ -116,7 +116,7 @@ async fn side_by_side(
             commits
         }));
     }
-    let lanes = tasks.len();
+    let partitions = tasks.len();
     let commits = local
         .run_until(async {
             let mut commits = 0;
@@ -129,7 +129,7 @@ async fn side_by_side(
     let elapsed = Tick::now().micros_since(start);
     let rows = commits * size as u64;
     println!(
-        "{lanes} write partitions, commit of {size:>3}: {:>6} rows/s, {:>5} commits/s, {:.1} CPU-us per row",
+        "{partitions} write partitions, commit of {size:>3}: {:>6} rows/s, {:>5} commits/s, {:.1} CPU-us per row",
         rows * 1_000_000 / elapsed,
         commits * 1_000_000 / elapsed,
         (cpu_micros() - cpu) as f64 / rows as f64,
@@ -184,7 +184,7 @@ impl Bench {
             shard: claim(self.shard).shard,
             epoch: Epoch(1),
             sequence,
-            dead: None,
+            dead_letter: None,
         });
         let outbox_done: Vec<OutboxDone> = ended.collect();
         let actors: Vec<ActorCommit> = places
@@ -204,8 +204,8 @@ impl Bench {
             })
             .collect();
         let batch = CommitBatch { actors, outbox_done, ..CommitBatch::default() };
-        let verdicts = store.commit(batch).await?;
-        assert!(verdicts.iter().all(|verdict| *verdict == Verdict::Committed));
+        let results = store.commit(batch).await?;
+        assert!(results.iter().all(|result| *result == CommitResult::Committed));
         Ok(())
     }
 
@@ -236,9 +236,9 @@ impl Bench {
             spill: if spill { vec![pack] } else { vec![] },
             inbox_done: vec![],
             outbox: Vec::new(),
-            letters: Vec::new(),
+            dead_letters: Vec::new(),
             history: Vec::new(),
-            forget: None,
+            history_cutoff: None,
         }
     }
 
@@ -365,8 +365,8 @@ fn claim(number: u32) -> ShardClaim {
     }
 }
 
-fn file_kib(folder: &std::path::Path, name: &str) -> u64 {
-    std::fs::metadata(folder.join(name)).map_or(0, |file| file.len() / 1_024)
+fn file_kib(dir: &std::path::Path, name: &str) -> u64 {
+    std::fs::metadata(dir.join(name)).map_or(0, |file| file.len() / 1_024)
 }
 
 /// Returns the CPU time of the whole process.

@@ -9,20 +9,20 @@ use callboard_statestore::{
 };
 use callboard_types::{ActorId, Millis, Revision, ShardId};
 
-use crate::{counter::unsigned, jobs::Listing};
+use crate::{counter::unsigned, requests::Listing};
 
 /// Reads a row's columns by index. A column of an unexpected type means that the database is damaged or is not
 /// Callboard's.
 pub(crate) trait Columns {
     fn number(&self, index: usize) -> Result<i64, Error>;
-    fn number_if_any(&self, index: usize) -> Result<Option<i64>, Error>;
+    fn nullable_number(&self, index: usize) -> Result<Option<i64>, Error>;
     fn text(&self, index: usize) -> Result<&str, Error>;
     fn bytes(&self, index: usize) -> Result<Bytes, Error>;
     /// Reads text that a host supplied, which some databases store as bytes.
-    fn foreign_text(&self, index: usize) -> Result<Option<String>, Error>;
+    fn untrusted_text(&self, index: usize) -> Result<Option<String>, Error>;
 
     /// Reads a column that holds the row's position in the request's parameter arrays.
-    fn place(&self, index: usize) -> Result<usize, Error> {
+    fn position(&self, index: usize) -> Result<usize, Error> {
         Ok(usize::try_from(self.number(index)?).unwrap_or(usize::MAX))
     }
 
@@ -48,10 +48,10 @@ pub(crate) fn actor(row: &impl Columns) -> Result<ActorRecord, Error> {
 
 /// Decodes a state from the given columns: content type, type URL and data.
 fn state(row: &impl Columns, columns: [usize; 3]) -> Result<Option<StateBlob>, Error> {
-    let Some(content_type) = row.foreign_text(columns[0])? else {
+    let Some(content_type) = row.untrusted_text(columns[0])? else {
         return Ok(None);
     };
-    let type_url = row.foreign_text(columns[1])?.unwrap_or_default();
+    let type_url = row.untrusted_text(columns[1])?.unwrap_or_default();
     Ok(Some(StateBlob { content_type, type_url, data: row.bytes(columns[2])? }))
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn summaries(
                 key: key.into(),
             },
             revision: Revision(row.counter(1)?),
-            state_bytes: unsigned(row.number_if_any(3)?.unwrap_or(0)),
+            state_bytes: unsigned(row.nullable_number(3)?.unwrap_or(0)),
             updated_at: Millis(row.number(2)?),
         });
     }
@@ -111,9 +111,9 @@ pub(crate) fn delivery(row: &impl Columns) -> Result<OutboxRow, Error> {
 }
 
 /// Decodes an outbox's next due time and highest sequence number. Both columns are null for an empty outbox.
-pub(crate) fn ends(row: &impl Columns) -> Result<(Option<Millis>, u64), Error> {
-    let last = row.number_if_any(1)?.map_or(0, unsigned);
-    Ok((row.number_if_any(0)?.map(Millis), last))
+pub(crate) fn outbox_bounds(row: &impl Columns) -> Result<(Option<Millis>, u64), Error> {
+    let last = row.nullable_number(1)?.map_or(0, unsigned);
+    Ok((row.nullable_number(0)?.map(Millis), last))
 }
 
 /// Decodes a broadcast from the columns: id, sequence, cursor, item.
@@ -127,7 +127,7 @@ pub(crate) fn broadcast(row: &impl Columns) -> Result<BroadcastRow, Error> {
 }
 
 /// Decodes a dead letter from the columns: id, system, type, key, failure time, payload.
-pub(crate) fn letter(row: &impl Columns) -> Result<DeadLetterRow, Error> {
+pub(crate) fn dead_letter(row: &impl Columns) -> Result<DeadLetterRow, Error> {
     Ok(DeadLetterRow {
         id: row.text(0)?.to_owned(),
         source: ActorId {
@@ -136,16 +136,16 @@ pub(crate) fn letter(row: &impl Columns) -> Result<DeadLetterRow, Error> {
             key: row.text(3)?.into(),
         },
         died_at: Millis(row.number(4)?),
-        letter: row.bytes(5)?,
+        payload: row.bytes(5)?,
     })
 }
 
 /// Decodes a history entry without its state, from the columns: revision, time, state size.
-pub(crate) fn past_line(row: &impl Columns) -> Result<HistoryRow, Error> {
+pub(crate) fn history_entry(row: &impl Columns) -> Result<HistoryRow, Error> {
     Ok(HistoryRow {
         revision: Revision(row.counter(0)?),
         at: Millis(row.number(1)?),
-        state_bytes: unsigned(row.number_if_any(2)?.unwrap_or(0)),
+        state_bytes: unsigned(row.nullable_number(2)?.unwrap_or(0)),
         state: None,
         tags: Bytes::new(),
     })
@@ -154,5 +154,5 @@ pub(crate) fn past_line(row: &impl Columns) -> Result<HistoryRow, Error> {
 /// Decodes a full history entry: the columns of [`history_entry`], then content type, type URL, tags, state.
 pub(crate) fn past_state(row: &impl Columns) -> Result<HistoryRow, Error> {
     let state = state(row, [3, 4, 6])?;
-    Ok(HistoryRow { state, tags: row.bytes(5)?, ..past_line(row)? })
+    Ok(HistoryRow { state, tags: row.bytes(5)?, ..history_entry(row)? })
 }

@@ -17,7 +17,7 @@ pub use snapshot::Snapshot;
 
 /// A chunk of rows from one table. It is stored in backups, so its encoding must not change.
 #[derive(Serialize, Deserialize)]
-struct Piece {
+struct Chunk {
     table: String,
     /// The column names. They let a later schema load the chunk and use defaults for its new columns.
     columns: Vec<String>,

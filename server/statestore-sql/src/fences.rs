@@ -5,7 +5,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use callboard_statestore::{Claimed, CommitBatch, ShardClaim, Verdict};
+use callboard_statestore::{ClaimResult, CommitBatch, CommitResult, ShardClaim};
 use callboard_types::{ActorId, Epoch, Millis, NodeId, ShardId};
 
 /// One fence row.
@@ -26,7 +26,7 @@ pub(crate) type Changes = HashMap<ShardId, Fence>;
 
 impl Fences {
     /// Returns the result of each claim, and the rows that must be written.
-    pub(crate) fn claim(&self, claims: &[ShardClaim]) -> (Vec<Claimed>, Changes) {
+    pub(crate) fn claim(&self, claims: &[ShardClaim]) -> (Vec<ClaimResult>, Changes) {
         let mut changes = Changes::new();
         let one = |claim: &ShardClaim| {
             let stored = changes.get(&claim.shard).or_else(|| self.0.get(&claim.shard));
@@ -34,14 +34,14 @@ impl Fences {
             if let Some(row) = stored
                 && row.epoch > claim.epoch
             {
-                return Claimed::Lost { stored: row.epoch };
+                return ClaimResult::Lost { stored: row.epoch };
             }
             let low_water = stored.map_or(Millis(0), |row| row.low_water);
             let next = Fence { epoch: claim.epoch, node: claim.node, low_water };
             if stored != Some(next) {
                 changes.insert(claim.shard.clone(), next);
             }
-            Claimed::Held { low_water }
+            ClaimResult::Held { low_water }
         };
         (claims.iter().map(one).collect(), changes)
     }
@@ -72,12 +72,12 @@ impl Fences {
     }
 
     /// Checks each item of a batch against the fences only, and returns the provisional results.
-    pub(crate) fn verdicts(&self, batch: &CommitBatch) -> Vec<Verdict> {
-        let verdict = |(shard, epoch)| match self.stored(&shard) {
-            stored if stored == epoch => Verdict::Committed,
-            stored => Verdict::FenceLost { stored },
+    pub(crate) fn check_batch(&self, batch: &CommitBatch) -> Vec<CommitResult> {
+        let check = |(shard, epoch)| match self.stored(&shard) {
+            stored if stored == epoch => CommitResult::Committed,
+            stored => CommitResult::FenceLost { stored },
         };
-        batch.fences().map(verdict).collect()
+        batch.fences().map(check).collect()
     }
 
     fn stored(&self, shard: &ShardId) -> Epoch {

@@ -9,18 +9,18 @@ use callboard_statestore::Error;
 
 /// Converts a read's error for the caller, downgrading a fatal error to a rejection. A read changes nothing and leaves
 /// no commit in doubt. If the store has really failed, the writers detect that themselves.
-pub(crate) fn of_read(error: Error) -> Error {
+pub(crate) fn read_error(error: Error) -> Error {
     match error {
         Error::Fatal(why) | Error::Rejected(why) => {
             rejected("read", &why);
             Error::Rejected(why)
         }
-        passing => passing,
+        transient => transient,
     }
 }
 
 /// Returns true if the driver could not encode or decode a value. Nothing was changed, and other values are unaffected.
-pub(crate) fn is_misunderstood(error: &sqlx::Error) -> bool {
+pub(crate) fn is_conversion_error(error: &sqlx::Error) -> bool {
     matches!(
         error,
         sqlx::Error::ColumnIndexOutOfBounds { .. }
@@ -35,7 +35,7 @@ pub(crate) fn is_misunderstood(error: &sqlx::Error) -> bool {
 
 fn rejected(request: &'static str, why: &str) {
     tracing::warn!(%why, request, "the store rejected a request; other requests are unaffected");
-    metrics::counter!(crate::measures::REJECTED_TOTAL, "request" => request).increment(1);
+    metrics::counter!(crate::metric_names::REJECTED_TOTAL, "request" => request).increment(1);
 }
 
 /// The store's health, shared by its handles and tasks.
@@ -47,7 +47,7 @@ pub(crate) struct Health {
 
 impl Health {
     /// Records a write error. A fatal error marks the store as failed.
-    pub(crate) fn note(&self, error: &Error) {
+    pub(crate) fn record_error(&self, error: &Error) {
         match error {
             Error::Fatal(why) if self.failed.set(why.clone()).is_ok() => {
                 tracing::error!(%why, "the store failed permanently");
@@ -76,7 +76,7 @@ impl Health {
     }
 
     /// Returns the error to report when one of the store's tasks has stopped.
-    pub(crate) fn gone(&self) -> Error {
+    pub(crate) fn stopped_error(&self) -> Error {
         match self.failed.get() {
             Some(why) => Error::Fatal(why.clone()),
             None if self.is_closing() => Error::Unavailable("the store is closed".into()),

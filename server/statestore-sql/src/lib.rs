@@ -33,8 +33,8 @@ use async_recursion::async_recursion as boxed;
 use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_statestore::{
-    ActorRecord, ActorSummary, BroadcastRow, Claimed, CommitBatch, DeadLetterRow, Error, HistoryAt,
-    HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, StateStore, Verdict,
+    ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
+    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, StateStore,
 };
 use callboard_types::{ActorId, Epoch, Millis, ShardId};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -44,11 +44,11 @@ mod counter;
 pub mod dump;
 mod fences;
 mod health;
-mod jobs;
-mod measures;
+mod metric_names;
 mod mysql;
 mod own_thread;
 mod postgres;
+mod requests;
 mod ring;
 mod shared;
 mod sqlite;
@@ -58,14 +58,14 @@ pub use shared::{SharedOptions, address::without_password};
 pub use sqlite::{SqliteOptions, vacuum};
 
 use health::Health;
-use jobs::{Deliveries, Job, Letters, Listing, Question, Reply};
+use requests::{DeadLetterQuery, Listing, OutboxQuery, ReadRequest, Reply, WriteRequest};
 use shared::{
     Dialect,
     address::{Address, Family},
 };
 
 /// The capacity of the request queues of the writer and of each reader. Callers wait when a queue is full.
-const WAITING_MAX: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// A store in a SQL database.
 ///
@@ -73,9 +73,9 @@ const WAITING_MAX: usize = 64;
 /// for that, for example before reopening the same data directory.
 #[derive(Debug)]
 pub struct SqlStore {
-    writer: mpsc::Sender<Job>,
-    lanes: usize,
-    readers: Vec<mpsc::Sender<Question>>,
+    writer: mpsc::Sender<WriteRequest>,
+    write_partitions: usize,
+    readers: Vec<mpsc::Sender<ReadRequest>>,
     next_reader: AtomicUsize,
     health: Arc<Health>,
     ended: watch::Receiver<bool>,
@@ -121,7 +121,7 @@ impl SqlStore {
     /// Returns [`Error::Refused`] if the store holds another cluster's data, or the error of the failed write.
     #[boxed]
     pub async fn bind_cluster(&self, cluster: &str) -> Result<(), Error> {
-        self.write(|reply| Job::BindCluster(cluster.to_owned(), reply)).await
+        self.write(|reply| WriteRequest::BindCluster(cluster.to_owned(), reply)).await
     }
 
     /// Returns the id of the cluster whose data the store holds, or `None` if the store is not bound yet.
@@ -130,7 +130,7 @@ impl SqlStore {
     /// Fails if the store cannot be read.
     #[boxed]
     pub async fn cluster_id(&self) -> Result<Option<String>, Error> {
-        self.ask(Question::Cluster).await
+        self.read(ReadRequest::Cluster).await
     }
 
     /// Returns the stored epoch of every shard that was ever claimed, in no particular order. A control plane that is
@@ -140,7 +140,7 @@ impl SqlStore {
     /// Fails if the store cannot be read.
     #[boxed]
     pub async fn highest_epochs(&self) -> Result<Vec<(ShardId, Epoch)>, Error> {
-        self.ask(Question::Epochs).await
+        self.read(ReadRequest::Epochs).await
     }
 
     /// Returns the size in bytes that the database reports. For a shared database, this includes any tables that are
@@ -150,7 +150,7 @@ impl SqlStore {
     /// Fails if the store cannot be read.
     #[boxed]
     pub async fn size(&self) -> Result<u64, Error> {
-        self.ask(Question::Size).await
+        self.read(ReadRequest::Size).await
     }
 
     /// Finishes the queued requests, closes the database and unlocks the data directory. Later calls fail with
@@ -160,56 +160,56 @@ impl SqlStore {
         self.health.close();
         // Sending fails only if the task has already stopped, which is fine.
         for reader in &self.readers {
-            let _ended = reader.send(Question::Close).await;
+            let _ended = reader.send(ReadRequest::Close).await;
         }
-        let _ended = self.writer.send(Job::Close).await;
+        let _ended = self.writer.send(WriteRequest::Close).await;
         let mut ended = self.ended.clone();
         let _gone = ended.wait_for(|ended| *ended).await;
     }
 
-    async fn write<T>(&self, job: impl FnOnce(Reply<T>) -> Job) -> Result<T, Error> {
+    async fn write<T>(&self, job: impl FnOnce(Reply<T>) -> WriteRequest) -> Result<T, Error> {
         self.health.check()?;
         let (reply, answer) = oneshot::channel();
         let sent = self.writer.send(job(reply)).await;
-        sent.map_err(|_| self.health.gone())?;
-        answer.await.map_err(|_| self.health.gone())?
+        sent.map_err(|_| self.health.stopped_error())?;
+        answer.await.map_err(|_| self.health.stopped_error())?
     }
 
-    async fn ask<T>(&self, question: impl FnOnce(Reply<T>) -> Question) -> Result<T, Error> {
+    async fn read<T>(&self, request: impl FnOnce(Reply<T>) -> ReadRequest) -> Result<T, Error> {
         self.health.check()?;
         let (reply, answer) = oneshot::channel();
         let turn = self.next_reader.fetch_add(1, Ordering::Relaxed);
         let reader = &self.readers[turn % self.readers.len()];
-        let sent = reader.send(question(reply)).await;
-        sent.map_err(|_| self.health.gone())?;
-        answer.await.map_err(|_| self.health.gone())?
+        let sent = reader.send(request(reply)).await;
+        sent.map_err(|_| self.health.stopped_error())?;
+        answer.await.map_err(|_| self.health.stopped_error())?
     }
 }
 
 #[async_trait]
 impl StateStore for SqlStore {
-    fn lanes(&self) -> usize {
-        self.lanes
+    fn write_partitions(&self) -> usize {
+        self.write_partitions
     }
 
-    fn lane(&self, shard: &ShardId) -> usize {
-        shared::lane_of(shard, self.lanes)
+    fn write_partition(&self, shard: &ShardId) -> usize {
+        shared::write_partition_of(shard, self.write_partitions)
     }
 
-    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error> {
-        self.write(|reply| Job::Claim(claims.to_vec(), reply)).await
+    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
+        self.write(|reply| WriteRequest::Claim(claims.to_vec(), reply)).await
     }
 
-    async fn commit(&self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
-        self.write(|reply| Job::Commit(batch, reply)).await
+    async fn commit(&self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
+        self.write(|reply| WriteRequest::Commit(batch, reply)).await
     }
 
     async fn load(&self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error> {
-        self.ask(|reply| Question::Load(ids.to_vec(), reply)).await
+        self.read(|reply| ReadRequest::Load(ids.to_vec(), reply)).await
     }
 
     async fn spilled(&self, queries: &[(ActorId, Millis)]) -> Result<Vec<Vec<Bytes>>, Error> {
-        self.ask(|reply| Question::Spilled(queries.to_vec(), reply)).await
+        self.read(|reply| ReadRequest::Spilled(queries.to_vec(), reply)).await
     }
 
     async fn inbox(
@@ -218,7 +218,7 @@ impl StateStore for SqlStore {
         after: u64,
         limit: usize,
     ) -> Result<Vec<InboxRow>, Error> {
-        self.ask(|reply| Question::Inbox(shard.clone(), after, limit, reply)).await
+        self.read(|reply| ReadRequest::Inbox(shard.clone(), after, limit, reply)).await
     }
 
     async fn inbox_index(
@@ -227,15 +227,15 @@ impl StateStore for SqlStore {
         after: u64,
         limit: usize,
     ) -> Result<Vec<InboxEntry>, Error> {
-        self.ask(|reply| Question::InboxIndex(shard.clone(), after, limit, reply)).await
+        self.read(|reply| ReadRequest::InboxIndex(shard.clone(), after, limit, reply)).await
     }
 
     async fn raise_low_water(&self, claims: &[ShardClaim], to: Millis) -> Result<(), Error> {
-        self.write(|reply| Job::RaiseLowWater(claims.to_vec(), to, reply)).await
+        self.write(|reply| WriteRequest::RaiseLowWater(claims.to_vec(), to, reply)).await
     }
 
     async fn expire(&self) -> Result<bool, Error> {
-        self.write(Job::Expire).await
+        self.write(WriteRequest::Expire).await
     }
 
     async fn list(
@@ -253,7 +253,7 @@ impl StateStore for SqlStore {
             after: after.to_owned(),
             limit,
         };
-        self.ask(|reply| Question::List(listing, reply)).await
+        self.read(|reply| ReadRequest::List(listing, reply)).await
     }
 
     async fn outbox(
@@ -263,8 +263,8 @@ impl StateStore for SqlStore {
         until: Millis,
         limit: usize,
     ) -> Result<Vec<OutboxRow>, Error> {
-        let deliveries = Deliveries { shard: shard.clone(), after, until, limit };
-        self.ask(|reply| Question::Outbox(deliveries, reply)).await
+        let deliveries = OutboxQuery { shard: shard.clone(), after, until, limit };
+        self.read(|reply| ReadRequest::Outbox(deliveries, reply)).await
     }
 
     async fn outbox_of(
@@ -274,19 +274,19 @@ impl StateStore for SqlStore {
         limit: usize,
     ) -> Result<(Vec<OutboxRow>, bool), Error> {
         let rows = self
-            .ask(|reply| Question::OutboxOf(shard.clone(), key.to_owned(), limit, reply))
+            .read(|reply| ReadRequest::OutboxOf(shard.clone(), key.to_owned(), limit, reply))
             .await?;
         let is_full =
             callboard_statestore::is_full_page(limit, rows.iter().map(|row| row.item.len()));
         Ok((rows, is_full))
     }
 
-    async fn outbox_ends(
+    async fn outbox_bounds(
         &self,
         shard: &ShardId,
         after: Millis,
     ) -> Result<(Option<Millis>, u64), Error> {
-        self.ask(|reply| Question::OutboxEnds(shard.clone(), after, reply)).await
+        self.read(|reply| ReadRequest::OutboxBounds(shard.clone(), after, reply)).await
     }
 
     async fn broadcasts(
@@ -295,11 +295,11 @@ impl StateStore for SqlStore {
         after: u64,
         limit: usize,
     ) -> Result<Vec<BroadcastRow>, Error> {
-        self.ask(|reply| Question::Broadcasts(shard.clone(), after, limit, reply)).await
+        self.read(|reply| ReadRequest::Broadcasts(shard.clone(), after, limit, reply)).await
     }
 
     async fn keys(&self, shard: &ShardId, after: &str, limit: usize) -> Result<Vec<String>, Error> {
-        self.ask(|reply| Question::Keys(shard.clone(), after.to_owned(), limit, reply)).await
+        self.read(|reply| ReadRequest::Keys(shard.clone(), after.to_owned(), limit, reply)).await
     }
 
     async fn history(
@@ -308,7 +308,7 @@ impl StateStore for SqlStore {
         at: HistoryAt,
         limit: usize,
     ) -> Result<Vec<HistoryRow>, Error> {
-        self.ask(|reply| Question::History(id.clone(), at, limit, reply)).await
+        self.read(|reply| ReadRequest::History(id.clone(), at, limit, reply)).await
     }
 
     async fn dead_letters(
@@ -319,24 +319,24 @@ impl StateStore for SqlStore {
         limit: usize,
     ) -> Result<Vec<DeadLetterRow>, Error> {
         let (system, source_type) = (system.into(), source_type.into());
-        let letters = Letters { system, source_type, after: after.to_owned(), limit };
-        self.ask(|reply| Question::DeadLetters(letters, reply)).await
+        let dead_letters = DeadLetterQuery { system, source_type, after: after.to_owned(), limit };
+        self.read(|reply| ReadRequest::DeadLetters(dead_letters, reply)).await
     }
 
     async fn dead_letter(&self, id: &str) -> Result<Option<DeadLetterRow>, Error> {
-        self.ask(|reply| Question::DeadLetter(id.to_owned(), reply)).await
+        self.read(|reply| ReadRequest::DeadLetter(id.to_owned(), reply)).await
     }
 
     async fn forget_shards(&self, system: &str, actor_type: &str) -> Result<(), Error> {
         let (system, actor_type) = (system.to_owned(), actor_type.to_owned());
-        self.write(|reply| Job::ForgetShards(system, actor_type, reply)).await
+        self.write(|reply| WriteRequest::ForgetShards(system, actor_type, reply)).await
     }
 
-    async fn bury(&self, letters: Vec<DeadLetterRow>) -> Result<(), Error> {
-        self.write(|reply| Job::Bury(letters, reply)).await
+    async fn insert_dead_letters(&self, dead_letters: Vec<DeadLetterRow>) -> Result<(), Error> {
+        self.write(|reply| WriteRequest::InsertDeadLetters(dead_letters, reply)).await
     }
 
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error> {
-        self.write(|reply| Job::DropDeadLetter(id.to_owned(), reply)).await
+        self.write(|reply| WriteRequest::DropDeadLetter(id.to_owned(), reply)).await
     }
 }

@@ -13,7 +13,7 @@ use sqlx::Executor;
 
 use crate::shared::{
     Dialect,
-    dialect::{Session, Target, Unusable},
+    dialect::{ConnectError, Session, Target},
 };
 
 /// Session settings that override the server's defaults.
@@ -31,7 +31,7 @@ pub(crate) struct MySql;
 
 #[async_trait]
 impl Dialect for MySql {
-    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, Unusable> {
+    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, ConnectError> {
         Ok(Box::new(settings::open(target).await?))
     }
 
@@ -48,7 +48,7 @@ impl Dialect for MySql {
         options
     }
 
-    fn migrating(&self, error: &sqlx::Error) -> Error {
-        classify::migrating(error)
+    fn classify_migration_error(&self, error: &sqlx::Error) -> Error {
+        classify::migration_error(error)
     }
 }

@@ -12,14 +12,14 @@ use crate::SqlStore;
 ///
 /// # Errors
 /// Returns the error that `run` reports, or [`Error::Refused`] if the thread or runtime cannot be created.
-pub(crate) async fn start<Life: Future<Output = ()>>(
-    live: impl FnOnce(oneshot::Sender<Result<SqlStore, Error>>) -> Life + Send + 'static,
+pub(crate) async fn start<Run: Future<Output = ()>>(
+    run: impl FnOnce(oneshot::Sender<Result<SqlStore, Error>>) -> Run + Send + 'static,
 ) -> Result<SqlStore, Error> {
     let (opened, open) = oneshot::channel();
     let spawned = thread::Builder::new().name("store".into()).spawn(move || {
         let runtime = runtime::Builder::new_current_thread().enable_all().build();
         match runtime {
-            Ok(runtime) => runtime.block_on(live(opened)),
+            Ok(runtime) => runtime.block_on(run(opened)),
             Err(error) => {
                 let refused = Error::Refused(format!("the store's runtime did not start: {error}"));
                 let _gone = opened.send(Err(refused));

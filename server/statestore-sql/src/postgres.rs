@@ -13,7 +13,7 @@ use sqlx::{Executor, postgres::PgConnectOptions};
 use crate::shared::{
     Dialect,
     address::Modes,
-    dialect::{Session, Target, Unusable},
+    dialect::{ConnectError, Session, Target},
 };
 
 /// The size of each connection's prepared statement cache. Some statements in `sql.rs` exist once per spill table.
@@ -41,8 +41,8 @@ pub(crate) struct Postgres;
 
 #[async_trait]
 impl Dialect for Postgres {
-    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, Unusable> {
-        let options = target.url.parse().map_err(|error| classify::connecting(&error))?;
+    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, ConnectError> {
+        let options = target.url.parse().map_err(|error| classify::connect_error(&error))?;
         Ok(Box::new(settings::open(&adjusted(options, &target.url, target.modes), target).await?))
     }
 
@@ -69,8 +69,8 @@ impl Dialect for Postgres {
         options
     }
 
-    fn migrating(&self, error: &sqlx::Error) -> Error {
-        classify::migrating(error)
+    fn classify_migration_error(&self, error: &sqlx::Error) -> Error {
+        classify::migration_error(error)
     }
 }
 

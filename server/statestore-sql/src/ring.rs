@@ -60,7 +60,7 @@ impl Ring {
     ///
     /// Some types keep outcomes longer than others. If the ring wrapped around within that time, no table could ever be
     /// emptied.
-    pub(crate) fn follow(&self, low_water: Millis) {
+    pub(crate) fn adapt_width(&self, low_water: Millis) {
         let lag = self.newest.load(Ordering::Relaxed).saturating_sub(low_water.0);
         if lag > self.width.load(Ordering::Relaxed).saturating_mul(WIDEN_FROM) {
             self.width.fetch_max(lag / 80, Ordering::Relaxed);
@@ -138,7 +138,7 @@ mod tests {
             let (slot, end) = ring.place(Millis(now as i64));
             ring.extend(slot, end);
             let low_water = Millis(now as i64 - day as i64);
-            ring.follow(low_water);
+            ring.adapt_width(low_water);
             while let (Some(over), _) = ring.expired(low_water) {
                 ring.emptied(over);
                 emptied += 1;

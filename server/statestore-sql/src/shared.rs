@@ -17,14 +17,14 @@
 
 pub(crate) mod address;
 mod commit;
+mod commit_status;
 pub(crate) mod dialect;
 mod dispatch;
 mod expire;
-mod fate;
 mod fences;
-mod lane;
 mod link;
 mod options;
+mod partition_writer;
 mod reader;
 pub(crate) mod rows;
 mod schema;
@@ -34,6 +34,6 @@ pub(crate) mod sql;
 mod thread;
 
 pub(crate) use dialect::Dialect;
-pub(crate) use dispatch::lane_of;
+pub(crate) use dispatch::write_partition_of;
 pub use options::SharedOptions;
 pub(crate) use thread::start;

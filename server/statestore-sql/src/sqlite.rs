@@ -8,9 +8,9 @@
 mod checkpoint;
 mod classify;
 mod connect;
+mod connection;
+mod data_dir;
 mod fences;
-mod folder;
-mod lane;
 mod options;
 mod reader;
 mod sql;

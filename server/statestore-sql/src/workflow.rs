@@ -11,7 +11,9 @@ use callboard_statestore::{
 use callboard_types::{ActorId, Millis, Revision, ShardId};
 
 /// Returns the new outbox rows, each with its actor's commit.
-pub(crate) fn sent<'a>(actors: &[&'a ActorCommit]) -> Vec<(&'a ActorCommit, &'a OutboxInsert)> {
+pub(crate) fn outbox_rows<'a>(
+    actors: &[&'a ActorCommit],
+) -> Vec<(&'a ActorCommit, &'a OutboxInsert)> {
     let rows = |item: &&'a ActorCommit| {
         let item = *item;
         item.outbox.iter().map(move |row| (item, row))
@@ -20,27 +22,27 @@ pub(crate) fn sent<'a>(actors: &[&'a ActorCommit]) -> Vec<(&'a ActorCommit, &'a 
 }
 
 /// Returns the dead letters of failed accepted calls and failed deliveries.
-pub(crate) fn letters<'a>(
+pub(crate) fn dead_letters<'a>(
     actors: &[&'a ActorCommit],
     ended: &[&'a OutboxDone],
 ) -> Vec<&'a DeadLetterRow> {
-    let of_calls = actors.iter().flat_map(|item| &item.letters);
-    of_calls.chain(ended.iter().filter_map(|done| done.dead.as_ref())).collect()
+    let of_calls = actors.iter().flat_map(|item| &item.dead_letters);
+    of_calls.chain(ended.iter().filter_map(|done| done.dead_letter.as_ref())).collect()
 }
 
 /// A batch's changes to state history.
 #[derive(Debug, Default)]
-pub(crate) struct Pasts<'a> {
+pub(crate) struct HistoryChanges<'a> {
     pub(crate) forget_below: Vec<(&'a ActorId, Revision)>,
     pub(crate) forget_before: Vec<(&'a ActorId, Millis)>,
     pub(crate) keep: Vec<(&'a ActorId, &'a HistoryInsert)>,
 }
 
-impl<'a> Pasts<'a> {
+impl<'a> HistoryChanges<'a> {
     pub(crate) fn of(actors: &[&'a ActorCommit]) -> Self {
         let mut pasts = Self::default();
         for item in actors {
-            let forget = item.forget.filter(|_| !item.record.deleted);
+            let forget = item.history_cutoff.filter(|_| !item.record.deleted);
             match forget.map(|forget| (forget.below, forget.before)) {
                 None if item.record.deleted => {
                     pasts.forget_below.push((&item.id, Revision(u64::MAX)));

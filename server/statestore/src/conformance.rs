@@ -11,8 +11,8 @@ use bytes::Bytes;
 use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId};
 
 use crate::{
-    ActorCommit, ActorRecord, Claimed, CommitBatch, InboxInsert, ShardClaim, SpillPack, StateBlob,
-    StateStore, Verdict,
+    ActorCommit, ActorRecord, ClaimResult, CommitBatch, CommitResult, InboxInsert, ShardClaim,
+    SpillPack, StateBlob, StateStore,
 };
 
 mod broadcasts;
@@ -156,7 +156,7 @@ fn claim(number: u32, epoch: u64) -> ShardClaim {
 async fn claimed(fixture: &mut impl Fixture) -> Arc<dyn StateStore> {
     let store = fixture.store().await;
     let answer = store.claim(&[claim(0, 1)]).await.expect("claim");
-    assert_eq!(answer, [Claimed::Held { low_water: Millis(0) }]);
+    assert_eq!(answer, [ClaimResult::Held { low_water: Millis(0) }]);
     store
 }
 
@@ -187,9 +187,9 @@ fn turn(key: &str, previous: u64, data: &[u8]) -> ActorCommit {
         spill: vec![],
         inbox_done: vec![],
         outbox: Vec::new(),
-        letters: Vec::new(),
+        dead_letters: Vec::new(),
         history: Vec::new(),
-        forget: None,
+        history_cutoff: None,
     }
 }
 
@@ -215,8 +215,8 @@ fn pack(from: i64, until: i64, data: &str) -> SpillPack {
 async fn commit(store: &Arc<dyn StateStore>, actors: Vec<ActorCommit>) {
     let count = actors.len();
     let batch = CommitBatch { actors, inbox: vec![], ..CommitBatch::default() };
-    let verdicts = store.commit(batch).await.expect("commit");
-    assert_eq!(verdicts, vec![Verdict::Committed; count]);
+    let results = store.commit(batch).await.expect("commit");
+    assert_eq!(results, vec![CommitResult::Committed; count]);
 }
 
 /// Loads one actor.

@@ -17,14 +17,14 @@ use bytes::Bytes;
 use callboard_types::{ActorId, Millis, ShardId};
 
 use crate::{
-    ActorRecord, ActorSummary, BroadcastRow, Claimed, CommitBatch, DeadLetterRow, Error, HistoryAt,
-    HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, StateStore, Verdict,
+    ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
+    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, StateStore,
 };
 
+mod key_markers;
 mod keys;
-mod known;
+mod location;
 mod page;
-mod place;
 mod rows;
 mod usage;
 mod value;
@@ -45,7 +45,7 @@ impl Encrypted {
     /// Returns [`Error::Refused`] with the name of a key that is missing or wrong, or the store's error if reading
     /// fails.
     pub async fn check(store: &dyn StateStore, keys: &Keys) -> Result<(), Error> {
-        known::check(store, keys).await
+        key_markers::check(store, keys).await
     }
 
     /// Opens a store with a node's keys. The first key encrypts new values. With no keys, values are written in
@@ -54,27 +54,27 @@ impl Encrypted {
     /// # Errors
     /// The same as for [`check`](Self::check), or the store's error if writing fails.
     pub async fn open(store: Arc<dyn StateStore>, keys: Keys) -> Result<Self, Error> {
-        known::check(&*store, &keys).await?;
-        known::record(&*store, &keys).await?;
+        key_markers::check(&*store, &keys).await?;
+        key_markers::record(&*store, &keys).await?;
         Ok(Self { store, keys })
     }
 }
 
 #[async_trait]
 impl StateStore for Encrypted {
-    fn lanes(&self) -> usize {
-        self.store.lanes()
+    fn write_partitions(&self) -> usize {
+        self.store.write_partitions()
     }
 
-    fn lane(&self, shard: &ShardId) -> usize {
-        self.store.lane(shard)
+    fn write_partition(&self, shard: &ShardId) -> usize {
+        self.store.write_partition(shard)
     }
 
-    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error> {
+    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
         self.store.claim(claims).await
     }
 
-    async fn commit(&self, mut batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
+    async fn commit(&self, mut batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
         self.keys.seal_batch(&mut batch)?;
         self.store.commit(batch).await
     }
@@ -114,7 +114,7 @@ impl StateStore for Encrypted {
     ) -> Result<Vec<InboxEntry>, Error> {
         let mut entries = self.store.inbox_index(shard, after, limit).await?;
         // This slightly underestimates calls that were stored before encryption was enabled.
-        let extra = self.keys.writer().map_or(0, |_| value::EXTRA_BYTES as u64);
+        let extra = self.keys.encryption_key().map_or(0, |_| value::EXTRA_BYTES as u64);
         entries.iter_mut().for_each(|entry| entry.bytes = entry.bytes.saturating_sub(extra));
         Ok(entries)
     }
@@ -151,10 +151,10 @@ impl StateStore for Encrypted {
     ) -> Result<Vec<OutboxRow>, Error> {
         let mut page = Page::new(limit, |row: &OutboxRow| row.item.len());
         loop {
-            let found = self.store.outbox(shard, after, until, page.room()).await?;
-            let goes_on = page.add(found, |row| self.keys.open_item(shard, row))?;
+            let found = self.store.outbox(shard, after, until, page.remaining()).await?;
+            let has_more = page.add(found, |row| self.keys.open_item(shard, row))?;
             match page.rows.last() {
-                Some(last) if goes_on => after = (last.due_at, last.sequence),
+                Some(last) if has_more => after = (last.due_at, last.sequence),
                 _ => return Ok(page.rows),
             }
         }
@@ -171,12 +171,12 @@ impl StateStore for Encrypted {
         Ok((rows, is_full))
     }
 
-    async fn outbox_ends(
+    async fn outbox_bounds(
         &self,
         shard: &ShardId,
         after: Millis,
     ) -> Result<(Option<Millis>, u64), Error> {
-        self.store.outbox_ends(shard, after).await
+        self.store.outbox_bounds(shard, after).await
     }
 
     async fn broadcasts(
@@ -187,10 +187,10 @@ impl StateStore for Encrypted {
     ) -> Result<Vec<BroadcastRow>, Error> {
         let mut page = Page::new(limit, |row: &BroadcastRow| row.item.len());
         loop {
-            let found = self.store.broadcasts(shard, after, page.room()).await?;
-            let goes_on = page.add(found, |row| self.keys.open_message(shard, row))?;
+            let found = self.store.broadcasts(shard, after, page.remaining()).await?;
+            let has_more = page.add(found, |row| self.keys.open_message(shard, row))?;
             match page.rows.last() {
-                Some(last) if goes_on => after = last.sequence,
+                Some(last) if has_more => after = last.sequence,
                 _ => return Ok(page.rows),
             }
         }
@@ -218,34 +218,37 @@ impl StateStore for Encrypted {
         after: &str,
         limit: usize,
     ) -> Result<Vec<DeadLetterRow>, Error> {
-        let mut page = Page::new(limit, |row: &DeadLetterRow| row.letter.len());
+        let mut page = Page::new(limit, |row: &DeadLetterRow| row.payload.len());
         let mut after = after.to_owned();
         loop {
-            let found = self.store.dead_letters(system, source_type, &after, page.room()).await?;
-            let goes_on = page.add(found, |row| self.keys.open_letter(row))?;
+            let found =
+                self.store.dead_letters(system, source_type, &after, page.remaining()).await?;
+            let has_more = page.add(found, |row| self.keys.open_dead_letter(row))?;
             match page.rows.last() {
-                Some(last) if goes_on => after.clone_from(&last.id),
+                Some(last) if has_more => after.clone_from(&last.id),
                 _ => return Ok(page.rows),
             }
         }
     }
 
     async fn dead_letter(&self, id: &str) -> Result<Option<DeadLetterRow>, Error> {
-        if known::is_key(id) {
+        if key_markers::is_key_marker(id) {
             return Ok(None);
         }
         let mut row = self.store.dead_letter(id).await?;
-        row.as_mut().map_or(Ok(()), |row| self.keys.open_letter(row))?;
+        row.as_mut().map_or(Ok(()), |row| self.keys.open_dead_letter(row))?;
         Ok(row)
     }
 
-    async fn bury(&self, mut letters: Vec<DeadLetterRow>) -> Result<(), Error> {
-        letters.iter_mut().try_for_each(|letter| self.keys.seal_letter(letter))?;
-        self.store.bury(letters).await
+    async fn insert_dead_letters(&self, mut dead_letters: Vec<DeadLetterRow>) -> Result<(), Error> {
+        dead_letters
+            .iter_mut()
+            .try_for_each(|dead_letter| self.keys.seal_dead_letter(dead_letter))?;
+        self.store.insert_dead_letters(dead_letters).await
     }
 
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error> {
-        if known::is_key(id) {
+        if key_markers::is_key_marker(id) {
             return Ok(false);
         }
         self.store.drop_dead_letter(id).await

@@ -85,12 +85,12 @@ macro_rules! state_store_front {
                 self.$behind.outbox_of(shard, key, limit).await
             }
 
-            async fn outbox_ends(
+            async fn outbox_bounds(
                 &self,
                 shard: &$crate::front::ShardId,
                 after: $crate::front::Millis,
             ) -> Result<(Option<$crate::front::Millis>, u64), $crate::Error> {
-                self.$behind.outbox_ends(shard, after).await
+                self.$behind.outbox_bounds(shard, after).await
             }
 
             async fn broadcasts(
@@ -145,8 +145,8 @@ macro_rules! state_store_front {
                 self.$behind.forget_shards(system, actor_type).await
             }
 
-            async fn bury(&self, letters: Vec<$crate::DeadLetterRow>) -> Result<(), $crate::Error> {
-                self.$behind.bury(letters).await
+            async fn insert_dead_letters(&self, dead_letters: Vec<$crate::DeadLetterRow>) -> Result<(), $crate::Error> {
+                self.$behind.insert_dead_letters(dead_letters).await
             }
 
             async fn drop_dead_letter(&self, id: &str) -> Result<bool, $crate::Error> {

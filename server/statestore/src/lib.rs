@@ -16,9 +16,9 @@ pub mod record;
 
 pub use record::{
     ActorCommit, ActorRecord, ActorSummary, BroadcastChange, BroadcastRow, BroadcastStep,
-    CommitBatch, DeadLetterRow, Forget, HistoryAt, HistoryInsert, HistoryRow, InboxEntry,
-    InboxInsert, InboxRow, OutboxDone, OutboxInsert, OutboxRow, ShardClaim, SpillPack, StateBlob,
-    Verdict,
+    CommitBatch, CommitResult, DeadLetterRow, HistoryAt, HistoryCutoff, HistoryInsert, HistoryRow,
+    InboxEntry, InboxInsert, InboxRow, OutboxDone, OutboxInsert, OutboxRow, ShardClaim, SpillPack,
+    StateBlob,
 };
 
 use async_trait::async_trait;
@@ -38,7 +38,9 @@ pub enum Error {
     Rejected(String),
     /// The store's contents or ownership can no longer be trusted, for example after a failed write or sync, file
     /// corruption or a lost lock. The node must stop. The contents of a request never cause this error.
-    #[error("the store failed permanently: {0}. The node is stopping; fix the cause and restart it")]
+    #[error(
+        "the store failed permanently: {0}. The node is stopping; fix the cause and restart it"
+    )]
     Fatal(String),
     /// The store cannot be opened. Causes include weak durability settings, a newer schema, another cluster's data, and
     /// a lock held by another process.
@@ -48,7 +50,7 @@ pub enum Error {
 
 /// The result of claiming a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Claimed {
+pub enum ClaimResult {
     /// The fence row holds the claimed epoch. Outcomes of calls created before `low_water` may have been deleted.
     Held {
         /// The shard's low-water mark. It never decreases.
@@ -93,24 +95,24 @@ pub fn is_full_page(limit: usize, sizes: impl Iterator<Item = usize>) -> bool {
 pub trait StateStore: Send + Sync + 'static {
     /// Returns the number of write partitions, which is how many commits the store can run concurrently. Requests for
     /// one shard always take effect in the order in which they were made.
-    fn lanes(&self) -> usize {
+    fn write_partitions(&self) -> usize {
         1
     }
 
     /// Returns a shard's write partition, which is less than [`write_partitions`](Self::write_partitions). Batches that
     /// share no partition are committed concurrently. A batch that spans several partitions waits for all of them.
-    fn lane(&self, _shard: &ShardId) -> usize {
+    fn write_partition(&self, _shard: &ShardId) -> usize {
         0
     }
 
     /// Raises the fence rows of shards to the given epochs. Returns one result per claim, in order. Repeating a
     /// successful claim succeeds.
-    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error>;
+    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error>;
 
     /// Commits a batch. Returns one result per item, in this order: `batch.actors`, `batch.inbox`, `batch.outbox_done`,
     /// `batch.broadcasts`. An actor's outbox rows and history are written if and only if the actor's own row is
     /// written.
-    async fn commit(&self, batch: CommitBatch) -> Result<Vec<Verdict>, Error>;
+    async fn commit(&self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error>;
 
     /// Reads actors. Returns one entry per id, in order, which is `None` if the actor has no row.
     async fn load(&self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error>;
@@ -190,7 +192,7 @@ pub trait StateStore: Send + Sync + 'static {
 
     /// Returns the earliest due time after `after` among a shard's outbox rows, if there is one, and the rows' highest
     /// sequence number (0 if there are no rows).
-    async fn outbox_ends(
+    async fn outbox_bounds(
         &self,
         shard: &ShardId,
         after: Millis,
@@ -231,7 +233,7 @@ pub trait StateStore: Send + Sync + 'static {
     async fn dead_letter(&self, id: &str) -> Result<Option<DeadLetterRow>, Error>;
 
     /// Inserts dead letters outside of a commit. An existing dead letter with the same id is left unchanged.
-    async fn bury(&self, letters: Vec<DeadLetterRow>) -> Result<(), Error>;
+    async fn insert_dead_letters(&self, dead_letters: Vec<DeadLetterRow>) -> Result<(), Error>;
 
     /// Deletes a dead letter. Returns true if it existed.
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error>;

@@ -11,8 +11,9 @@ use callboard_types::{ActorId, Millis, ShardId, limits};
 use parking_lot::Mutex;
 
 use crate::{
-    ActorRecord, ActorSummary, BroadcastRow, Claimed, CommitBatch, DeadLetterRow, Error, HistoryAt,
-    HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, SpillPack, StateStore, Verdict,
+    ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
+    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, SpillPack,
+    StateStore,
 };
 
 mod tables;
@@ -35,21 +36,21 @@ impl MemoryStore {
 
 #[async_trait]
 impl StateStore for MemoryStore {
-    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error> {
+    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
         let mut tables = self.tables.lock();
         let raise = |claim: &ShardClaim| {
             let row = tables.fences.entry(claim.shard.clone()).or_default();
             let in_other_hands = row.epoch == claim.epoch && row.node != Some(claim.node);
             if row.epoch > claim.epoch || in_other_hands && row.node.is_some() {
-                return Claimed::Lost { stored: row.epoch };
+                return ClaimResult::Lost { stored: row.epoch };
             }
             (row.epoch, row.node) = (claim.epoch, Some(claim.node));
-            Claimed::Held { low_water: row.low_water }
+            ClaimResult::Held { low_water: row.low_water }
         };
         Ok(claims.iter().map(raise).collect())
     }
 
-    async fn commit(&self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
+    async fn commit(&self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
         let mut tables = self.tables.lock();
         tables.commit(batch)
     }
@@ -176,7 +177,7 @@ impl StateStore for MemoryStore {
         Ok((rows, is_full))
     }
 
-    async fn outbox_ends(
+    async fn outbox_bounds(
         &self,
         shard: &ShardId,
         after: Millis,
@@ -249,8 +250,8 @@ impl StateStore for MemoryStore {
             let of_type = source_type.is_empty() || *row.source.actor_type == *source_type;
             *row.source.system == *system && of_type && *row.id > *after
         };
-        let letters = tables.dead_letters.values().filter(asked).cloned();
-        Ok(page(letters, limit, |row| row.letter.len()))
+        let dead_letters = tables.dead_letters.values().filter(asked).cloned();
+        Ok(page(dead_letters, limit, |row| row.payload.len()))
     }
 
     async fn dead_letter(&self, id: &str) -> Result<Option<DeadLetterRow>, Error> {
@@ -264,9 +265,9 @@ impl StateStore for MemoryStore {
         Ok(())
     }
 
-    async fn bury(&self, letters: Vec<DeadLetterRow>) -> Result<(), Error> {
+    async fn insert_dead_letters(&self, dead_letters: Vec<DeadLetterRow>) -> Result<(), Error> {
         let mut tables = self.tables.lock();
-        letters.into_iter().for_each(|letter| tables.bury(letter));
+        dead_letters.into_iter().for_each(|dead_letter| tables.insert_dead_letter(dead_letter));
         Ok(())
     }
 

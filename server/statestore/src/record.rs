@@ -67,11 +67,11 @@ pub struct ActorCommit {
     /// The side effects of these turns, in order.
     pub outbox: Vec<OutboxInsert>,
     /// Dead letters for the accepted calls that failed permanently in these turns.
-    pub letters: Vec<DeadLetterRow>,
+    pub dead_letters: Vec<DeadLetterRow>,
     /// The past states to store, oldest first. Empty unless the type keeps history.
     pub history: Vec<HistoryInsert>,
     /// The cutoff for deleting past states. Deleting the actor deletes all of them.
-    pub forget: Option<Forget>,
+    pub history_cutoff: Option<HistoryCutoff>,
 }
 
 impl ActorCommit {
@@ -79,7 +79,7 @@ impl ActorCommit {
     /// deletes.
     pub fn kept_history(&self) -> impl Iterator<Item = &HistoryInsert> {
         let forgotten = |past: &&HistoryInsert| {
-            self.record.deleted || self.forget.is_some_and(|forget| forget.covers(past))
+            self.record.deleted || self.history_cutoff.is_some_and(|forget| forget.covers(past))
         };
         self.history.iter().filter(move |past| !forgotten(past))
     }
@@ -120,7 +120,7 @@ pub struct OutboxDone {
     pub sequence: u64,
     /// The dead letter to insert if delivery failed permanently. It is inserted even if the outbox row no longer
     /// exists. An existing dead letter with the same id is left unchanged.
-    pub dead: Option<DeadLetterRow>,
+    pub dead_letter: Option<DeadLetterRow>,
 }
 
 /// An outbox row that could not be delivered, or an accepted call that failed permanently.
@@ -131,7 +131,7 @@ pub struct DeadLetterRow {
     /// The actor that triggered the delivery. For an external call, the actor that was called.
     pub source: ActorId,
     /// The encoded call and the reason for its failure.
-    pub letter: Bytes,
+    pub payload: Bytes,
     /// The time of the final failure.
     pub died_at: Millis,
 }
@@ -151,14 +151,14 @@ pub struct HistoryInsert {
 
 /// Selects the past states that a commit deletes. A state is deleted if it matches either field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Forget {
+pub struct HistoryCutoff {
     /// States with a lower revision are deleted.
     pub below: Revision,
     /// States with an earlier time are deleted.
     pub before: Millis,
 }
 
-impl Forget {
+impl HistoryCutoff {
     /// Returns true if this cutoff deletes the given past state.
     #[must_use]
     pub fn covers(&self, past: &HistoryInsert) -> bool {
@@ -322,7 +322,7 @@ impl CommitBatch {
 
 /// The result of committing one item of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum CommitResult {
     /// The item is durable.
     Committed,
     /// The shard's fence row holds another epoch: this node no longer owns the shard. Nothing of the item was written.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_statestore::{
-    ActorCommit, ActorRecord, CommitBatch, Error, InboxInsert, OutboxInsert, ShardClaim, StateBlob,
-    StateStore, Verdict,
+    ActorCommit, ActorRecord, CommitBatch, CommitResult, Error, InboxInsert, OutboxInsert,
+    ShardClaim, StateBlob, StateStore,
     conformance::Fixture,
     encrypted::{Encrypted, Keys},
     is_full_page,
@@ -66,9 +66,9 @@ fn turn(key: &str, record: ActorRecord) -> ActorCommit {
         spill: Vec::new(),
         inbox_done: Vec::new(),
         outbox: Vec::new(),
-        letters: Vec::new(),
+        dead_letters: Vec::new(),
         history: Vec::new(),
-        forget: None,
+        history_cutoff: None,
     }
 }
 
@@ -87,8 +87,8 @@ async fn commit(store: &dyn StateStore, actors: Vec<ActorCommit>, inbox: Vec<Inb
     let claim = ShardClaim { shard: shard(), epoch: Epoch(1), node: NodeId(1) };
     store.claim(&[claim]).await.expect("claimed");
     let batch = CommitBatch { actors, inbox, ..CommitBatch::default() };
-    let verdicts = store.commit(batch).await.expect("committed");
-    assert!(verdicts.iter().all(|verdict| *verdict == Verdict::Committed), "{verdicts:?}");
+    let results = store.commit(batch).await.expect("committed");
+    assert!(results.iter().all(|result| *result == CommitResult::Committed), "{results:?}");
 }
 
 async fn load(store: &dyn StateStore, key: &str) -> Result<ActorRecord, Error> {
@@ -96,7 +96,7 @@ async fn load(store: &dyn StateStore, key: &str) -> Result<ActorRecord, Error> {
 }
 
 #[tokio::test]
-async fn a_value_is_read_in_its_own_row_only_and_never_taken_for_none() {
+async fn a_moved_or_damaged_value_is_rejected() {
     let behind = MemoryStore::new();
     let store = encrypted(&behind, FIRST).await;
     let mine = || record("mine");
@@ -125,7 +125,7 @@ async fn a_value_is_read_in_its_own_row_only_and_never_taken_for_none() {
 }
 
 #[tokio::test]
-async fn an_accepted_call_that_was_moved_comes_as_something_that_no_decoder_takes() {
+async fn a_moved_inbox_call_is_returned_still_encrypted() {
     let behind = MemoryStore::new();
     let started_before_there_was_a_key = encrypted(&behind, "").await;
     let store = encrypted(&behind, FIRST).await;
@@ -164,7 +164,7 @@ async fn a_new_first_key_writes_and_the_old_one_still_reads() {
 
 /// Encrypted rows are longer than their plaintext, and both sizes affect where a page ends.
 #[tokio::test]
-async fn whoever_reads_pages_until_one_is_not_full_finds_every_row() {
+async fn paging_until_a_page_is_not_full_returns_every_row() {
     let store = encrypted(&MemoryStore::new(), FIRST).await;
     let row =
         |sequence| OutboxInsert { sequence, due_at: Millis(0), item: Bytes::from(vec![7; 1_000]) };

@@ -6,8 +6,8 @@
 //! closed unless it sends the HTTP/2 preface in time, or the start of an HTTP/1 request where HTTP/1 is enabled. Each
 //! connection holds a permit, so the limits count the connections that are actually open.
 
-mod caps;
 mod connection;
+mod connection_limits;
 mod refusal;
 mod tls;
 
@@ -29,12 +29,12 @@ use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::sync::CancellationToken;
 
 use crate::metrics::CONNECTIONS_ACCEPTED;
-use caps::{Caps, Permit};
+use connection_limits::{ConnectionLimits, Permit};
 use refusal::{Refusals, count as refuse};
 use tls::Handshakes;
 
 /// The capacity of each connection queue. The serving runtime normally drains it immediately.
-const LANE_QUEUE: usize = 256;
+const QUEUE_CAPACITY: usize = 256;
 /// The number of connections that the kernel queues while the acceptor is busy.
 const BACKLOG: i32 = 1_024;
 /// The pause after a failed accept, which avoids a busy loop when file descriptors run out.
@@ -77,9 +77,9 @@ pub struct Acceptor {
     listener: StdListener,
     local_address: SocketAddr,
     options: Options,
-    caps: Arc<Caps>,
-    lanes: Vec<mpsc::Sender<Accepted>>,
-    next_lane: usize,
+    caps: Arc<ConnectionLimits>,
+    queues: Vec<mpsc::Sender<Accepted>>,
+    next_queue: usize,
 }
 
 /// The stream of connections for one serving runtime. It never yields an error, and ends when the acceptor stops.
@@ -112,9 +112,9 @@ struct Accepted {
 pub fn listen(
     address: SocketAddr,
     options: Options,
-    lanes: usize,
+    queues: usize,
 ) -> io::Result<(Acceptor, Vec<Incoming>)> {
-    assert!(lanes > 0, "a listener needs at least one connection queue");
+    assert!(queues > 0, "a listener needs at least one connection queue");
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     // A restarted node must be able to bind its port while old connections are in TIME_WAIT.
     socket.set_reuse_address(true)?;
@@ -123,7 +123,7 @@ pub fn listen(
     socket.listen(BACKLOG)?;
     let listener = StdListener::from(socket);
     let (senders, receivers): (Vec<_>, Vec<_>) =
-        (0..lanes).map(|_| mpsc::channel(LANE_QUEUE)).unzip();
+        (0..queues).map(|_| mpsc::channel(QUEUE_CAPACITY)).unzip();
     let refusals = Arc::<Refusals>::default();
     let incoming = receivers.into_iter().map(|accepted| {
         Ok(Incoming {
@@ -138,10 +138,10 @@ pub fn listen(
     let acceptor = Acceptor {
         local_address: listener.local_addr()?,
         listener,
-        caps: Caps::new(options.connections_max, options.connections_per_ip_max),
+        caps: ConnectionLimits::new(options.connections_max, options.connections_per_ip_max),
         options,
-        lanes: senders,
-        next_lane: 0,
+        queues: senders,
+        next_queue: 0,
     };
     Ok((acceptor, incoming))
 }
@@ -161,7 +161,7 @@ impl Acceptor {
     /// Fails if the listener cannot be registered with the runtime. A failed accept is logged and retried.
     pub async fn run(mut self, shutdown: CancellationToken) -> io::Result<()> {
         let listener = TcpListener::from_std(self.listener.try_clone()?)?;
-        while self.lanes.iter().any(|lane| !lane.is_closed()) {
+        while self.queues.iter().any(|queue| !queue.is_closed()) {
             let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await else {
                 break;
             };
@@ -190,10 +190,10 @@ impl Acceptor {
         }
         let mut accepted =
             Accepted { stream, remote_address: from, local_address: self.local_address, permit };
-        for _ in 0..self.lanes.len() {
-            let lane = self.next_lane;
-            self.next_lane = (lane + 1) % self.lanes.len();
-            match self.lanes[lane].try_send(accepted) {
+        for _ in 0..self.queues.len() {
+            let queue = self.next_queue;
+            self.next_queue = (queue + 1) % self.queues.len();
+            match self.queues[queue].try_send(accepted) {
                 Ok(()) => return ::metrics::counter!(CONNECTIONS_ACCEPTED).increment(1),
                 Err(
                     mpsc::error::TrySendError::Full(back) | mpsc::error::TrySendError::Closed(back),

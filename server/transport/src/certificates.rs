@@ -40,7 +40,7 @@ pub enum Part {
 /// An error in one of the TLS files.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-pub struct Fault {
+pub struct TlsFileError {
     /// The file that has the error.
     pub part: Part,
     /// The reason, worded to follow the file's name in a sentence.
@@ -61,16 +61,16 @@ pub struct PeerCertificate {
 ///
 /// # Errors
 /// Fails if a file is empty or malformed, a certificate has expired, or the key does not match.
-pub fn server_config(files: Files<'_>, now: Millis) -> Result<ServerConfig, Fault> {
+pub fn server_config(files: Files<'_>, now: Millis) -> Result<ServerConfig, TlsFileError> {
     let provider = Arc::new(provider());
-    let (chain, key) = own(files.certificate, files.key, &provider, now)?;
+    let (chain, key) = load_chain_and_key(files.certificate, files.key, &provider, now)?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .expect("the provider has both versions");
     let builder = match files.client_ca {
         None => builder.with_no_client_auth(),
         Some(pem) => {
-            let wrong = |reason| Fault { part: Part::ClientCa, reason };
+            let wrong = |reason| TlsFileError { part: Part::ClientCa, reason };
             let verifier = client_verifier(pem, provider).map_err(wrong)?;
             builder.with_client_cert_verifier(verifier)
         }
@@ -103,17 +103,21 @@ pub fn own_chain(
     certificate: &[u8],
     key: &[u8],
     now: Millis,
-) -> Result<Vec<CertificateDer<'static>>, Fault> {
-    own(certificate, key, &provider(), now).map(|(chain, _)| chain)
+) -> Result<Vec<CertificateDer<'static>>, TlsFileError> {
+    load_chain_and_key(certificate, key, &provider(), now).map(|(chain, _)| chain)
 }
 
 /// Returns the start and end of the period in which the whole chain is valid.
 ///
 /// # Errors
 /// Same as [`own_chain`].
-pub fn validity(certificate: &[u8], key: &[u8], now: Millis) -> Result<(Millis, Millis), Fault> {
+pub fn validity(
+    certificate: &[u8],
+    key: &[u8],
+    now: Millis,
+) -> Result<(Millis, Millis), TlsFileError> {
     let chain = own_chain(certificate, key, now)?;
-    let wrong = |reason| Fault { part: Part::Certificate, reason };
+    let wrong = |reason| TlsFileError { part: Part::Certificate, reason };
     let (mut begins, mut ends) = (Millis(i64::MIN), Millis(i64::MAX));
     for certificate in &chain {
         let parsed = parse(certificate).map_err(wrong)?;
@@ -124,19 +128,18 @@ pub fn validity(certificate: &[u8], key: &[u8], now: Millis) -> Result<(Millis, 
     Ok((begins, ends))
 }
 
-pub(crate) fn own(
+pub(crate) fn load_chain_and_key(
     certificate: &[u8],
     key: &[u8],
     provider: &CryptoProvider,
     now: Millis,
-) -> Result<(Vec<CertificateDer<'static>>, Arc<dyn SigningKey>), Fault> {
-    let wrong = |part| move |reason| Fault { part, reason };
+) -> Result<(Vec<CertificateDer<'static>>, Arc<dyn SigningKey>), TlsFileError> {
+    let wrong = |part| move |reason| TlsFileError { part, reason };
     let found = certificates(certificate).map_err(wrong(Part::Certificate))?;
     let key = self::key(key).map_err(wrong(Part::Key))?;
-    let key = provider
-        .key_provider
-        .load_private_key(key)
-        .map_err(|error| wrong(Part::Key)(format!("contains a key that cannot be used: {error}")))?;
+    let key = provider.key_provider.load_private_key(key).map_err(|error| {
+        wrong(Part::Key)(format!("contains a key that cannot be used: {error}"))
+    })?;
     let chain = chain(found, key.as_ref())
         .ok_or_else(|| wrong(Part::Key)("contains the key of another certificate".to_owned()))?;
     for certificate in &chain {
@@ -160,7 +163,9 @@ fn client_verifier(
 pub(crate) fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, String> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem)? {
-        roots.add(certificate).map_err(|error| format!("contains a malformed certificate: {error}"))?;
+        roots
+            .add(certificate)
+            .map_err(|error| format!("contains a malformed certificate: {error}"))?;
     }
     Ok(Arc::new(roots))
 }
@@ -172,7 +177,7 @@ pub(crate) fn roots(pem: &[u8]) -> Result<Arc<RootCertStore>, String> {
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&plain_lines(pem)).collect();
     match found {
-        Ok(found) if found.is_empty() => Err(holds_no("certificate", pem)),
+        Ok(found) if found.is_empty() => Err(missing_item_error("certificate", pem)),
         Ok(found) => Ok(found),
         Err(error) => Err(format!("is malformed: {error}")),
     }
@@ -193,7 +198,7 @@ pub fn key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
         Some(Ok(key)) => Ok(key),
         // Omit the parser's error, which could quote the key.
         Some(Err(_)) => Err("contains a malformed key".to_owned()),
-        None => Err(holds_no("private key", pem)),
+        None => Err(missing_item_error("private key", pem)),
     }
 }
 
@@ -205,7 +210,7 @@ pub fn plain_lines(pem: &[u8]) -> Vec<u8> {
     lines.collect::<Vec<_>>().join(&b'\n')
 }
 
-fn holds_no(what: &str, pem: &[u8]) -> String {
+fn missing_item_error(what: &str, pem: &[u8]) -> String {
     match callboard_types::text::decode(pem.to_vec()) {
         Ok(text) if text.trim().is_empty() => "is empty".to_owned(),
         Err(error) if error.contains("UTF-16") => format!("contains no {what}: {error}"),
@@ -252,7 +257,10 @@ fn check_dates(der: &CertificateDer<'_>, now: Millis) -> Result<(), String> {
     let (valid, now) = (certificate.validity(), now.0 / 1_000);
     let subject = certificate.subject();
     if now > valid.not_after.timestamp() {
-        return Err(format!("contains a certificate ({subject}) that expired on {}", valid.not_after));
+        return Err(format!(
+            "contains a certificate ({subject}) that expired on {}",
+            valid.not_after
+        ));
     }
     if now < valid.not_before.timestamp() {
         let begin = valid.not_before;
@@ -286,7 +294,8 @@ impl PeerCertificate {
 
 fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> {
     let names = certificate.subject_alternative_name();
-    let names = names.map_err(|error| format!("its subject alternative names are malformed: {error}"))?;
+    let names =
+        names.map_err(|error| format!("its subject alternative names are malformed: {error}"))?;
     let names = names.map_or(&[][..], |names| names.value.general_names.as_slice());
     if names.iter().any(|name| matches!(name, GeneralName::Invalid(..))) {
         return Err("its subject alternative names are malformed".to_owned());

@@ -11,8 +11,8 @@
 //! This crate contains no actor logic.
 
 pub mod accept;
+pub mod auth;
 pub mod certificates;
-pub mod door;
 pub mod metrics;
 pub mod peer;
 pub mod server;

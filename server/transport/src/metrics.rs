@@ -56,11 +56,7 @@ pub fn describe() {
         Unit::Count,
         "Sessions that other nodes opened with this one"
     );
-    describe_counter!(
-        PEER_REFUSED,
-        Unit::Count,
-        "Requests rejected on the peer port, by reason"
-    );
+    describe_counter!(PEER_REFUSED, Unit::Count, "Requests rejected on the peer port, by reason");
     describe_counter!(
         PEER_DIALS_FAILED,
         Unit::Count,

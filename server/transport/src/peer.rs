@@ -30,8 +30,8 @@
 //! A new node may have a [`JoinToken`] instead of the secret, and can exchange it for the secret at any member.
 
 mod channel;
-mod complaints;
 mod dial;
+mod dial_failure_log;
 mod error;
 mod guard;
 mod handshake;
@@ -55,14 +55,14 @@ use parking_lot::Mutex;
 
 use crate::accept::Tls;
 pub use channel::{PeerChannel, PeerDialer};
-pub use dial::Met;
+pub use dial::PeerInfo;
 pub use error::PeerError;
 pub use guard::PeerGuard;
 pub use handshake::Handshake;
 pub use join_token::JoinToken;
 pub use mutual_tls::MutualTls;
 
-use complaints::Complaints;
+use dial_failure_log::DialFailureLog;
 use proof::{Nonce, Secret, Secrets};
 use sessions::Sessions;
 use tls::PeerTls;
@@ -107,18 +107,18 @@ struct Inner {
     secrets: ArcSwap<Secrets>,
     tls: PeerTls,
     protocols: RangeInclusive<u32>,
-    settled: OnceLock<Settled>,
+    membership: OnceLock<Membership>,
     /// The clock for the expiry of join tokens. Set once the node is a member.
     clock: OnceLock<ClusterClock>,
     sessions: Sessions,
     /// The nonces of this node's outgoing handshakes. Receiving one of them means that the node has dialed itself.
     dialing: Mutex<Vec<Nonce>>,
-    complaints: Complaints,
+    dial_failures: DialFailureLog,
 }
 
 /// A node's permanent identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Settled {
+struct Membership {
     cluster_id: String,
     node: NodeId,
 }
@@ -170,11 +170,11 @@ impl PeerIdentity {
             }),
             tls,
             protocols,
-            settled: OnceLock::new(),
+            membership: OnceLock::new(),
             clock: OnceLock::new(),
             sessions: Sessions::new(SESSIONS_MAX),
             dialing: Mutex::default(),
-            complaints: Complaints::default(),
+            dial_failures: DialFailureLog::default(),
         }))
     }
 
@@ -204,22 +204,22 @@ impl PeerIdentity {
     ///
     /// # Panics
     /// Panics if a different identity was set before, because a node's identity never changes.
-    pub fn settle(&self, cluster_id: impl Into<String>, node: NodeId) {
-        let settled = Settled { cluster_id: cluster_id.into(), node };
-        let known = self.0.settled.get_or_init(|| settled.clone());
-        assert_eq!(*known, settled, "a node's identity never changes");
+    pub fn set_membership(&self, cluster_id: impl Into<String>, node: NodeId) {
+        let membership = Membership { cluster_id: cluster_id.into(), node };
+        let known = self.0.membership.get_or_init(|| membership.clone());
+        assert_eq!(*known, membership, "a node's identity never changes");
     }
 
     /// Returns the node's id, or [`NodeId::ZERO`] if it is not set yet.
     #[must_use]
     pub fn node(&self) -> NodeId {
-        self.0.settled.get().map_or(NodeId::ZERO, |settled| settled.node)
+        self.0.membership.get().map_or(NodeId::ZERO, |membership| membership.node)
     }
 
     /// Returns the cluster id, or an empty string if it is not set yet.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
-        self.0.settled.get().map_or("", |settled| &settled.cluster_id)
+        self.0.membership.get().map_or("", |membership| &membership.cluster_id)
     }
 
     /// Returns the handshake service. Serve it on the peer port, behind [`PeerGuard`].

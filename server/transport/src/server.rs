@@ -37,9 +37,9 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A layer that adds [`TcpConnectInfo`](tonic::transport::server::TcpConnectInfo) to the extensions of each request,
 /// where libraries expect it.
-pub type TellAddresses = MapRequestLayer<fn(Request<Body>) -> Request<Body>>;
+pub type ConnectInfoLayer = MapRequestLayer<fn(Request<Body>) -> Request<Body>>;
 
-fn tell_addresses(mut request: Request<Body>) -> Request<Body> {
+fn add_connect_info(mut request: Request<Body>) -> Request<Body> {
     if let Some(info) = request.extensions().get::<ConnectInfo>() {
         let tcp = info.tcp().clone();
         request.extensions_mut().insert(tcp);
@@ -52,7 +52,7 @@ fn tell_addresses(mut request: Request<Body>) -> Request<Body> {
 ///
 /// [`crate::accept`] sets the TCP options, because tonic ignores its own when it is given a stream of connections.
 #[must_use]
-pub fn configure<L>(server: Server<L>) -> Server<Stack<TellAddresses, L>> {
+pub fn configure<L>(server: Server<L>) -> Server<Stack<ConnectInfoLayer, L>> {
     server
         .max_concurrent_streams(STREAMS_MAX)
         .initial_stream_window_size(WINDOW_BYTES)
@@ -64,7 +64,7 @@ pub fn configure<L>(server: Server<L>) -> Server<Stack<TellAddresses, L>> {
         .http2_max_local_error_reset_streams(Some(LOCAL_RESETS_MAX))
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .layer(MapRequestLayer::new(tell_addresses as fn(_) -> _))
+        .layer(MapRequestLayer::new(add_connect_info as fn(_) -> _))
 }
 
 #[cfg(test)]

@@ -101,7 +101,7 @@ pub fn from_status(status: &Status) -> CallError {
         .filter(|detail| ![ERROR_INFO, RETRY_INFO].contains(&name_of(detail)))
         .map(|detail| (detail.type_url, detail.value))
         .collect();
-    assemble(Facts {
+    assemble(ErrorFields {
         code: status.code() as i32,
         reason: info.reason,
         message: status.message().to_owned(),
@@ -150,7 +150,7 @@ fn facts(error: &CallError) -> impl Iterator<Item = (&String, &String)> {
 /// Converts a stream's error message to an error.
 #[must_use]
 pub fn from_proto(error: pb::CallError) -> CallError {
-    assemble(Facts {
+    assemble(ErrorFields {
         code: error.code,
         reason: error.reason,
         message: error.message,
@@ -165,7 +165,7 @@ pub fn from_proto(error: pb::CallError) -> CallError {
 }
 
 /// The fields that both wire formats have.
-struct Facts {
+struct ErrorFields {
     code: i32,
     reason: String,
     message: String,
@@ -177,7 +177,7 @@ struct Facts {
     details: Vec<(String, Vec<u8>)>,
 }
 
-fn assemble(mut facts: Facts) -> CallError {
+fn assemble(mut facts: ErrorFields) -> CallError {
     for (mark, is_set) in [(MARK_CRASHED, facts.crashed), (MARK_TRY_AGAIN, facts.try_again)] {
         facts.metadata.remove(mark);
         if facts.from_actor && is_set {
@@ -240,11 +240,11 @@ fn error_info(error: &CallError, dropped: Option<usize>) -> rpc::ErrorInfo {
     if let Some(count) = dropped {
         metadata.insert(METADATA_DETAILS_DROPPED.into(), count.to_string());
     }
-    let mut room = STATUS_DETAILS_BYTES_MAX / 2;
+    let mut remaining = STATUS_DETAILS_BYTES_MAX / 2;
     for (name, value) in facts(error) {
         let size = name.len() + value.len() + 8;
-        if size <= room {
-            room -= size;
+        if size <= remaining {
+            remaining -= size;
             metadata.insert(name.clone(), value.clone());
         }
     }

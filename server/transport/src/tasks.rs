@@ -118,10 +118,10 @@ impl Tasks {
 
     /// Cancels the token and waits for the tasks. Returns false if some are still running after `timeout`; those keep
     /// running.
-    pub async fn shutdown(&self, patience: Duration) -> bool {
+    pub async fn shutdown(&self, timeout: Duration) -> bool {
         self.0.shutdown.cancel();
         self.0.tracker.close();
-        tokio::time::timeout(patience, self.0.tracker.wait()).await.is_ok()
+        tokio::time::timeout(timeout, self.0.tracker.wait()).await.is_ok()
     }
 }
 
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_node_hears_of_a_task_that_it_cannot_do_without() {
+    async fn the_failure_of_an_essential_task_is_reported() {
         let tasks = Tasks::new();
         tasks.spawn("harmless", OnError::Log, OnShutdown::Abort, async { Err("a hiccup") });
         tasks.spawn("vital", OnError::StopNode, OnShutdown::Abort, async {

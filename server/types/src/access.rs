@@ -60,11 +60,11 @@ pub struct Access {
     keys: BTreeMap<Arc<str>, ApiKey>,
     rules: BTreeSet<Arc<Rule>>,
     /// The principal of each key, built in advance so that calls can share it.
-    holders: HashMap<KeyHash, Arc<Principal>>,
+    principals: HashMap<KeyHash, Arc<Principal>>,
     /// The rules for one principal or group, indexed by its name.
     exact: HashMap<String, Vec<Arc<Rule>>>,
     /// The rules that match principals by a name prefix.
-    broad: Vec<Arc<Rule>>,
+    by_prefix: Vec<Arc<Rule>>,
 }
 
 /// The originator of a request.
@@ -186,14 +186,14 @@ impl Access {
     fn put_key(&mut self, key: ApiKey) {
         let (name, expires_at) = (format!("{KEY}{}", key.name), key.expires_at);
         let holder = Principal { name, key: Some(key.hash), expires_at, ..Principal::default() };
-        self.holders.insert(key.hash, Arc::new(holder));
+        self.principals.insert(key.hash, Arc::new(holder));
         self.keys.insert(key.name.as_str().into(), key);
     }
 
     /// Removes a key and the rules that name exactly that key. Returns false if the key does not exist.
     pub fn remove_key(&mut self, name: &str) -> bool {
         let Some(key) = self.keys.remove(name) else { return false };
-        self.holders.remove(&key.hash);
+        self.principals.remove(&key.hash);
         let who = format!("{KEY}{name}");
         self.rules.retain(|rule| rule.who.as_str() != who);
         self.index();
@@ -225,10 +225,10 @@ impl Access {
 
     fn index(&mut self) {
         self.exact.clear();
-        self.broad.clear();
+        self.by_prefix.clear();
         for rule in &self.rules {
             match rule.who.stem() {
-                Some(_) => self.broad.push(Arc::clone(rule)),
+                Some(_) => self.by_prefix.push(Arc::clone(rule)),
                 None => {
                     let who = rule.who.as_str().to_owned();
                     self.exact.entry(who).or_default().push(Arc::clone(rule));
@@ -239,17 +239,17 @@ impl Access {
 
     /// Returns the principal of the API key with this hash.
     #[must_use]
-    pub fn holder(&self, hash: &KeyHash) -> Option<Arc<Principal>> {
-        self.holders.get(hash).cloned()
+    pub fn principal_for_key(&self, hash: &KeyHash) -> Option<Arc<Principal>> {
+        self.principals.get(hash).cloned()
     }
 
     /// Checks that the caller's credentials have not expired or been revoked.
     ///
     /// # Errors
     /// `Unauthenticated`.
-    pub fn check_known(&self, caller: &Caller, now: Millis) -> Result<(), CallError> {
+    pub fn check_credentials(&self, caller: &Caller, now: Millis) -> Result<(), CallError> {
         let Caller::Known(principal) = caller else { return Ok(()) };
-        let text = if principal.key.is_some_and(|hash| !self.holders.contains_key(&hash)) {
+        let text = if principal.key.is_some_and(|hash| !self.principals.contains_key(&hash)) {
             "the API key was revoked"
         } else if principal.expires_at.0 != 0 && principal.expires_at <= now {
             "the credentials have expired"
@@ -269,7 +269,7 @@ impl Access {
         let fits = move |rule: &&Arc<Rule>| {
             is_meant(rule) && names().any(|name| rule.who.matches(name, caller))
         };
-        exact.chain(self.broad.iter().filter(fits))
+        exact.chain(self.by_prefix.iter().filter(fits))
     }
 
     /// Decides whether a caller has a permission for a target, and returns the deciding rule too.
@@ -281,7 +281,7 @@ impl Access {
         }
         let mut allows = None;
         for rule in
-            self.rules_for(principal).filter(|rule| rule.decides(principal, permission, target))
+            self.rules_for(principal).filter(|rule| rule.applies_to(principal, permission, target))
         {
             match rule.effect {
                 Effect::Deny => return Decision { allowed: false, by: Some(Arc::clone(rule)) },
@@ -321,7 +321,7 @@ impl Access {
             return Ok(());
         }
         if principal.name == ANONYMOUS {
-            return Err(unknown());
+            return Err(missing_credentials());
         }
         let (name, role) = (principal.name.escape_debug(), permission.role().name());
         let why = match decision.by {
@@ -350,7 +350,7 @@ impl Access {
         let Caller::Known(principal) = caller else { return true };
         let about = |effect| {
             let mut rules = self.rules_for(principal).filter(|rule| rule.effect == effect);
-            rules.any(|rule| rule.reaches(principal, permission, system))
+            rules.any(|rule| rule.applies_to_system(principal, permission, system))
         };
         principal.is_root || (about(Effect::Allow) && !about(Effect::Deny))
     }
@@ -377,7 +377,7 @@ impl Eq for Access {}
 
 /// Returns the error for a request that needs credentials and has none.
 #[must_use]
-pub fn unknown() -> CallError {
+pub fn missing_credentials() -> CallError {
     let text = "this node requires authentication, and the request has no credentials; nothing was run. Send an API key \
          or a token as `authorization: Bearer ...` (CALLBOARD_TOKEN for the command line and the SDKs), or \
          connect with a certificate";

@@ -73,7 +73,10 @@ pub fn check_key(key: &str) -> Result<(), CallError> {
         ));
     }
     if key.bytes().any(|b| b == 0) {
-        return Err(CallError::new(ErrorKind::InvalidActorKey, "an actor key must not contain NUL bytes"));
+        return Err(CallError::new(
+            ErrorKind::InvalidActorKey,
+            "an actor key must not contain NUL bytes",
+        ));
     }
     Ok(())
 }
@@ -115,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_no_store_could_look_for_is_refused_by_name() {
+    fn an_invalid_field_is_rejected_by_name() {
         assert_eq!(check_field("key_prefix", "", 4), Ok(()));
         assert_eq!(check_field("key_prefix", "%_'\n", 4), Ok(()));
         for text in ["a\0b", "12345"] {

@@ -121,12 +121,12 @@ enum Source {
     /// This machine's wall clock, for a standalone node.
     Own,
     /// The offset that the leader's replies provide.
-    Told(Arc<Told>),
+    Synced(Arc<Synced>),
 }
 
 /// The offset of the cluster's time from the monotonic clock, in microseconds.
 #[derive(Debug)]
-struct Told {
+struct Synced {
     /// The lower bound of Unix time minus monotonic time.
     offset: AtomicI64,
     /// The uncertainty: the true offset may be larger by up to this amount.
@@ -134,7 +134,7 @@ struct Told {
 }
 
 /// The offset before the first synchronization.
-const UNTOLD: i64 = i64::MIN;
+const UNSYNCED: i64 = i64::MIN;
 
 impl ClusterClock {
     /// Returns the clock of a standalone node, which is its machine's wall clock.
@@ -146,9 +146,9 @@ impl ClusterClock {
     /// Returns a clock for a cluster node that has not received the time yet. It reads 0 until it is set, so that
     /// nothing is due or expired.
     #[must_use]
-    pub fn untold() -> Self {
-        Self(Source::Told(Arc::new(Told {
-            offset: AtomicI64::new(UNTOLD),
+    pub fn unsynced() -> Self {
+        Self(Source::Synced(Arc::new(Synced {
+            offset: AtomicI64::new(UNSYNCED),
             error: AtomicI64::new(0),
         })))
     }
@@ -156,9 +156,9 @@ impl ClusterClock {
     /// Sets the clock: Unix time is `offset_us` ahead of the monotonic clock, plus at most `error_us`. Has no effect on
     /// a standalone node.
     pub fn set(&self, offset_us: i64, error_us: i64) {
-        if let Source::Told(told) = &self.0 {
-            told.error.store(error_us.max(0), Ordering::Release);
-            told.offset.store(offset_us.max(UNTOLD + 1), Ordering::Release);
+        if let Source::Synced(synced) = &self.0 {
+            synced.error.store(error_us.max(0), Ordering::Release);
+            synced.offset.store(offset_us.max(UNSYNCED + 1), Ordering::Release);
         }
     }
 
@@ -174,9 +174,9 @@ impl ClusterClock {
     pub fn micros_at(&self, tick: Tick) -> Option<i64> {
         match &self.0 {
             Source::Own => Some(wall_micros()),
-            Source::Told(told) => {
-                let offset = told.offset.load(Ordering::Acquire);
-                (offset != UNTOLD).then(|| tick.micros().saturating_add(offset))
+            Source::Synced(synced) => {
+                let offset = synced.offset.load(Ordering::Acquire);
+                (offset != UNSYNCED).then(|| tick.micros().saturating_add(offset))
             }
         }
     }
@@ -192,7 +192,7 @@ impl ClusterClock {
     pub fn error_us(&self) -> i64 {
         match &self.0 {
             Source::Own => 0,
-            Source::Told(told) => told.error.load(Ordering::Acquire),
+            Source::Synced(synced) => synced.error.load(Ordering::Acquire),
         }
     }
 
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn the_clusters_time_runs_with_the_monotonic_clock_from_what_it_was_set_to() {
-        let clock = ClusterClock::untold();
+        let clock = ClusterClock::unsynced();
         assert!(!clock.is_set() && clock.now() == Millis(0));
         clock.set(-2_000_000, 0);
         assert!(clock.is_set());
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_delay_counts_from_the_latest_that_the_time_can_be() {
-        let clock = ClusterClock::untold();
+        let clock = ClusterClock::unsynced();
         assert_eq!(clock.latest_at(Tick(5_000_000)), Millis(0));
         clock.set(-2_000_000, 1_500);
         assert_eq!(clock.at(Tick(5_000_000)), Millis(3_000));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_alone_goes_by_its_own_clock() {
+    fn a_standalone_node_uses_its_own_clock() {
         let clock = ClusterClock::own();
         clock.set(-1, 7);
         let own = Millis::now();
@@ -254,8 +254,8 @@ mod tests {
     }
 
     #[test]
-    fn a_small_correction_stops_it_and_a_large_one_sets_it_back() {
-        let clock = ClusterClock::untold();
+    fn a_small_correction_pauses_the_clock_and_a_large_one_sets_it_back() {
+        let clock = ClusterClock::unsynced();
         clock.set(0, 0);
         let before = clock.at(Tick(5_000_000));
         clock.set(-999_000, 0);

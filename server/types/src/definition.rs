@@ -164,7 +164,10 @@ impl TypeDefinition {
             ));
         }
         if INIT_ACTIONS.iter().filter(|name| self.actions.contains_key(**name)).count() > 1 {
-            return wrong(format!("type {}: only one of the actions {INIT_ACTIONS:?} may be defined", self.name));
+            return wrong(format!(
+                "type {}: only one of the actions {INIT_ACTIONS:?} may be defined",
+                self.name
+            ));
         }
         if self.shards == 0 || self.shards > limits::SHARDS_MAX {
             return wrong(format!(
@@ -227,7 +230,9 @@ impl TypeDefinition {
             };
             let conflict = clash("its state stored as", of(self), of(next));
             return conflict.map(|text| {
-                format!("{text}. To keep its actors, give the state a version and a migrate function")
+                format!(
+                    "{text}. To keep its actors, give the state a version and a migrate function"
+                )
             });
         }
         None
@@ -256,7 +261,9 @@ mod tests {
         other.state_type = "acme.CounterState".into();
         let conflict = old.conflict_with(&other).expect("conflict");
         assert!(
-            conflict.contains("its state stored as JSON; this registration specifies the message acme."),
+            conflict.contains(
+                "its state stored as JSON; this registration specifies the message acme."
+            ),
             "{conflict}"
         );
         assert!(conflict.contains("a version and a migrate"), "{conflict}");

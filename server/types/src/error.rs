@@ -280,7 +280,7 @@ impl CallError {
     /// Returns true if the host could not start the action, because its version lacks the action or cannot decode the
     /// argument or state.
     #[must_use]
-    pub fn is_not_understood(&self) -> bool {
+    pub fn is_host_mismatch(&self) -> bool {
         let kinds = [
             ErrorKind::UnknownAction,
             ErrorKind::InvalidArgumentPayload,
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_actor_returned_is_never_called_retryable() {
+    fn an_error_from_actor_code_is_not_retryable() {
         let mut error = CallError::new(ErrorKind::ActionError, "no funds");
         error.from_actor =
             Some(Box::new(ActorFailure { code: 14, reason: "BUSY".into(), details: vec![] }));

@@ -33,7 +33,7 @@ impl HostSettings {
     pub const NONE: &Self = &Self { state_version: 0, actions: BTreeMap::new() };
 
     /// Merges another host's settings into these. For an action that both have, these settings take precedence.
-    pub fn join(&mut self, other: &Self) {
+    pub fn merge(&mut self, other: &Self) {
         self.state_version = self.state_version.max(other.state_version);
         for (name, action) in &other.actions {
             let known = self.actions.entry(name.clone()).or_insert_with(|| action.clone());

@@ -83,14 +83,14 @@ impl Lease {
     /// Returns true if the lease is valid at `now`. Read the clock immediately before the operation that needs the
     /// lease. To serve from memory, use [`is_valid_for`](Self::is_valid_for).
     #[must_use]
-    pub fn holds_at(&self, now: Tick) -> bool {
+    pub fn is_valid_at(&self, now: Tick) -> bool {
         now.0 < self.0.end.load(Ordering::Acquire) || planted::is(Bug::LeaseNotChecked)
     }
 
     /// Returns true if the lease is valid at `now` for a reader that has applied this view version. A reader with an
     /// older view could serve stale state from shards that were lost and regained while the lease was expired.
     #[must_use]
-    pub fn holds_for(&self, now: Tick, version: u64) -> bool {
+    pub fn is_valid_for(&self, now: Tick, version: u64) -> bool {
         // Load the expiry first, because `grant` stores the matching version before it.
         let lasts = now.0 < self.0.end.load(Ordering::Acquire);
         lasts && version >= self.0.version.load(Ordering::Acquire)
@@ -115,30 +115,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_holds_until_its_end_and_an_older_renewal_never_shortens_it() {
+    fn a_lease_is_valid_until_it_expires_and_is_never_shortened() {
         let lease = Lease::lapsed();
-        assert!(!lease.holds_at(Tick(0)));
+        assert!(!lease.is_valid_at(Tick(0)));
         lease.extend_to(Tick(100));
         lease.extend_to(Tick(50));
-        assert!(lease.holds_at(Tick(99)) && !lease.holds_at(Tick(100)));
+        assert!(lease.is_valid_at(Tick(99)) && !lease.is_valid_at(Tick(100)));
         lease.revoke();
-        assert!(!lease.holds_at(Tick(1)));
-        assert!(Lease::unlimited().holds_at(Tick::now()));
+        assert!(!lease.is_valid_at(Tick(1)));
+        assert!(Lease::unlimited().is_valid_at(Tick::now()));
     }
 
     #[test]
-    fn a_lease_that_comes_back_holds_only_for_those_who_know_what_happened_meanwhile() {
+    fn a_regained_lease_is_valid_only_with_the_view_of_its_grant() {
         let lease = Lease::lapsed();
         lease.grant(Tick(100), Tick(10), 5);
-        assert!(lease.holds_for(Tick(50), 5) && !lease.holds_for(Tick(50), 4));
+        assert!(lease.is_valid_for(Tick(50), 5) && !lease.is_valid_for(Tick(50), 4));
         lease.grant(Tick(200), Tick(99), 8);
-        assert!(lease.holds_for(Tick(150), 5), "an extension without a gap keeps the version");
+        assert!(lease.is_valid_for(Tick(150), 5), "an extension without a gap keeps the version");
         lease.grant(Tick(300), Tick(200), 9);
-        assert!(!lease.holds_for(Tick(250), 8) && lease.holds_for(Tick(250), 9));
-        assert!(lease.holds_at(Tick(250)));
+        assert!(!lease.is_valid_for(Tick(250), 8) && lease.is_valid_for(Tick(250), 9));
+        assert!(lease.is_valid_at(Tick(250)));
         lease.revoke();
         lease.grant(Tick(300), Tick(260), 10);
-        assert!(!lease.holds_for(Tick(270), 9) && lease.holds_for(Tick(270), 10));
-        assert!(Lease::unlimited().holds_for(Tick::now(), 0));
+        assert!(!lease.is_valid_for(Tick(270), 9) && lease.is_valid_for(Tick(270), 10));
+        assert!(Lease::unlimited().is_valid_for(Tick::now(), 0));
     }
 }

@@ -35,7 +35,8 @@ pub use lease::Lease;
 pub use number::{Epoch, NodeId, Revision, SessionId};
 pub use quota::{Amounts, Quotas};
 pub use schedule::{
-    DueCursor, LATER_ENTRY, Occurrence, OccurrenceEnd, is_firing_id, outside_request_id,
+    DELAYED_CALL_ID_ENTRY, DueCursor, Occurrence, OccurrenceResult, external_request_id,
+    is_firing_id,
 };
 pub use settings::TypeSettings;
 pub use shard::{ShardId, shard_of};

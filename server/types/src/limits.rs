@@ -106,7 +106,7 @@ pub const MEMORY_PER_STORED_CALL_BYTES: usize = 160;
 /// existing calls.
 pub const MEMORY_BACKLOG_PERCENT: u64 = 20;
 /// Percentage of `limits.memory` above which idle actors are deactivated before their idle timeout.
-pub const MEMORY_IDLE_LEAVE_PERCENT: u64 = 50;
+pub const MEMORY_IDLE_EVICT_PERCENT: u64 = 50;
 /// Percentage of `limits.memory` above which accepted calls stay in the store until memory is available.
 pub const MEMORY_STORES_PERCENT: u64 = 60;
 /// Percentage of `limits.memory` up to which accepted calls are still loaded from the store one at a time, so that the
@@ -136,7 +136,7 @@ pub const FORWARD_STREAMS_MAX: usize = 8;
 /// Number of batches that a worker's inbox holds before senders have to wait.
 pub const WORKER_INBOX_BATCHES: usize = 4_096;
 /// Number of stream messages buffered for a slow host. The host's credits also bound this buffer.
-pub const SESSION_OUTBOX_BATCHES: usize = 4_096;
+pub const SESSION_SEND_BUFFER_BATCHES: usize = 4_096;
 
 /// Bytes of messages that a streaming action may send ahead of its reader. The last message may exceed this window.
 pub const TURN_WINDOW_BYTES: u32 = 256 * 1024;
@@ -233,7 +233,7 @@ pub const BROADCASTS_PENDING_MAX: usize = 1_024;
 /// messages are rejected with MAILBOX_FULL, so that a type without hosts cannot fill the store.
 pub const BROADCASTS_PER_SHARD_MAX: usize = 1_000;
 /// Maximum number of concurrent deliveries of one channel message within one shard.
-pub const BROADCAST_STOPS_MAX: usize = 256;
+pub const BROADCAST_DELIVERIES_MAX: usize = 256;
 /// Maximum number of messages per channel that a node buffers for external subscribers.
 pub const CHANNEL_RING_MESSAGES_MAX: usize = 4_096;
 /// Largest total size of the buffered messages of one channel, in bytes.
@@ -347,9 +347,9 @@ const _: () = assert!(CREATED_AHEAD_MS < OUTCOME_WINDOW_MS);
 const _: () = assert!(DELIVERY_AGE_MAX_MS < DELIVERED_WINDOW_MS);
 const _: () = assert!(PAYLOAD_BYTES_MAX < CHANNEL_RING_BYTES_MAX);
 const _: () = assert!(CHANNEL_RING_BYTES_MAX < CHANNEL_RINGS_BYTES_MAX);
-const _: () = assert!(BROADCAST_STOPS_MAX < DELIVERIES_IN_FLIGHT_MAX);
-const _: () = assert!(MEMORY_BACKLOG_PERCENT < MEMORY_IDLE_LEAVE_PERCENT);
-const _: () = assert!(MEMORY_IDLE_LEAVE_PERCENT < MEMORY_STORES_PERCENT);
+const _: () = assert!(BROADCAST_DELIVERIES_MAX < DELIVERIES_IN_FLIGHT_MAX);
+const _: () = assert!(MEMORY_BACKLOG_PERCENT < MEMORY_IDLE_EVICT_PERCENT);
+const _: () = assert!(MEMORY_IDLE_EVICT_PERCENT < MEMORY_STORES_PERCENT);
 const _: () = assert!(MEMORY_STORES_PERCENT < MEMORY_TRICKLES_PERCENT);
 const _: () = assert!(MEMORY_TRICKLES_PERCENT < MEMORY_REFUSES_PERCENT);
 const _: () = assert!(MAILBOX_DEFAULT <= MAILBOX_MAX);

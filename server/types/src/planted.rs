@@ -18,13 +18,13 @@ pub enum Bug {
     /// The leader reassigns shards before their owner's lease has expired.
     NoTakeoverWait,
     /// An outbox row is deleted after any delivery attempt, even if the target did not receive the call.
-    RowGoneEarly,
+    RowDeletedEarly,
     /// The outcome of a delivery is not stored with the target's state, so every attempt runs the action again.
     DeliveryNotKept,
     /// The outcome of a turn that passed its call to another actor does not store the link to that actor.
     LinkNotStored,
     /// A shard marks a channel message as done before its actors have received it.
-    WalkDoneEarly,
+    ScanDoneEarly,
     /// A schedule's occurrence is reported as complete as soon as its call is sent.
     FiringEndedEarly,
 }
@@ -37,10 +37,10 @@ impl Bug {
         Self::ReadUncommitted,
         Self::LeaseNotChecked,
         Self::NoTakeoverWait,
-        Self::RowGoneEarly,
+        Self::RowDeletedEarly,
         Self::DeliveryNotKept,
         Self::LinkNotStored,
-        Self::WalkDoneEarly,
+        Self::ScanDoneEarly,
         Self::FiringEndedEarly,
     ];
 
@@ -53,10 +53,10 @@ impl Bug {
             Self::ReadUncommitted => "read-uncommitted",
             Self::LeaseNotChecked => "lease-not-checked",
             Self::NoTakeoverWait => "no-takeover-wait",
-            Self::RowGoneEarly => "row-gone-early",
+            Self::RowDeletedEarly => "row-gone-early",
             Self::DeliveryNotKept => "delivery-not-kept",
             Self::LinkNotStored => "link-not-stored",
-            Self::WalkDoneEarly => "walk-done-early",
+            Self::ScanDoneEarly => "walk-done-early",
             Self::FiringEndedEarly => "firing-ended-early",
         }
     }

@@ -53,12 +53,16 @@ impl Amounts {
         let wrong = |text: String| Err(CallError::new(ErrorKind::InvalidArgument, text));
         if *self == Self::default() {
             return wrong(
-                "the quota sets no limit; to remove all limits from a system, delete its quota".into(),
+                "the quota sets no limit; to remove all limits from a system, delete its quota"
+                    .into(),
             );
         }
         for (name, limit) in self.named() {
             if limit.is_some_and(|limit| limit > limits::QUOTA_MAX) {
-                return wrong(format!("the limit for {name} must be at most {}", limits::QUOTA_MAX));
+                return wrong(format!(
+                    "the limit for {name} must be at most {}",
+                    limits::QUOTA_MAX
+                ));
             }
         }
         // With a limit of 0, calls that were already accepted would wait forever.
@@ -76,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quota_has_a_limit_that_calls_can_keep() {
+    fn a_quota_needs_a_valid_limit() {
         let none = Amounts::default();
         for wrong in [
             none,
@@ -87,6 +91,8 @@ mod tests {
             let error = wrong.check_limits().expect_err("wrong");
             assert_eq!(error.kind, ErrorKind::InvalidArgument, "{wrong:?}");
         }
-        Amounts { schedules: Some(0), ..none }.check_limits().expect("a limit of 0 schedules is valid");
+        Amounts { schedules: Some(0), ..none }
+            .check_limits()
+            .expect("a limit of 0 schedules is valid");
     }
 }

@@ -98,7 +98,8 @@ impl Rollout {
         percents.keys().try_for_each(|version| check_version(version))?;
         let sum: u64 = percents.values().copied().map(u64::from).sum();
         if sum > u64::from(BUCKETS) {
-            let text = format!("the weights add up to {sum} percent; the total must be at most 100");
+            let text =
+                format!("the weights add up to {sum} percent; the total must be at most 100");
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         self.buckets.retain(|version, _| percents.contains_key(version));
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_pin_counts() {
+    fn the_most_specific_pin_takes_precedence() {
         let mut rollout = Rollout::default();
         for (key, prefix, version) in [("a", true, "1"), ("ab", true, "2"), ("ab", false, "3")] {
             rollout.pin(Keys { key: key.into(), prefix }, version.into()).expect("pinned");
@@ -193,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_beyond_the_limits_is_refused() {
+    fn changes_beyond_the_limits_are_rejected() {
         let mut rollout = Rollout::default();
         for wrong in [&[("a", 60), ("b", 41)][..], &[("a", u32::MAX), ("b", 1)], &[("", 1)]] {
             set(&mut rollout, wrong).expect_err("refused");

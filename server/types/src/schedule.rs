@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::{actor_id::ActorId, clock::Millis, error::CallError};
 
 /// The metadata entry of a delayed call that carries the caller's request id.
-pub const LATER_ENTRY: &str = "callboard-request-id";
+pub const DELAYED_CALL_ID_ENTRY: &str = "callboard-request-id";
 
 /// A position in a scan of due occurrences, ordered by due time and schedule number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,7 +48,8 @@ impl Occurrence {
     /// caller's request id, so that it is deduplicated against an immediate call with that id.
     #[must_use]
     pub fn request_id(&self) -> String {
-        if let Some((_, own)) = self.metadata.iter().find(|(name, _)| name == LATER_ENTRY) {
+        if let Some((_, own)) = self.metadata.iter().find(|(name, _)| name == DELAYED_CALL_ID_ENTRY)
+        {
             return own.clone();
         }
         format!("schedule-{}-{}-{}", self.at.schedule, self.generation, self.number)
@@ -66,13 +67,13 @@ pub fn is_firing_id(request_id: &str) -> bool {
 /// Returns the request id for a caller's idempotency key. A key that looks like the id of a firing gets a suffix. Those
 /// ids are predictable, and a caller that used one would make the firing fail with a reused id.
 #[must_use]
-pub fn outside_request_id(key: String) -> String {
+pub fn external_request_id(key: String) -> String {
     if is_firing_id(&key) { key + "+" } else { key }
 }
 
 /// The result of a firing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OccurrenceEnd {
+pub struct OccurrenceResult {
     /// The schedule's number.
     pub schedule: u64,
     /// The generation that fired.

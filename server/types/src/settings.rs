@@ -116,7 +116,10 @@ impl TypeSettings {
             }
         }
         if self.subscriptions.len() > limits::SUBSCRIPTIONS_MAX {
-            return wrong(format!("at most {} subscriptions are allowed", limits::SUBSCRIPTIONS_MAX));
+            return wrong(format!(
+                "at most {} subscriptions are allowed",
+                limits::SUBSCRIPTIONS_MAX
+            ));
         }
         for subscription in &self.subscriptions {
             check_channel(&subscription.channel)?;
@@ -127,28 +130,28 @@ impl TypeSettings {
                 ));
             }
             if subscription.deliver == Deliver::Every && durability != Durability::Durable {
-                return wrong(
-                    "deliver EVERY requires a durable type".into(),
-                );
+                return wrong("deliver EVERY requires a durable type".into());
             }
         }
         match self.pool {
             Some(_) if kind != Kind::Pooled => wrong("pool bounds require kind POOLED".into()),
             Some(pool) if pool.max == 0 || pool.max > limits::POOL_MAX || pool.min > pool.max => {
-                wrong(format!("a pool's max must be 1 to {}, and its min must not exceed its max", limits::POOL_MAX))
+                wrong(format!(
+                    "a pool's max must be 1 to {}, and its min must not exceed its max",
+                    limits::POOL_MAX
+                ))
             }
-            None if kind == Kind::Pooled => {
-                wrong("kind POOLED requires pool bounds".into())
-            }
+            None if kind == Kind::Pooled => wrong("kind POOLED requires pool bounds".into()),
             _ if kind == Kind::Pooled && durability != Durability::Volatile => {
                 wrong("kind POOLED is stateless; do not set a durability".into())
             }
             _ if self.history.is_kept() && durability != Durability::Durable => {
                 wrong("history requires a durable type".into())
             }
-            _ if self.history.revisions > limits::HISTORY_REVISIONS_MAX => {
-                wrong(format!("history can keep at most {} revisions", limits::HISTORY_REVISIONS_MAX))
-            }
+            _ if self.history.revisions > limits::HISTORY_REVISIONS_MAX => wrong(format!(
+                "history can keep at most {} revisions",
+                limits::HISTORY_REVISIONS_MAX
+            )),
             _ => Ok(()),
         }
     }
@@ -181,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_type_cannot_keep_is_refused_at_registration() {
+    fn invalid_settings_are_rejected() {
         let none = TypeSettings::default();
         assert!(check(&none, Kind::Unnamed, Durability::Durable).is_ok());
         assert!(check(&none, Kind::Pooled, Durability::Volatile).is_err(), "no bounds");

@@ -24,12 +24,12 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
 
 /// Returns true for a character that a terminal would interpret instead of displaying.
 #[must_use]
-pub fn is_hidden(letter: char) -> bool {
+pub fn is_hidden(character: char) -> bool {
     let is_bidi_control = matches!(
-        letter,
+        character,
         '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
     );
-    letter.is_control() || is_bidi_control || matches!(letter, '\u{2028}' | '\u{2029}')
+    character.is_control() || is_bidi_control || matches!(character, '\u{2028}' | '\u{2029}')
 }
 
 #[cfg(test)]

@@ -40,10 +40,10 @@ pub struct ClusterView {
     /// Schemas, compatibility policies and rollouts of the types.
     pub evolutions: Arc<Evolutions>,
     /// False while any member is too old to support schema histories.
-    pub keeps_schemas: bool,
+    pub supports_schema_history: bool,
     /// True while any member is so old (release 26fb2f1) that it fingerprints the outgoing calls of a turn by their
     /// whole arguments.
-    pub prints_whole: bool,
+    pub fingerprints_arguments: bool,
     /// True while a member is older than command version 12. Such a node compares JSON arguments byte by byte, and would
     /// drop named timers from an actor's row.
     pub before_version_12: bool,

@@ -2,7 +2,7 @@
 //! never applied.
 
 use super::Violation;
-use crate::history::{End, History};
+use crate::history::{History, OperationResult};
 
 /// Checks the invariant.
 ///
@@ -15,7 +15,7 @@ pub(crate) fn check(history: &History) -> Result<(), Violation> {
     for (number, operation) in adds {
         let stored = history.stored(operation.actor);
         match &operation.ended {
-            Some((at, End::Added(place))) => {
+            Some((at, OperationResult::Added(place))) => {
                 if place.checked_sub(1).and_then(|place| stored.get(place)) != Some(&number) {
                     return Err(format!(
                         "add {number} was acknowledged as number {place} of {:?}, which holds {stored:?}",
@@ -27,7 +27,7 @@ pub(crate) fn check(history: &History) -> Result<(), Violation> {
                     return Err(format!("add {number} was acknowledged before it was committed"));
                 }
             }
-            Some((_, End::Failed)) if stored.contains(&number) => {
+            Some((_, OperationResult::Failed)) if stored.contains(&number) => {
                 return Err(format!("add {number} failed permanently, but it is stored"));
             }
             _ => {}

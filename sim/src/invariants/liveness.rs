@@ -1,7 +1,7 @@
 //! After the last fault has ended, every actor is served again.
 
 use super::Violation;
-use crate::history::{End, History};
+use crate::history::{History, OperationResult};
 
 /// Checks the invariant.
 ///
@@ -12,7 +12,8 @@ pub(crate) fn check(history: &History) -> Result<(), Violation> {
     let mut count = 0;
     for probe in probes {
         count += 1;
-        let answered = matches!(probe.ended, Some((_, End::Added(_) | End::Read(_))));
+        let answered =
+            matches!(probe.ended, Some((_, OperationResult::Added(_) | OperationResult::Read(_))));
         if !answered {
             return Err(format!(
                 "{:?} was not served after the last fault: {:?}",

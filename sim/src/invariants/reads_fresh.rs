@@ -2,7 +2,7 @@
 //! observed before the read began.
 
 use super::Violation;
-use crate::history::{End, History, Operation};
+use crate::history::{History, Operation, OperationResult};
 
 /// Checks the invariant.
 ///
@@ -16,7 +16,7 @@ pub(crate) fn check(history: &History) -> Result<(), Violation> {
         // For each completed operation: its end time, and the number of adds that it observed.
         let known: Vec<(u64, usize)> = operations.iter().filter_map(|it| known_by(it)).collect();
         for read in operations.iter().filter(|it| it.reads) {
-            let Some((ended, End::Read(seen))) = &read.ended else { continue };
+            let Some((ended, OperationResult::Read(seen))) = &read.ended else { continue };
             if !stored.starts_with(seen) {
                 return Err(format!("a read of {actor:?} saw {seen:?}, and {stored:?} happened"));
             }
@@ -45,8 +45,8 @@ pub(crate) fn check(history: &History) -> Result<(), Violation> {
 
 fn known_by(operation: &Operation) -> Option<(u64, usize)> {
     match operation.ended.as_ref()? {
-        (at, End::Added(place)) => Some((*at, *place)),
-        (at, End::Read(seen)) => Some((*at, seen.len())),
-        (_, End::Failed | End::Unknown) => None,
+        (at, OperationResult::Added(place)) => Some((*at, *place)),
+        (at, OperationResult::Read(seen)) => Some((*at, seen.len())),
+        (_, OperationResult::Failed | OperationResult::Unknown) => None,
     }
 }

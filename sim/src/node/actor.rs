@@ -1,7 +1,7 @@
 //! One data plane activation, and the calls that are waiting for its replies.
 
 use callboard_data_plane::{
-    activation::machine::{Activation, Effect, Env, Timer, TurnEnd},
+    activation::machine::{Activation, Effect, Env, TurnCompletion, WakeResult},
     call::{Call, Outcome, ReplyTo},
 };
 use callboard_types::{
@@ -9,11 +9,11 @@ use callboard_types::{
 };
 use tokio::sync::oneshot;
 
-use super::{Facts, Stage};
+use super::{NodeInfo, SimContext};
 use crate::{
     bugs::Bug,
     history::{Actor as ActorName, Shard},
-    message::{Attempt, Ended},
+    message::{Attempt, CallResult},
     state,
     store::Request,
 };
@@ -23,8 +23,8 @@ const RUN_TURNS: usize = 4;
 
 /// The node, shard and time in which an activation runs.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Home<'a> {
-    pub(super) facts: &'a Facts,
+pub(super) struct ActorContext<'a> {
+    pub(super) facts: &'a NodeInfo,
     pub(super) shard: Shard,
     pub(super) epoch: Epoch,
     pub(super) now: u64,
@@ -40,16 +40,16 @@ pub(super) struct Actor {
     session: Option<SessionId>,
     wake: Tick,
     /// The outstanding store requests, each with the time at which it was sent.
-    pub(super) asked: Vec<(Request, u64)>,
+    pub(super) store_requests: Vec<(Request, u64)>,
 }
 
 /// A run of turns for a host.
 pub(super) struct Run {
     pub(super) session: SessionId,
-    pub(super) ends: Vec<(u64, TurnEnd)>,
+    pub(super) ends: Vec<(u64, TurnCompletion)>,
 }
 
-impl Home<'_> {
+impl ActorContext<'_> {
     fn env(&self) -> Env<'_> {
         Env {
             now: self.facts.clock.tick(self.now),
@@ -61,26 +61,26 @@ impl Home<'_> {
             settings: HostSettings::NONE,
             hosted: !self.facts.hosts.is_empty(),
             other_hosts: self.facts.hosts.len() > 1,
-            kept: false,
+            keep_in_memory: false,
             quiet: false,
             system: "default",
             key: "",
             outbox_full: false,
-            behind: 0,
-            stays: false,
-            prints_whole: false,
+            backlog_len: 0,
+            use_backlog: false,
+            full_fingerprints: false,
             before_version_12: false,
         }
     }
 }
 
 impl Actor {
-    pub(super) fn new(home: Home<'_>, key: u32) -> Self {
+    pub(super) fn new(home: ActorContext<'_>, key: u32) -> Self {
         let activation = Activation::new(home.env());
-        let asked =
+        let store_requests =
             if activation.is_loading() { vec![(Request::Load { key }, 0)] } else { Vec::new() };
         let waiters = Vec::new();
-        Self { activation, key, waiters, session: None, wake: Tick::NEVER, asked }
+        Self { activation, key, waiters, session: None, wake: Tick::NEVER, store_requests }
     }
 
     fn name(&self, shard: Shard) -> ActorName {
@@ -90,20 +90,20 @@ impl Actor {
     /// Passes an input to the activation and carries out the resulting effects.
     fn step<R>(
         &mut self,
-        home: Home<'_>,
+        home: ActorContext<'_>,
         feed: impl FnOnce(&mut Activation, Env<'_>, &mut Vec<Effect>) -> R,
     ) -> R {
         let mut effects = Vec::new();
         let result = feed(&mut self.activation, home.env(), &mut effects);
         for effect in effects {
             match effect {
-                Effect::Answer { to: ReplyTo::Unary(waiter), outcome } => {
+                Effect::Reply { to: ReplyTo::Unary(waiter), outcome } => {
                     drop(waiter.send(outcome));
                 }
                 Effect::LookUp { request_id, created_at } => {
                     let created_at = created_at.0;
                     let request = Request::LookUp { key: self.key, request_id, created_at };
-                    self.asked.push((request, 0));
+                    self.store_requests.push((request, 0));
                 }
                 Effect::Wake(at) => self.wake = self.wake.min(at),
                 // The simulation has no accepted calls, turn cancellations or calls between actors.
@@ -114,7 +114,12 @@ impl Actor {
     }
 
     /// Handles a call.
-    pub(super) fn call(&mut self, home: Home<'_>, attempt: Attempt, stage: &Stage<'_>) {
+    pub(super) fn call(
+        &mut self,
+        home: ActorContext<'_>,
+        attempt: Attempt,
+        stage: &SimContext<'_>,
+    ) {
         let (to, waiter) = oneshot::channel();
         let tick = home.facts.clock.tick(home.now);
         let request = &attempt.request;
@@ -149,12 +154,12 @@ impl Actor {
     /// Handles the loaded row.
     pub(super) fn loaded(
         &mut self,
-        home: Home<'_>,
+        home: ActorContext<'_>,
         record: Option<callboard_statestore::ActorRecord>,
     ) {
-        let waited = self.asked.len();
-        self.asked.retain(|(request, _)| !matches!(request, Request::Load { .. }));
-        if self.asked.len() < waited && self.activation.is_loading() {
+        let waited = self.store_requests.len();
+        self.store_requests.retain(|(request, _)| !matches!(request, Request::Load { .. }));
+        if self.store_requests.len() < waited && self.activation.is_loading() {
             let loaded =
                 self.step(home, |activation, env, fx| activation.on_loaded(env, record, fx));
             loaded.expect("rows are written by activations");
@@ -164,12 +169,12 @@ impl Actor {
     /// Handles the result of an outcome lookup.
     pub(super) fn looked_up(
         &mut self,
-        home: Home<'_>,
+        home: ActorContext<'_>,
         request_id: &str,
-        looked: callboard_data_plane::activation::outcome::LookedUp,
+        looked: callboard_data_plane::activation::outcome::StoreLookup,
     ) {
         let is_it = |request: &Request| matches!(request, Request::LookUp { request_id: id, .. } if id == request_id);
-        self.asked.retain(|(request, _)| !is_it(request));
+        self.store_requests.retain(|(request, _)| !is_it(request));
         self.step(home, |activation, env, fx| {
             activation.on_looked_up(env, request_id, Ok(looked), fx);
         });
@@ -178,7 +183,7 @@ impl Actor {
     /// Sends turns to a host. The results are computed immediately and delivered later.
     pub(super) fn take_run(
         &mut self,
-        home: Home<'_>,
+        home: ActorContext<'_>,
         session: SessionId,
         next_turn: &mut u64,
     ) -> Option<Run> {
@@ -199,11 +204,11 @@ impl Actor {
             let number = state::decode(&turn.call.argument.data)[0];
             adds.push(number);
             let count = u32::try_from(adds.len()).expect("few");
-            let end = TurnEnd {
+            let end = TurnCompletion {
                 outcome: Some(Ok(state::number(count))),
                 state: Some(state::blob(&adds)),
                 tags: None,
-                ..TurnEnd::default()
+                ..TurnCompletion::default()
             };
             (turn.turn_id, end)
         });
@@ -213,12 +218,12 @@ impl Actor {
     /// Handles a host's result. Returns true if the result is stale.
     pub(super) fn result(
         &mut self,
-        home: Home<'_>,
+        home: ActorContext<'_>,
         (mut session, mut turn_id): (SessionId, u64),
-        end: TurnEnd,
+        end: TurnCompletion,
         bug: Option<Bug>,
     ) -> bool {
-        use callboard_data_plane::activation::machine::Answered;
+        use callboard_data_plane::activation::machine::ResultStatus;
         if bug == Some(Bug::StaleAttempt)
             && let (Some(current), Some(head)) = (self.session, self.activation.run().next())
         {
@@ -226,11 +231,11 @@ impl Actor {
         }
         let answered = self
             .step(home, |activation, env, fx| activation.on_result(env, session, turn_id, end, fx));
-        answered == Answered::Stale
+        answered == ResultStatus::Stale
     }
 
     /// Handles the loss of a host session.
-    pub(super) fn session_lost(&mut self, home: Home<'_>, session: SessionId) {
+    pub(super) fn session_lost(&mut self, home: ActorContext<'_>, session: SessionId) {
         if self.session == Some(session) {
             self.step(home, |activation, env, fx| activation.on_run_lost(env, session, fx));
         }
@@ -239,7 +244,7 @@ impl Actor {
     /// Builds a commit from all turns that were settled since the last commit.
     pub(super) fn take_commit(
         &mut self,
-        home: Home<'_>,
+        home: ActorContext<'_>,
     ) -> Option<(u64, Box<callboard_statestore::ActorCommit>)> {
         let id = || ActorId {
             system: "default".into(),
@@ -250,31 +255,31 @@ impl Actor {
         Some((unit.up_to, Box::new(unit.commit)))
     }
 
-    pub(super) fn committed(&mut self, home: Home<'_>, up_to: u64) {
+    pub(super) fn committed(&mut self, home: ActorContext<'_>, up_to: u64) {
         self.step(home, |activation, env, fx| activation.on_committed(env, up_to, fx));
     }
 
     /// Discards the in-memory state and reloads it from the store.
-    pub(super) fn restart(&mut self, home: Home<'_>) {
+    pub(super) fn restart(&mut self, home: ActorContext<'_>) {
         self.step(home, |activation, env, fx| activation.restart(env, fx));
         self.session = None;
-        self.asked = vec![(Request::Load { key: self.key }, 0)];
+        self.store_requests = vec![(Request::Load { key: self.key }, 0)];
     }
 
     /// Fails every pending call.
-    pub(super) fn fail(&mut self, home: Home<'_>, kind: ErrorKind) {
+    pub(super) fn fail(&mut self, home: ActorContext<'_>, kind: ErrorKind) {
         let error = callboard_types::CallError::new(kind, "ended");
         self.step(home, |activation, _, fx| activation.fail_all(&error, fx));
         self.session = None;
     }
 
     /// Fires the activation's timer if it is due. Returns true if the activation can be evicted.
-    pub(super) fn wake(&mut self, home: Home<'_>) -> bool {
+    pub(super) fn wake(&mut self, home: ActorContext<'_>) -> bool {
         if self.wake > home.facts.clock.tick(home.now) {
             return false;
         }
         self.wake = Tick::NEVER;
-        self.step(home, |activation, env, fx| activation.on_timer(env, fx)) == Timer::Evict
+        self.step(home, |activation, env, fx| activation.on_timer(env, fx)) == WakeResult::Evict
     }
 
     /// Returns true while a host is running the actor's turns.
@@ -300,10 +305,10 @@ impl Actor {
 }
 
 /// Converts an outcome to the result for the gateway.
-pub(super) fn ended(outcome: Outcome, view: u64) -> Ended {
+pub(super) fn ended(outcome: Outcome, view: u64) -> CallResult {
     match outcome {
-        Ok(reply) => Ended::Replied(reply.payload.data),
-        Err(error) if error.kind == ErrorKind::NotOwner => Ended::Redirected { view },
-        Err(error) => Ended::Failed(error.kind),
+        Ok(reply) => CallResult::Replied(reply.payload.data),
+        Err(error) if error.kind == ErrorKind::NotOwner => CallResult::Redirected { view },
+        Err(error) => CallResult::Failed(error.kind),
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use callboard_control_plane::{
-    lease::{Grant, Heard, Holder, Keeper, Standing, Timings},
+    lease::{Grant, Holder, LeaseTracker, MemberStatus, RenewalResult, Timings},
     machine::{
         COMMAND_VERSIONS, Command, Machine,
         command::{
@@ -15,12 +15,12 @@ use callboard_control_plane::{
 };
 use callboard_types::{Lease, NodeId, NodeState, Tick};
 
-use super::{Facts, Stage, node_id, owner::Wishes};
+use super::{NodeInfo, SimContext, node_id, owner::Intents};
 use crate::{
     bugs::Bug,
     coverage::Seen,
     message::{Message, Outgoing},
-    net::Place,
+    net::Endpoint,
     raft::{Raft, RaftMessage, ReadTag},
 };
 
@@ -44,7 +44,7 @@ pub(crate) struct Control {
     applied: usize,
     changed: bool,
     holder: Holder,
-    keeper: Keeper,
+    lease_tracker: LeaseTracker,
     /// The term in which the node became leader, if it is the leader.
     leads_in: Option<u64>,
     lease: Lease,
@@ -60,11 +60,11 @@ pub(crate) struct Control {
 
 /// Returns a node's first incarnation number.
 #[must_use]
-pub(crate) fn life_of(node: usize) -> u64 {
+pub(crate) fn first_incarnation(node: usize) -> u64 {
     (node as u64 + 1) * 1_000
 }
 
-fn keeper_timings(bug: Option<Bug>) -> Timings {
+fn tracker_timings(bug: Option<Bug>) -> Timings {
     let sound = Timings::default();
     sound.check().expect("the defaults are sound");
     if bug == Some(Bug::NoTakeoverWait) {
@@ -82,7 +82,7 @@ impl Control {
             applied,
             changed: true,
             holder: Holder::new(Timings::default()),
-            keeper: Keeper::new(Timings::default()),
+            lease_tracker: LeaseTracker::new(Timings::default()),
             leads_in: None,
             lease: Lease::lapsed(),
             renew_at: 0,
@@ -102,7 +102,7 @@ impl Control {
         self.machine = Machine::from(Stored::from(&self.machine));
         self.changed = true;
         self.holder = Holder::new(Timings::default());
-        self.keeper.deposed();
+        self.lease_tracker.on_leadership_lost();
         self.leads_in = None;
         self.lease = Lease::lapsed();
         self.draining = false;
@@ -137,75 +137,81 @@ impl Control {
     }
 
     /// Returns the node's membership status according to its own state machine.
-    pub(super) fn standing(&self, facts: &Facts) -> Standing {
+    pub(super) fn membership(&self, facts: &NodeInfo) -> MemberStatus {
         let member = self.machine.member(facts.id());
-        let is_in =
-            member.is_some_and(|it| it.life() == facts.life && it.state() != NodeState::Down);
-        if is_in { Standing::Member } else { Standing::Out }
+        let is_in = member.is_some_and(|it| {
+            it.incarnation() == facts.incarnation && it.state() != NodeState::Down
+        });
+        if is_in { MemberStatus::Member } else { MemberStatus::Inactive }
     }
 
     /// Returns true if the lease currently allows a reply that is not backed by a commit.
-    pub(super) fn may_answer(&self, facts: &Facts, stage: &Stage<'_>) -> bool {
-        self.lease.holds_at(lease_tick(facts, stage))
+    pub(super) fn may_answer(&self, facts: &NodeInfo, stage: &SimContext<'_>) -> bool {
+        self.lease.is_valid_at(lease_tick(facts, stage))
     }
 
-    pub(super) fn tick(&mut self, facts: &Facts, wishes: &Wishes, stage: &mut Stage<'_>) {
-        let draw = stage.rng.next();
+    pub(super) fn tick(&mut self, facts: &NodeInfo, intents: &Intents, stage: &mut SimContext<'_>) {
+        let random = stage.rng.next();
         if stage.now > self.ticked_at + STALL && self.leads() {
-            self.keeper.paused(facts.clock.tick(stage.now));
+            self.lease_tracker.on_pause(facts.clock.tick(stage.now));
         }
         self.ticked_at = stage.now;
-        self.raft.tick(stage.now, draw);
+        self.raft.tick(stage.now, random);
         self.after_raft(facts, stage);
         if stage.now >= self.renew_at {
             self.renew_at = stage.now + 250_000;
             if self.confirmed_at + 1_000_000 < stage.now {
-                stage.coverage.saw(Seen::Unconfirmed);
+                stage.coverage.record(Seen::Unconfirmed);
             }
-            let number = self.holder.sent(lease_tick(facts, stage));
+            let number = self.holder.record_sent(lease_tick(facts, stage));
             if let Some(leader) = self.raft.leader() {
-                let message = Message::Renew { life: facts.life, number };
-                stage.out.push(Outgoing::Send { to: Place::Node(leader), message });
+                let message = Message::Renew { incarnation: facts.incarnation, number };
+                stage.out.push(Outgoing::Send { to: Endpoint::Node(leader), message });
             }
         }
         if stage.now >= self.propose_at {
             self.propose_at = stage.now + PROPOSE_EVERY;
-            for command in self.wanted(facts, wishes, stage) {
+            for command in self.wanted(facts, intents, stage) {
                 self.propose(command, stage);
             }
         }
         if self.raft.leads() {
-            self.steward(facts, stage);
+            self.reconcile(facts, stage);
         }
     }
 
     /// Sends a command to the leader. A lost command is proposed again in a later round.
-    fn propose(&mut self, command: Command, stage: &mut Stage<'_>) {
+    fn propose(&mut self, command: Command, stage: &mut SimContext<'_>) {
         if let Some(leader) = self.raft.leader() {
             let message = Message::Propose(Rc::new(command));
-            stage.out.push(Outgoing::Send { to: Place::Node(leader), message });
+            stage.out.push(Outgoing::Send { to: Endpoint::Node(leader), message });
         }
     }
 
     /// Returns the commands that the node needs and that are not committed yet.
-    fn wanted(&mut self, facts: &Facts, wishes: &Wishes, stage: &Stage<'_>) -> Vec<Command> {
+    fn wanted(
+        &mut self,
+        facts: &NodeInfo,
+        intents: &Intents,
+        stage: &SimContext<'_>,
+    ) -> Vec<Command> {
         let (node, mut commands) = (facts.id(), Vec::new());
         let Some(member) = self.machine.member(node) else {
             return vec![joins(facts.me)];
         };
-        if member.life() != facts.life {
-            return vec![started(node, facts.life, member.life())];
+        if member.incarnation() != facts.incarnation {
+            return vec![started(node, facts.incarnation, member.incarnation())];
         }
         if member.is_draining() != self.draining {
             let command = SetNodeState { node, draining: self.draining };
             commands.push(Command::SetNodeState(command));
         }
-        if !wishes.released.is_empty() {
-            let shards = wishes.released.clone();
+        if !intents.released.is_empty() {
+            let shards = intents.released.clone();
             commands.push(Command::Released(Released { node, shards }));
         }
         // The owner keeps only the requests for shards that this node still owns, so they cannot disturb a newer owner.
-        let raised: Vec<_> = wishes.raised.clone();
+        let raised: Vec<_> = intents.raised.clone();
         if !raised.is_empty() {
             commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised }));
         }
@@ -213,7 +219,7 @@ impl Control {
         commands
     }
 
-    fn hosts_changed(&mut self, facts: &Facts, now: u64) -> Option<Command> {
+    fn hosts_changed(&mut self, facts: &NodeInfo, now: u64) -> Option<Command> {
         let has_hosts = !facts.hosts.is_empty();
         let since = *self.hosts_gone_since.get_or_insert(now);
         if has_hosts {
@@ -233,8 +239,8 @@ impl Control {
     }
 
     /// Runs the leader's duties: declares nodes down and plans shard moves.
-    fn steward(&mut self, facts: &Facts, stage: &mut Stage<'_>) {
-        let nodes = self.keeper.due(facts.clock.tick(stage.now));
+    fn reconcile(&mut self, facts: &NodeInfo, stage: &mut SimContext<'_>) {
+        let nodes = self.lease_tracker.expired(facts.clock.tick(stage.now));
         if !nodes.is_empty() {
             self.on_propose(Rc::new(Command::NodesDown(NodesDown { nodes })), stage);
         }
@@ -248,7 +254,7 @@ impl Control {
     }
 
     /// Appends a command to the log, if this node is the leader and the command would change the state.
-    pub(super) fn on_propose(&mut self, command: Rc<Command>, stage: &mut Stage<'_>) {
+    pub(super) fn on_propose(&mut self, command: Rc<Command>, stage: &mut SimContext<'_>) {
         let admitted = self.machine.admits(&command);
         if admitted && self.machine.clone().apply(Command::clone(&command)).changed {
             self.raft.propose(command);
@@ -258,38 +264,40 @@ impl Control {
 
     pub(super) fn on_renew(
         &mut self,
-        facts: &Facts,
+        facts: &NodeInfo,
         from: usize,
-        life: u64,
+        incarnation: u64,
         number: u64,
-        stage: &mut Stage<'_>,
+        stage: &mut SimContext<'_>,
     ) {
         if !self.raft.leads() {
             return;
         }
         let node = node_id(from);
-        match self.keeper.heard(node, life, facts.clock.tick(stage.now)) {
-            Heard::Counts if stage.bug == Some(Bug::RenewalWithoutQuorum) => {
-                let message = Message::Renewed { life, number, index: self.applied() };
-                stage.out.push(Outgoing::Send { to: Place::Node(from), message });
+        match self.lease_tracker.on_renewal(node, incarnation, facts.clock.tick(stage.now)) {
+            RenewalResult::Accepted if stage.bug == Some(Bug::RenewalWithoutQuorum) => {
+                let message = Message::Renewed { incarnation, number, index: self.applied() };
+                stage.out.push(Outgoing::Send { to: Endpoint::Node(from), message });
             }
-            Heard::Counts => {
-                self.raft.read(ReadTag { node: from, life, number });
+            RenewalResult::Accepted => {
+                self.raft.read(ReadTag { node: from, incarnation, number });
                 self.send_raft(stage);
             }
-            Heard::TooLate => {}
-            Heard::Unwatched => {
+            RenewalResult::TooLate => {}
+            RenewalResult::Untracked => {
                 let member = self.machine.member(node);
-                if member.is_some_and(|it| it.life() == life && it.state() == NodeState::Down) {
-                    self.on_propose(Rc::new(Command::NodeUp(NodeUp { node, life })), stage);
+                if member.is_some_and(|it| {
+                    it.incarnation() == incarnation && it.state() == NodeState::Down
+                }) {
+                    self.on_propose(Rc::new(Command::NodeUp(NodeUp { node, incarnation })), stage);
                 }
             }
         }
     }
 
-    pub(super) fn on_renewed(&mut self, number: u64, index: u64, stage: &Stage<'_>) {
+    pub(super) fn on_renewed(&mut self, number: u64, index: u64, stage: &SimContext<'_>) {
         let early = stage.bug == Some(Bug::LeaseBeforeApplied);
-        let grant = self.holder.confirmed(number, if early { 0 } else { index });
+        let grant = self.holder.on_confirmed(number, if early { 0 } else { index });
         self.confirmed_at = stage.now;
         self.carry_out(grant);
     }
@@ -304,35 +312,35 @@ impl Control {
 
     pub(super) fn on_raft(
         &mut self,
-        facts: &Facts,
+        facts: &NodeInfo,
         from: usize,
         message: RaftMessage,
-        stage: &mut Stage<'_>,
+        stage: &mut SimContext<'_>,
     ) {
-        let draw = stage.rng.next();
-        self.raft.receive(from, message, stage.now, draw);
+        let random = stage.rng.next();
+        self.raft.receive(from, message, stage.now, random);
         self.after_raft(facts, stage);
     }
 
-    fn send_raft(&mut self, stage: &mut Stage<'_>) {
+    fn send_raft(&mut self, stage: &mut SimContext<'_>) {
         for (to, message) in self.raft.out.drain(..) {
             let message = Message::Raft(message);
-            stage.out.push(Outgoing::Send { to: Place::Node(to), message });
+            stage.out.push(Outgoing::Send { to: Endpoint::Node(to), message });
         }
     }
 
-    fn after_raft(&mut self, facts: &Facts, stage: &mut Stage<'_>) {
+    fn after_raft(&mut self, facts: &NodeInfo, stage: &mut SimContext<'_>) {
         let leads_in = self.raft.leads().then(|| self.raft.term());
         let elected = leads_in.is_some() && leads_in != self.leads_in;
         if elected {
             self.ticked_at = stage.now;
             if self.raft.term() > 2 {
-                stage.coverage.saw(Seen::LeaderChange);
+                stage.coverage.record(Seen::LeaderChange);
             }
-            self.keeper = Keeper::new(keeper_timings(stage.bug));
-            self.keeper.elected(facts.clock.tick(stage.now));
+            self.lease_tracker = LeaseTracker::new(tracker_timings(stage.bug));
+            self.lease_tracker.elected(facts.clock.tick(stage.now));
         } else if leads_in.is_none() {
-            self.keeper.deposed();
+            self.lease_tracker.on_leadership_lost();
         }
         self.leads_in = leads_in;
         let before = self.applied;
@@ -340,42 +348,42 @@ impl Control {
             self.apply_next(facts, stage);
         }
         if before < self.applied {
-            let grant = self.holder.applied(self.applied(), self.standing(facts));
+            let grant = self.holder.applied(self.applied(), self.membership(facts));
             self.carry_out(grant);
         }
         if leads_in.is_some() && (elected || before < self.applied) {
-            self.keeper.members(facts.clock.tick(stage.now), up(&self.machine));
+            self.lease_tracker.set_members(facts.clock.tick(stage.now), up(&self.machine));
         }
-        for ReadTag { node, life, number } in self.raft.confirmed() {
+        for ReadTag { node, incarnation, number } in self.raft.confirmed() {
             let index = self.raft.committed() as u64;
-            let message = Message::Renewed { life, number, index };
-            stage.out.push(Outgoing::Send { to: Place::Node(node), message });
+            let message = Message::Renewed { incarnation, number, index };
+            stage.out.push(Outgoing::Send { to: Endpoint::Node(node), message });
         }
         self.send_raft(stage);
     }
 
-    fn apply_next(&mut self, facts: &Facts, stage: &mut Stage<'_>) {
+    fn apply_next(&mut self, facts: &NodeInfo, stage: &mut SimContext<'_>) {
         self.applied += 1;
         if let Some(command) = &self.raft.entry(self.applied).command {
             self.changed |= self.machine.apply(Command::clone(command)).changed;
         }
         let index = self.applied;
-        if let Some(agreed) = stage.agreed.get(index) {
-            if *agreed != self.machine && stage.history.diverged.is_none() {
+        if let Some(committed) = stage.committed.get(index) {
+            if *committed != self.machine && stage.history.diverged.is_none() {
                 stage.history.diverged = Some((index, facts.me));
             }
             return;
         }
-        assert_eq!(stage.agreed.len(), index, "log entries are applied in order");
+        assert_eq!(stage.committed.len(), index, "log entries are applied in order");
         let command = self.raft.entry(index).command.as_deref();
         record_change(stage, &self.machine, command);
-        stage.agreed.push(self.machine.clone());
+        stage.committed.push(self.machine.clone());
     }
 }
 
 /// Records an entry's ownership changes in the history. Called only by the first node that applies the entry.
-fn record_change(stage: &mut Stage<'_>, after: &Machine, command: Option<&Command>) {
-    let before = stage.agreed.last().expect("the log begins with committed entries");
+fn record_change(stage: &mut SimContext<'_>, after: &Machine, command: Option<&Command>) {
+    let before = stage.committed.last().expect("the log begins with committed entries");
     let pairs = before.types().zip(after.types());
     let mut given_away = false;
     for (old, new) in pairs.filter(|(old, new)| old.shards != new.shards) {
@@ -387,24 +395,24 @@ fn record_change(stage: &mut Stage<'_>, after: &Machine, command: Option<&Comman
         }
     }
     match command {
-        Some(Command::NodesDown(_)) if given_away => stage.coverage.saw(Seen::Takeover),
-        Some(Command::Released(_)) if given_away => stage.coverage.saw(Seen::Moved),
-        Some(Command::NodeUp(_)) => stage.coverage.saw(Seen::CameBack),
-        Some(Command::AllocateNode(_)) => stage.coverage.saw(Seen::Joined),
+        Some(Command::NodesDown(_)) if given_away => stage.coverage.record(Seen::Takeover),
+        Some(Command::Released(_)) if given_away => stage.coverage.record(Seen::Moved),
+        Some(Command::NodeUp(_)) => stage.coverage.record(Seen::CameBack),
+        Some(Command::AllocateNode(_)) => stage.coverage.record(Seen::Joined),
         _ => {}
     }
 }
 
 fn up(machine: &Machine) -> impl Iterator<Item = (NodeId, u64)> {
     let up = machine.members().filter(|(_, member)| member.state() != NodeState::Down);
-    up.map(|(node, member)| (node, member.life()))
+    up.map(|(node, member)| (node, member.incarnation()))
 }
 
 /// Returns the command that adds a node to the cluster.
 pub(crate) fn joins(node: usize) -> Command {
     let (commands_min, commands_max) = COMMAND_VERSIONS;
     Command::AllocateNode(AllocateNode {
-        folder_id: format!("folder {node}"),
+        data_dir_id: format!("folder {node}"),
         address: format!("gateway {node}"),
         peer_address: format!("peer {node}"),
         commands_min,
@@ -413,12 +421,12 @@ pub(crate) fn joins(node: usize) -> Command {
 }
 
 /// Returns the command that registers a node's new incarnation.
-pub(crate) fn started(node: NodeId, life: u64, previous_life: u64) -> Command {
+pub(crate) fn started(node: NodeId, incarnation: u64, previous_incarnation: u64) -> Command {
     let (commands_min, commands_max) = COMMAND_VERSIONS;
     Command::NodeStarted(NodeStarted {
         node,
-        life,
-        previous_life,
+        incarnation,
+        previous_incarnation,
         address: format!("gateway {node}"),
         peer_address: format!("peer {node}"),
         commands_min,
@@ -426,7 +434,7 @@ pub(crate) fn started(node: NodeId, life: u64, previous_life: u64) -> Command {
     })
 }
 
-fn lease_tick(facts: &Facts, stage: &Stage<'_>) -> Tick {
+fn lease_tick(facts: &NodeInfo, stage: &SimContext<'_>) -> Tick {
     if stage.bug == Some(Bug::WallClockLease) {
         return facts.clock.stepping_tick(stage.now);
     }

@@ -4,10 +4,10 @@ use std::{collections::BTreeMap, rc::Rc};
 
 use callboard_types::{ErrorKind, NodeState, ShardOwner};
 
-use super::{Facts, Stage, control::Control};
+use super::{NodeInfo, SimContext, control::Control};
 use crate::{
     coverage::Seen,
-    message::{Attempt, Ended, Outgoing, Request},
+    message::{Attempt, CallResult, Outgoing, Request},
 };
 
 /// The time after which an attempt is considered lost, in microseconds.
@@ -18,7 +18,7 @@ const PAUSE: u64 = 100_000;
 pub(crate) const REDIRECTS_MAX: u32 = 2;
 
 #[derive(Debug)]
-struct Kept {
+struct QueuedCall {
     request: Rc<Request>,
     /// The number of attempts so far.
     number: u32,
@@ -33,56 +33,57 @@ struct Kept {
 /// A node's gateway.
 #[derive(Debug)]
 pub(super) struct Gateway {
-    life: u64,
+    incarnation: u64,
     next: u64,
-    kept: BTreeMap<u64, Kept>,
+    queued: BTreeMap<u64, QueuedCall>,
 }
 
 impl Gateway {
-    pub(super) fn new(life: u64) -> Self {
-        Self { life, next: 0, kept: BTreeMap::new() }
+    pub(super) fn new(incarnation: u64) -> Self {
+        Self { incarnation, next: 0, queued: BTreeMap::new() }
     }
 
     /// Queues a call.
     pub(super) fn take(&mut self, request: Rc<Request>) {
         self.next += 1;
-        let kept = Kept { request, number: 0, redirects: 0, view: 0, not_before: 0, sent: None };
-        self.kept.insert(self.next, kept);
+        let queued =
+            QueuedCall { request, number: 0, redirects: 0, view: 0, not_before: 0, sent: None };
+        self.queued.insert(self.next, queued);
     }
 
     /// Returns the attempts that can be sent now, as (node, attempt).
     pub(super) fn route(
         &mut self,
-        facts: &Facts,
+        facts: &NodeInfo,
         control: &Control,
-        stage: &mut Stage<'_>,
+        stage: &mut SimContext<'_>,
     ) -> Vec<(usize, Attempt)> {
         let (now, view) = (stage.now, control.applied());
         let mut sent = Vec::new();
-        self.kept.retain(|custody, kept| {
-            let request = &kept.request;
+        self.queued.retain(|call_id, queued| {
+            let request = &queued.request;
             if now >= request.deadline {
-                let end = Ended::Failed(ErrorKind::DeadlineExceeded);
-                tell(request.operation, end, kept.redirects, stage);
+                let end = CallResult::Failed(ErrorKind::DeadlineExceeded);
+                respond(request.operation, end, queued.redirects, stage);
                 return false;
             }
-            if kept.sent.is_some_and(|at| now >= at + ATTEMPT_TIMEOUT) {
-                kept.sent = None;
+            if queued.sent.is_some_and(|at| now >= at + ATTEMPT_TIMEOUT) {
+                queued.sent = None;
             }
-            if kept.sent.is_some() || kept.view > view || now < kept.not_before {
+            if queued.sent.is_some() || queued.view > view || now < queued.not_before {
                 return true;
             }
             let Some(to) = owner(control, request.shard) else {
                 return true;
             };
-            kept.sent = Some(now);
-            kept.view = view;
-            kept.number += 1;
+            queued.sent = Some(now);
+            queued.view = view;
+            queued.number += 1;
             let attempt = Attempt {
-                custody: *custody,
-                number: kept.number,
+                call_id: *call_id,
+                number: queued.number,
                 gateway: facts.me,
-                life: self.life,
+                incarnation: self.incarnation,
                 request: Rc::clone(request),
                 view,
             };
@@ -93,27 +94,38 @@ impl Gateway {
     }
 
     /// Handles the result of an attempt.
-    pub(super) fn on_end(&mut self, custody: u64, number: u32, end: Ended, stage: &mut Stage<'_>) {
-        let Some(kept) = self.kept.get_mut(&custody) else { return };
-        let Ended::Redirected { view } = end else {
-            let kept = self.kept.remove(&custody).expect("the call is queued");
-            return tell(kept.request.operation, end, kept.redirects, stage);
+    pub(super) fn on_end(
+        &mut self,
+        call_id: u64,
+        number: u32,
+        end: CallResult,
+        stage: &mut SimContext<'_>,
+    ) {
+        let Some(queued) = self.queued.get_mut(&call_id) else { return };
+        let CallResult::Redirected { view } = end else {
+            let queued = self.queued.remove(&call_id).expect("the call is queued");
+            return respond(queued.request.operation, end, queued.redirects, stage);
         };
-        if kept.number != number {
+        if queued.number != number {
             return;
         }
         // A redirect carries the receiver's log index. If that is newer, the call is retried as soon as this node has
         // caught up; otherwise after a pause.
-        kept.sent = None;
-        kept.redirects += 1;
-        kept.not_before = if view > kept.view { stage.now } else { stage.now + PAUSE };
-        kept.view = kept.view.max(view);
-        if kept.redirects > REDIRECTS_MAX {
-            let kept = self.kept.remove(&custody).expect("the call is queued");
-            let redirects = kept.redirects - 1;
-            tell(kept.request.operation, Ended::Failed(ErrorKind::NotOwner), redirects, stage);
+        queued.sent = None;
+        queued.redirects += 1;
+        queued.not_before = if view > queued.view { stage.now } else { stage.now + PAUSE };
+        queued.view = queued.view.max(view);
+        if queued.redirects > REDIRECTS_MAX {
+            let queued = self.queued.remove(&call_id).expect("the call is queued");
+            let redirects = queued.redirects - 1;
+            respond(
+                queued.request.operation,
+                CallResult::Failed(ErrorKind::NotOwner),
+                redirects,
+                stage,
+            );
         } else {
-            stage.coverage.saw(Seen::Redirected);
+            stage.coverage.record(Seen::Redirected);
         }
     }
 }
@@ -127,7 +139,7 @@ fn owner(control: &Control, (type_id, number): (u32, u32)) -> Option<usize> {
     served.then(|| usize::try_from(owner.node.0 - 1).expect("few nodes"))
 }
 
-fn tell(operation: u32, end: Ended, redirects: u32, stage: &mut Stage<'_>) {
+fn respond(operation: u32, end: CallResult, redirects: u32, stage: &mut SimContext<'_>) {
     stage.history.redirects.push(redirects);
-    stage.out.push(Outgoing::Tell { operation, end });
+    stage.out.push(Outgoing::Respond { operation, end });
 }

@@ -3,36 +3,36 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use callboard_control_plane::{
-    lease::Standing,
-    machine::command::{Raised, Release},
+    lease::MemberStatus,
+    machine::command::{EpochRaise, Release},
 };
-use callboard_data_plane::activation::machine::TurnEnd;
+use callboard_data_plane::activation::machine::TurnCompletion;
 use callboard_statestore::ActorCommit;
 use callboard_types::{Epoch, ErrorKind, SessionId};
 
 use super::{
-    Facts, Stage,
-    actor::{self, Actor, Home},
+    NodeInfo, SimContext,
+    actor::{self, Actor, ActorContext},
     control::Control,
 };
 use crate::{
     bugs::Bug,
     callers::VOLATILE,
     coverage::Seen,
-    history::{Shard, Uncovered},
-    message::{Attempt, Ended, Message, Outgoing},
-    net::Place,
-    store::{Answer, Envelope, Request, Verdict},
+    history::{Shard, UncommittedReply},
+    message::{Attempt, CallResult, Message, Outgoing},
+    net::Endpoint,
+    store::{CommitResult, Envelope, Request, Response},
 };
 
 /// The time after which a store request is retried, in microseconds.
-const ASK_AGAIN: u64 = 500_000;
+const STORE_RETRY_DELAY: u64 = 500_000;
 /// The time after which a commit's outcome is treated as unknown, in microseconds.
 const COMMIT_TIMEOUT: u64 = 700_000;
 /// How long a moving shard waits for its running turns, in microseconds.
-const MOVE_PATIENCE: u64 = 1_000_000;
+const MOVE_TIMEOUT: u64 = 1_000_000;
 /// How long a call waits for this node to catch up with its sender's cluster view, in microseconds.
-const VIEW_PATIENCE: u64 = 500_000;
+const VIEW_TIMEOUT: u64 = 500_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -81,11 +81,11 @@ struct Held {
 
 /// The changes that a shard owner needs the control plane to commit.
 #[derive(Debug, Default)]
-pub(crate) struct Wishes {
+pub(crate) struct Intents {
     /// The shards that the node has released.
     pub(crate) released: Vec<Release>,
     /// Shards whose epochs are below the store's.
-    pub(crate) raised: Vec<Raised>,
+    pub(crate) raised: Vec<EpochRaise>,
 }
 
 /// The part of a node that serves its shards.
@@ -95,8 +95,8 @@ pub(super) struct Owner {
     inbox: Vec<Attempt>,
     /// The calls whose sender has a newer cluster view than this node, each with its deadline for waiting.
     ahead: Vec<(Attempt, u64)>,
-    ended: Vec<(Attempt, Ended)>,
-    raised: Vec<Raised>,
+    ended: Vec<(Attempt, CallResult)>,
+    raised: Vec<EpochRaise>,
     next_turn: u64,
     next_commit: u64,
     /// The newest store session number. It only increases, so a session that was fenced off is never reused, even if
@@ -120,19 +120,19 @@ impl Held {
         }
     }
 
-    fn home<'a>(&self, facts: &'a Facts, shard: Shard, now: u64) -> Home<'a> {
-        Home { facts, shard, epoch: self.epoch, now }
+    fn home<'a>(&self, facts: &'a NodeInfo, shard: Shard, now: u64) -> ActorContext<'a> {
+        ActorContext { facts, shard, epoch: self.epoch, now }
     }
 
-    fn ask(&self, facts: &Facts, shard: Shard, request: Request, stage: &mut Stage<'_>) {
-        let (life, session) = (facts.life, self.session);
-        let envelope = Envelope { life, session, shard, request };
-        let message = Message::Ask(Box::new(envelope));
-        stage.out.push(Outgoing::Send { to: Place::Store, message });
+    fn ask(&self, facts: &NodeInfo, shard: Shard, request: Request, stage: &mut SimContext<'_>) {
+        let (incarnation, session) = (facts.incarnation, self.session);
+        let envelope = Envelope { incarnation, session, shard, request };
+        let message = Message::StoreRequest(Box::new(envelope));
+        stage.out.push(Outgoing::Send { to: Endpoint::Store, message });
     }
 
     /// Fails every call with `NotOwner`, so that its gateway looks for another owner.
-    fn let_go(&mut self, facts: &Facts, shard: Shard, phase: Phase, now: u64) {
+    fn release(&mut self, facts: &NodeInfo, shard: Shard, phase: Phase, now: u64) {
         let home = self.home(facts, shard, now);
         for actor in self.actors.values_mut() {
             actor.fail(home, ErrorKind::NotOwner);
@@ -145,8 +145,8 @@ impl Held {
 
     /// Returns true if no commit is pending, and running turns have finished or timed out.
     fn is_quiet(&self, now: u64) -> bool {
-        let patience = self.moving_since.is_some_and(|since| now >= since + MOVE_PATIENCE);
-        let running = self.actors.values().any(Actor::is_running) && !patience;
+        let timed_out = self.moving_since.is_some_and(|since| now >= since + MOVE_TIMEOUT);
+        let running = self.actors.values().any(Actor::is_running) && !timed_out;
         self.in_flight.is_none() && self.queue.is_empty() && !running
     }
 }
@@ -158,25 +158,30 @@ impl Owner {
     }
 
     /// Removes and returns the completed attempts.
-    pub(super) fn take_ended(&mut self) -> Vec<(Attempt, Ended)> {
+    pub(super) fn take_ended(&mut self) -> Vec<(Attempt, CallResult)> {
         std::mem::take(&mut self.ended)
     }
 
     /// Returns the changes that the control plane should commit.
-    pub(super) fn wishes(&self) -> Wishes {
+    pub(super) fn intents(&self) -> Intents {
         let released = self.shards.iter().filter(|(_, held)| held.phase == Phase::Released);
         let release = |((type_id, shard), held): (&Shard, &Held)| Release {
             type_id: *type_id,
             shard: *shard,
             epoch: held.epoch,
         };
-        Wishes { released: released.map(release).collect(), raised: self.raised.clone() }
+        Intents { released: released.map(release).collect(), raised: self.raised.clone() }
     }
 
     /// Updates the owned shards from the committed cluster metadata.
-    pub(super) fn follow(&mut self, facts: &Facts, control: &Control, stage: &mut Stage<'_>) {
+    pub(super) fn follow(
+        &mut self,
+        facts: &NodeInfo,
+        control: &Control,
+        stage: &mut SimContext<'_>,
+    ) {
         let (me, now) = (facts.id(), stage.now);
-        let is_in = control.standing(facts) == Standing::Member;
+        let is_in = control.membership(facts) == MemberStatus::Member;
         let mut owned = BTreeMap::new();
         for view in control.machine().types().filter(|_| is_in) {
             for (number, owner) in (0_u32..).zip(&*view.shards) {
@@ -192,7 +197,7 @@ impl Owner {
         for (shard, held) in &mut self.shards {
             let owner = owned.get(shard);
             if owner.is_none_or(|owner| owner.epoch != held.epoch) {
-                held.let_go(facts, *shard, Phase::Lost, now);
+                held.release(facts, *shard, Phase::Lost, now);
             }
         }
         self.collect(facts, control, stage);
@@ -212,14 +217,19 @@ impl Owner {
     }
 
     /// Processes all work that is ready.
-    pub(super) fn settle(&mut self, facts: &Facts, control: &Control, stage: &mut Stage<'_>) {
+    pub(super) fn settle(
+        &mut self,
+        facts: &NodeInfo,
+        control: &Control,
+        stage: &mut SimContext<'_>,
+    ) {
         let ahead = std::mem::take(&mut self.ahead);
         for (attempt, until) in ahead {
             if attempt.view <= control.applied() {
                 self.inbox.push(attempt);
             } else if stage.now >= until {
                 let view = control.applied();
-                self.ended.push((attempt, Ended::Redirected { view }));
+                self.ended.push((attempt, CallResult::Redirected { view }));
             } else {
                 self.ahead.push((attempt, until));
             }
@@ -235,17 +245,23 @@ impl Owner {
         self.collect(facts, control, stage);
     }
 
-    fn admit(&mut self, facts: &Facts, control: &Control, attempt: Attempt, stage: &mut Stage<'_>) {
+    fn admit(
+        &mut self,
+        facts: &NodeInfo,
+        control: &Control,
+        attempt: Attempt,
+        stage: &mut SimContext<'_>,
+    ) {
         let (view, shard) = (control.applied(), attempt.request.shard);
         if attempt.view > view {
-            return self.ahead.push((attempt, stage.now + VIEW_PATIENCE));
+            return self.ahead.push((attempt, stage.now + VIEW_TIMEOUT));
         }
         let Some(held) = self.shards.get_mut(&shard) else {
-            return self.ended.push((attempt, Ended::Redirected { view }));
+            return self.ended.push((attempt, CallResult::Redirected { view }));
         };
         let gone = matches!(held.phase, Phase::Lost | Phase::Released);
         if gone || held.moving_since.is_some() {
-            return self.ended.push((attempt, Ended::Redirected { view }));
+            return self.ended.push((attempt, CallResult::Redirected { view }));
         }
         held.touched = true;
         if held.phase == Phase::Idle && shard.0 == VOLATILE {
@@ -263,7 +279,7 @@ impl Owner {
     }
 
     /// Advances one shard: admits calls, loads actors, runs turns, commits and releases.
-    fn work(&mut self, facts: &Facts, shard: Shard, stage: &mut Stage<'_>) {
+    fn work(&mut self, facts: &NodeInfo, shard: Shard, stage: &mut SimContext<'_>) {
         let Some(held) = self.shards.get_mut(&shard) else { return };
         held.touched = false;
         let home = held.home(facts, shard, stage.now);
@@ -277,8 +293,8 @@ impl Owner {
         }
         let mut asks = Vec::new();
         for (key, actor) in &mut held.actors {
-            for (request, at) in actor.asked.iter_mut().filter(|_| serves) {
-                if *at == 0 || stage.now >= *at + ASK_AGAIN {
+            for (request, at) in actor.store_requests.iter_mut().filter(|_| serves) {
+                if *at == 0 || stage.now >= *at + STORE_RETRY_DELAY {
                     *at = stage.now;
                     asks.push(request.clone());
                 }
@@ -286,14 +302,15 @@ impl Owner {
             if serves && held.moving_since.is_none() && !facts.hosts.is_empty() {
                 let session = facts.hosts[stage.rng.below(facts.hosts.len())];
                 if let Some(run) = actor.take_run(home, session, &mut self.next_turn) {
-                    let (life, key, session) = (facts.life, *key, run.session);
+                    let (incarnation, key, session) = (facts.incarnation, *key, run.session);
                     let slow = stage.rng.chance(15);
                     let after = if slow {
                         stage.rng.between(500_000, 2_500_000)
                     } else {
                         stage.rng.between(500, 15_000)
                     };
-                    let message = Message::Results { life, shard, key, session, ends: run.ends };
+                    let message =
+                        Message::Results { incarnation, shard, key, session, ends: run.ends };
                     stage.out.push(Outgoing::Later { after, message });
                 }
             }
@@ -311,7 +328,7 @@ impl Owner {
         self.release_if_quiet(facts, shard, stage.now);
     }
 
-    fn send_next(&mut self, facts: &Facts, shard: Shard, stage: &mut Stage<'_>) {
+    fn send_next(&mut self, facts: &NodeInfo, shard: Shard, stage: &mut SimContext<'_>) {
         let Some(held) = self.shards.get_mut(&shard) else { return };
         if held.in_flight.is_some() {
             return;
@@ -323,17 +340,17 @@ impl Owner {
         held.ask(facts, shard, Request::Commit { number, key, commit }, stage);
     }
 
-    fn release_if_quiet(&mut self, facts: &Facts, shard: Shard, now: u64) {
+    fn release_if_quiet(&mut self, facts: &NodeInfo, shard: Shard, now: u64) {
         let Some(held) = self.shards.get_mut(&shard) else { return };
         let moving = held.moving_since.is_some();
         let releasable = matches!(held.phase, Phase::Idle | Phase::Held);
         if moving && releasable && held.is_quiet(now) {
-            held.let_go(facts, shard, Phase::Released, now);
+            held.release(facts, shard, Phase::Released, now);
         }
     }
 
     /// Collects the completed calls for their gateways.
-    fn collect(&mut self, facts: &Facts, control: &Control, stage: &mut Stage<'_>) {
+    fn collect(&mut self, facts: &NodeInfo, control: &Control, stage: &mut SimContext<'_>) {
         let view = control.applied();
         for (shard, held) in &mut self.shards {
             let epoch = held.epoch;
@@ -341,15 +358,15 @@ impl Owner {
                 for (attempt, outcome) in actor.take_answers() {
                     let uncovered = outcome.as_ref().is_ok_and(|reply| !reply.durable);
                     if uncovered && !control.may_answer(facts, stage) {
-                        stage.coverage.saw(Seen::LeaseLapsed);
+                        stage.coverage.record(Seen::LeaseLapsed);
                         let kind = ErrorKind::LeaseLost;
-                        self.ended.push((attempt, Ended::Failed(kind)));
+                        self.ended.push((attempt, CallResult::Failed(kind)));
                         continue;
                     }
                     if uncovered {
                         let (at, node) = (stage.now, facts.id());
                         let shard = *shard;
-                        stage.history.uncovered.push(Uncovered { at, node, shard, epoch });
+                        stage.history.uncovered.push(UncommittedReply { at, node, shard, epoch });
                     }
                     self.ended.push((attempt, actor::ended(outcome, view)));
                 }
@@ -357,13 +374,18 @@ impl Owner {
             if matches!(held.phase, Phase::Lost | Phase::Released) {
                 held.actors.clear();
                 for attempt in held.waiting.drain(..) {
-                    self.ended.push((attempt, Ended::Redirected { view }));
+                    self.ended.push((attempt, CallResult::Redirected { view }));
                 }
             }
         }
     }
 
-    pub(super) fn session_lost(&mut self, facts: &Facts, gone: SessionId, stage: &mut Stage<'_>) {
+    pub(super) fn session_lost(
+        &mut self,
+        facts: &NodeInfo,
+        gone: SessionId,
+        stage: &mut SimContext<'_>,
+    ) {
         for (shard, held) in &mut self.shards {
             let home = held.home(facts, *shard, stage.now);
             held.actors.values_mut().for_each(|actor| actor.session_lost(home, gone));
@@ -373,12 +395,12 @@ impl Owner {
 
     pub(super) fn on_results(
         &mut self,
-        facts: &Facts,
+        facts: &NodeInfo,
         shard: Shard,
         key: u32,
         session: SessionId,
-        ends: Vec<(u64, TurnEnd)>,
-        stage: &mut Stage<'_>,
+        ends: Vec<(u64, TurnCompletion)>,
+        stage: &mut SimContext<'_>,
     ) {
         let Some(held) = self.shards.get_mut(&shard) else { return };
         let home = held.home(facts, shard, stage.now);
@@ -386,18 +408,18 @@ impl Owner {
         let Some(actor) = held.actors.get_mut(&key) else { return };
         for (turn_id, end) in ends {
             if actor.result(home, (session, turn_id), end, stage.bug) {
-                stage.coverage.saw(Seen::StaleAnswer);
+                stage.coverage.record(Seen::StaleAnswer);
             }
         }
     }
 
     /// Runs timers and retries.
-    pub(super) fn tick(&mut self, facts: &Facts, stage: &mut Stage<'_>) {
+    pub(super) fn tick(&mut self, facts: &NodeInfo, stage: &mut SimContext<'_>) {
         for (shard, held) in &mut self.shards {
             let home = held.home(facts, *shard, stage.now);
             held.actors.retain(|_, actor| !actor.wake(home));
             held.touched = true;
-            if held.phase == Phase::Claiming && stage.now >= held.claimed_at + ASK_AGAIN {
+            if held.phase == Phase::Claiming && stage.now >= held.claimed_at + STORE_RETRY_DELAY {
                 held.claimed_at = stage.now;
                 held.ask(facts, *shard, Request::Claim { epoch: held.epoch }, stage);
             }
@@ -423,68 +445,68 @@ impl Owner {
 
     pub(super) fn on_stored(
         &mut self,
-        facts: &Facts,
+        facts: &NodeInfo,
         shard: Shard,
-        answer: Answer,
-        stage: &mut Stage<'_>,
+        answer: Response,
+        stage: &mut SimContext<'_>,
     ) {
         let Some(held) = self.shards.get_mut(&shard) else { return };
         held.touched = true;
         let home = held.home(facts, shard, stage.now);
         match answer {
-            Answer::Claimed { epoch, stored } if epoch == held.epoch => {
+            Response::Claimed { epoch, stored } if epoch == held.epoch => {
                 if stored > epoch {
                     let (type_id, number) = shard;
-                    self.raised.push(Raised { type_id, shard: number, above: stored });
-                    held.let_go(facts, shard, Phase::Lost, stage.now);
+                    self.raised.push(EpochRaise { type_id, shard: number, above: stored });
+                    held.release(facts, shard, Phase::Lost, stage.now);
                 } else if held.phase == Phase::Claiming {
                     held.phase = Phase::Held;
                 }
             }
-            Answer::Loaded { key, record } => {
+            Response::Loaded { key, record } => {
                 if let Some(actor) = held.actors.get_mut(&key) {
                     actor.loaded(home, record.map(|record| *record));
                 }
             }
-            Answer::LookedUp { key, request_id, looked } => {
+            Response::LookedUp { key, request_id, looked } => {
                 if let Some(actor) = held.actors.get_mut(&key) {
                     actor.looked_up(home, &request_id, *looked);
                 }
             }
-            Answer::Committed { number, verdict } => {
-                self.on_verdict(facts, shard, number, verdict, stage);
+            Response::Committed { number, result } => {
+                self.on_commit_result(facts, shard, number, result, stage);
             }
-            Answer::Resolved { number, committed, stored } => {
-                let verdict = match (committed, stored == held.epoch) {
-                    (true, _) => Verdict::Done,
-                    (false, true) => Verdict::Mismatch,
-                    (false, false) => Verdict::FenceLost,
+            Response::Resolved { number, committed, stored } => {
+                let result = match (committed, stored == held.epoch) {
+                    (true, _) => CommitResult::Done,
+                    (false, true) => CommitResult::Mismatch,
+                    (false, false) => CommitResult::FenceLost,
                 };
-                self.on_verdict(facts, shard, number, verdict, stage);
+                self.on_commit_result(facts, shard, number, result, stage);
             }
-            Answer::Claimed { .. } => {}
+            Response::Claimed { .. } => {}
         }
     }
 
-    fn on_verdict(
+    fn on_commit_result(
         &mut self,
-        facts: &Facts,
+        facts: &NodeInfo,
         shard: Shard,
         number: u64,
-        verdict: Verdict,
-        stage: &mut Stage<'_>,
+        result: CommitResult,
+        stage: &mut SimContext<'_>,
     ) {
         let Some(held) = self.shards.get_mut(&shard) else { return };
         let home = held.home(facts, shard, stage.now);
         let Some(write) = held.in_flight.take_if(|it| it.number == number) else { return };
-        match verdict {
-            Verdict::Done => {
+        match result {
+            CommitResult::Done => {
                 if let Some(actor) = held.actors.get_mut(&write.key) {
                     actor.committed(home, write.up_to);
                 }
             }
-            Verdict::FenceLost => held.let_go(facts, shard, Phase::Lost, stage.now),
-            Verdict::Mismatch => {
+            CommitResult::FenceLost => held.release(facts, shard, Phase::Lost, stage.now),
+            CommitResult::Mismatch => {
                 held.queue.retain(|other| other.key != write.key);
                 if let Some(actor) = held.actors.get_mut(&write.key) {
                     actor.restart(home);

@@ -8,7 +8,7 @@ use callboard_control_plane::machine::{
 };
 use callboard_types::{Action, Durability, TypeDefinition};
 
-use super::{CALLERS, FAULTS, PROBES_AT, What, World};
+use super::{CALLERS, EventKind, FAULTS, PROBES_AT, World};
 use crate::{
     bugs::Bug,
     callers::{Callers, SHARDS, VOLATILE},
@@ -17,7 +17,7 @@ use crate::{
     faults,
     history::History,
     net::Net,
-    node::{Facts, Node, TICK, joins, life_of, node_id, started},
+    node::{Node, NodeInfo, TICK, first_incarnation, joins, node_id, started},
     raft::Entry,
     rng::Rng,
     store::Store,
@@ -37,8 +37,8 @@ impl World {
         // The last node may join while the cluster is already running.
         let members = count - usize::from(count > voters && rng.chance(500));
         let commands = first_commands(members, &types);
-        let (log, agreed) = agree(&commands);
-        let machine = agreed.last().expect("a cluster").clone();
+        let (log, committed) = apply_initial(&commands);
+        let machine = committed.last().expect("a cluster").clone();
         let nodes = (0..count)
             .map(|me| {
                 let clock = Clock {
@@ -48,13 +48,14 @@ impl World {
                 };
                 let hosts = Vec::new();
                 let types = Rc::clone(&types);
-                let facts = Facts { me, life: life_of(me), clock, hosts, types };
+                let facts =
+                    NodeInfo { me, incarnation: first_incarnation(me), clock, hosts, types };
                 let mut node = Node::new(facts, (voters, count, log.clone()), machine.clone());
                 node.connect_hosts(HOSTS);
                 node
             })
             .collect();
-        let faults = faults::draw(&mut rng, count, FAULTS.0, FAULTS.1);
+        let faults = faults::generate(&mut rng, count, FAULTS.0, FAULTS.1);
         let mut world = Self {
             now: 0,
             order: 0,
@@ -69,7 +70,7 @@ impl World {
             paused: (0..count).map(|_| (0, Vec::new())).collect(),
             callers: Callers::default(),
             faults,
-            agreed,
+            committed,
             history: History::default(),
             coverage: Coverage::default(),
             out: Vec::new(),
@@ -81,18 +82,18 @@ impl World {
     fn schedule_all(&mut self) {
         for node in 0..self.nodes.len() {
             let at = self.rng.between(1, TICK);
-            self.schedule(at, What::Tick(node));
+            self.schedule(at, EventKind::Tick(node));
         }
-        self.schedule(TICK, What::Callers);
+        self.schedule(TICK, EventKind::Callers);
         for caller in 0..CALLERS {
             let at = self.rng.between(1, 500_000);
-            self.schedule(at, What::Next(caller));
+            self.schedule(at, EventKind::Next(caller));
         }
         for (number, fault) in self.faults.clone().into_iter().enumerate() {
-            self.schedule(fault.begins, What::Strike(number));
-            self.schedule(fault.ends, What::Mend(number));
+            self.schedule(fault.begins, EventKind::FaultStart(number));
+            self.schedule(fault.ends, EventKind::FaultEnd(number));
         }
-        self.schedule(PROBES_AT, What::Probe);
+        self.schedule(PROBES_AT, EventKind::Probe);
     }
 }
 
@@ -118,14 +119,14 @@ fn first_commands(nodes: usize, types: &[TypeDefinition]) -> Vec<Command> {
     let mut commands = vec![Command::BootstrapCluster(BootstrapCluster {
         cluster_id: "simulated".into(),
         node: node_id(0),
-        folder_id: folder_id(0),
+        data_dir_id: folder_id(0),
         address: "gateway".into(),
         peer_address: "peer".into(),
         commands_min,
         commands_max,
     })];
     commands.extend((1..nodes).map(joins));
-    commands.extend((0..nodes).map(|node| started(node_id(node), life_of(node), 0)));
+    commands.extend((0..nodes).map(|node| started(node_id(node), first_incarnation(node), 0)));
     commands.push(Command::TypesOffered(TypesOffered(RegisterTypes {
         system: "default".into(),
         node: node_id(0),
@@ -141,15 +142,15 @@ fn first_commands(nodes: usize, types: &[TypeDefinition]) -> Vec<Command> {
 }
 
 /// Applies the initial commands. Returns the log, and the state machine after each index.
-fn agree(commands: &[Command]) -> (Vec<Entry>, Vec<Machine>) {
-    let mut agreed = vec![Machine::default()];
+fn apply_initial(commands: &[Command]) -> (Vec<Entry>, Vec<Machine>) {
+    let mut committed = vec![Machine::default()];
     let mut log = Vec::new();
     for command in commands {
-        let mut machine = agreed.last().expect("the list starts with one machine").clone();
+        let mut machine = committed.last().expect("the list starts with one machine").clone();
         let applied = machine.apply(command.clone());
         applied.outcome.expect("the initial commands are valid");
-        agreed.push(machine);
+        committed.push(machine);
         log.push(Entry { term: 1, command: Some(Rc::new(command.clone())) });
     }
-    (log, agreed)
+    (log, committed)
 }

@@ -142,7 +142,7 @@ fn main() -> ExitCode {
         }
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            say(&error);
+            print_line(&error);
             ExitCode::FAILURE
         }
     }
@@ -176,27 +176,27 @@ async fn command(program: &Program) -> Result<bool, Error> {
             host::run(server, ledgers).await.map(|()| true)
         }
         Some(Command::Check { history }) => {
-            let summary = run::judge_again(history)?;
-            say(&summary);
+            let summary = run::check_history_file(history)?;
+            print_line(&summary);
             Ok(summary.findings.is_empty())
         }
         Some(Command::SelfTest) => {
             let folder = temporary()?;
             let works = self_test::run(folder.path()).await?;
             for tool in &works {
-                say(format_args!("ok {tool}"));
+                print_line(format_args!("ok {tool}"));
             }
-            say(format_args!("{} passed, 0 failed", works.len()));
+            print_line(format_args!("{} passed, 0 failed", works.len()));
             Ok(true)
         }
         Some(Command::ProbePowerCuts) => {
-            let probed = Disk::try_power(temporary()?.path()).await;
-            Ok(probed.inspect_err(|why| say(format_args!("{NO_POWER_CUTS}: {why}"))).is_ok())
+            let probed = Disk::probe_power_cuts(temporary()?.path()).await;
+            Ok(probed.inspect_err(|why| print_line(format_args!("{NO_POWER_CUTS}: {why}"))).is_ok())
         }
         Some(Command::Rolling { old_binary }) => {
             in_folder(program, async |options| {
                 let summary = rolling::run(options, old_binary.as_deref()).await?;
-                say(&summary);
+                print_line(&summary);
                 Ok(summary.findings.is_empty())
             })
             .await
@@ -204,7 +204,7 @@ async fn command(program: &Program) -> Result<bool, Error> {
         Some(Command::Failover { engine, kills }) => {
             in_folder(program, async |options| {
                 let summary = failover::run(options, *engine, *kills).await?;
-                say(&summary);
+                print_line(&summary);
                 Ok(summary.run.findings.is_empty())
             })
             .await
@@ -212,7 +212,7 @@ async fn command(program: &Program) -> Result<bool, Error> {
         Some(Command::FullDatabase) => {
             in_folder(program, async |options| {
                 let summary = full_database::run(options).await?;
-                say(&summary);
+                print_line(&summary);
                 Ok(summary.findings.is_empty())
             })
             .await
@@ -221,14 +221,14 @@ async fn command(program: &Program) -> Result<bool, Error> {
             in_folder(program, async |options| {
                 let found = hunt::hunt(options, *bug).await?;
                 match &found {
-                    Some(found) => say(format_args!(
+                    Some(found) => print_line(format_args!(
                         "{} found in run {} after {} s: {}",
                         bug.name(),
                         found.runs,
                         found.took.as_secs(),
                         found.finding
                     )),
-                    None => say(format_args!("{} was not found", bug.name())),
+                    None => print_line(format_args!("{} was not found", bug.name())),
                 }
                 Ok(found.is_some())
             })
@@ -237,9 +237,11 @@ async fn command(program: &Program) -> Result<bool, Error> {
         Some(Command::Sabotage) => {
             in_folder(program, async |options| {
                 let summary = run::run(options).await?;
-                let lost = summary.broken_promises().iter().filter(|one| one.ends_with("is lost"));
+                let lost = summary.violations().iter().filter(|one| one.ends_with("is lost"));
                 let lost = lost.count();
-                say(format_args!("sabotage: {lost} acknowledged adds were found to be lost"));
+                print_line(format_args!(
+                    "sabotage: {lost} acknowledged adds were found to be lost"
+                ));
                 Ok(lost > 0)
             })
             .await
@@ -252,16 +254,16 @@ async fn command(program: &Program) -> Result<bool, Error> {
 async fn run_faults(program: &Program, options: &Options) -> Result<bool, Error> {
     let mut options = options.clone();
     if options.kinds.contains(&Kind::PowerCut)
-        && let Err(why) = Disk::try_power(&options.folder).await
+        && let Err(why) = Disk::probe_power_cuts(&options.folder).await
     {
         if program.faults.contains(&Kind::PowerCut) {
             return Err(Error::failed(format!("{NO_POWER_CUTS}: {why}")));
         }
-        say(format_args!("{NO_POWER_CUTS}, so this run makes none: {why}"));
+        print_line(format_args!("{NO_POWER_CUTS}, so this run makes none: {why}"));
         options.kinds.retain(|kind| *kind != Kind::PowerCut);
     }
     let summary = run::run(&options).await?;
-    say(&summary);
+    print_line(&summary);
     Ok(summary.findings.is_empty())
 }
 
@@ -279,18 +281,18 @@ async fn in_folder(
         None => temporary.path().into(),
     };
     let options = options(program, folder)?;
-    say(format_args!("seed {}", options.seed));
+    print_line(format_args!("seed {}", options.seed));
     let outcome = make(&options).await;
     if !matches!(outcome, Ok(true)) {
         if let Err(error) = &outcome {
-            say(error);
+            print_line(error);
         }
         if program.cluster.folder.is_none() {
             // Keep the directory for debugging.
             let _ = temporary.keep();
         }
-        say(format_args!("history and logs are in {}", options.folder.display()));
-        say(format_args!("REPRODUCE WITH: {}", reproduce(program, options.seed)));
+        print_line(format_args!("history and logs are in {}", options.folder.display()));
+        print_line(format_args!("REPRODUCE WITH: {}", reproduce(program, options.seed)));
         return Ok(false);
     }
     Ok(true)
@@ -334,7 +336,7 @@ fn options(program: &Program, folder: PathBuf) -> Result<Options, Error> {
         small_database_disk: false,
         clients: cluster.clients,
         rate: cluster.rate,
-        talk: cluster.talk,
+        side_effect_percent: cluster.talk,
         kinds: if program.faults.is_empty() { Kind::ALL.to_vec() } else { program.faults.clone() },
         counters_only: false,
         planted: None,
@@ -351,6 +353,6 @@ fn reproduce(program: &Program, seed: u64) -> String {
 }
 
 /// Prints a line, ignoring a closed standard output.
-fn say(text: impl Display) {
+fn print_line(text: impl Display) {
     let _ = writeln!(std::io::stdout().lock(), "{text}");
 }

@@ -51,13 +51,13 @@ fn parse(arguments: impl Iterator<Item = String>) -> Option<Arguments> {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let say = |text: &str| {
+    let print_line = |text: &str| {
         // Ignore write errors, so that a closed pipe does not fail a scenario.
         let _ = writeln!(io::stdout().lock(), "{text}");
     };
     if std::env::args().nth(1).as_deref() == Some("--list") {
         for scenario in conformance::all() {
-            say(&format!("{}: {}", scenario.group, scenario.name));
+            print_line(&format!("{}: {}", scenario.group, scenario.name));
         }
         return ExitCode::SUCCESS;
     }
@@ -65,10 +65,10 @@ async fn main() -> ExitCode {
         let _ = writeln!(io::stderr().lock(), "{USAGE}");
         return ExitCode::from(2);
     };
-    say(&format!("conformance of the {} SDK", arguments.lang));
-    match conformance::run(&arguments.command, &arguments.only, arguments.jobs, say).await {
+    print_line(&format!("conformance of the {} SDK", arguments.lang));
+    match conformance::run(&arguments.command, &arguments.only, arguments.jobs, print_line).await {
         Ok(summary) => {
-            say(&summary.to_string());
+            print_line(&summary.to_string());
             if let Some(path) = &arguments.junit
                 && let Err(error) = std::fs::write(path, summary.junit())
             {

@@ -5,7 +5,7 @@ use std::{fmt::Display, io::Write, path::PathBuf, process::ExitCode, time::Durat
 
 use callboard_tests::{
     chaos::HostCommand,
-    deploys::{Error, Options, story},
+    deploys::{Error, Options, phases},
 };
 use callboard_types::Millis;
 use clap::Parser;
@@ -37,7 +37,7 @@ struct Args {
 async fn main() -> ExitCode {
     let args = Args::parse();
     let outcome = tokio::select! {
-        outcome = tell(&args) => outcome,
+        outcome = run_all(&args) => outcome,
         // Dropping the future kills the child processes.
         _ = tokio::signal::ctrl_c() => Err(Error::failed("interrupted")),
     };
@@ -45,14 +45,14 @@ async fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            say(&error);
+            print_line(&error);
             ExitCode::FAILURE
         }
     }
 }
 
 /// Tests all SDKs concurrently, each with its own node. Returns false if a check failed.
-async fn tell(args: &Args) -> Result<bool, Error> {
+async fn run_all(args: &Args) -> Result<bool, Error> {
     let folder = tempfile::Builder::new()
         .prefix("callboard-deploys-")
         .tempdir()
@@ -66,24 +66,24 @@ async fn tell(args: &Args) -> Result<bool, Error> {
         seed: args.seed.unwrap_or_else(|| Millis::now().0.unsigned_abs()),
     };
     // The runs overlap well, because each mostly waits for programs to start and for retry delays.
-    let told = args.host.iter().map(async |host| {
-        let told = story::tell(&options, host).await;
-        let good = matches!(&told, Ok(summary) if summary.findings.is_empty());
-        match told {
-            Ok(summary) => say(format_args!("{}: {summary}", host.name)),
-            Err(error) => say(format_args!("{}: {error}", host.name)),
+    let result = args.host.iter().map(async |host| {
+        let result = phases::run(&options, host).await;
+        let good = matches!(&result, Ok(summary) if summary.findings.is_empty());
+        match result {
+            Ok(summary) => print_line(format_args!("{}: {summary}", host.name)),
+            Err(error) => print_line(format_args!("{}: {error}", host.name)),
         }
         good
     });
-    let good = join_all(told).await.into_iter().all(|good| good);
+    let good = join_all(result).await.into_iter().all(|good| good);
     if !good {
         // Keep the directory for debugging.
-        say(format_args!("data and logs are in {}", folder.keep().display()));
+        print_line(format_args!("data and logs are in {}", folder.keep().display()));
     }
     Ok(good)
 }
 
 /// Prints a line, ignoring a closed standard output.
-fn say(text: impl Display) {
+fn print_line(text: impl Display) {
     let _ = writeln!(std::io::stdout().lock(), "{text}");
 }

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
-    history::{Act, Reply},
-    talk,
+    history::{CallKind, Reply},
+    side_effects,
 };
 use crate::check::{Entry, Ledger};
 
@@ -42,40 +42,42 @@ pub fn payload(value: &Value) -> Payload {
 
 /// Returns the action name and argument for the call `number`, which performs `act`.
 #[must_use]
-pub fn request(number: u64, act: &Act) -> (&'static str, Option<Payload>) {
+pub fn request(number: u64, act: &CallKind) -> (&'static str, Option<Payload>) {
     match act {
-        Act::Add { amount } => ("add", Some(payload(&json!({"add": number, "amount": amount})))),
-        Act::Total | Act::Get => ("read", None),
-        Act::Write { value } => ("write", Some(payload(&json!({"value": value})))),
-        Act::Swap { expected, value } => {
+        CallKind::Add { amount } => {
+            ("add", Some(payload(&json!({"add": number, "amount": amount}))))
+        }
+        CallKind::Total | CallKind::Get => ("read", None),
+        CallKind::Write { value } => ("write", Some(payload(&json!({"value": value})))),
+        CallKind::Swap { expected, value } => {
             ("swap", Some(payload(&json!({"expected": expected, "value": value}))))
         }
-        Act::Count => ("count", None),
-        Act::Tell { .. } | Act::Relay { .. } | Act::Say { .. } => {
-            talk::request(number, act).unwrap_or(("none", None))
+        CallKind::Count => ("count", None),
+        CallKind::Tell { .. } | CallKind::Relay { .. } | CallKind::Say { .. } => {
+            side_effects::request(number, act).unwrap_or(("none", None))
         }
     }
 }
 
 /// Parses the reply to `act`. Returns `None` if the reply has the wrong shape.
 #[must_use]
-pub fn reply(act: &Act, data: &[u8]) -> Option<Reply> {
+pub fn reply(act: &CallKind, data: &[u8]) -> Option<Reply> {
     let value: Value = match data {
         [] => Value::Null,
         data => serde_json::from_slice(data).ok()?,
     };
     let number = |name: &str| value.get(name).and_then(Value::as_u64);
     match act {
-        Act::Relay { .. } => {
+        CallKind::Relay { .. } => {
             Some(Reply::Relayed { at: value.get("at")?.as_str()?.into(), count: number("count")? })
         }
-        Act::Add { .. } | Act::Total | Act::Tell { .. } | Act::Say { .. } => {
+        CallKind::Add { .. } | CallKind::Total | CallKind::Tell { .. } | CallKind::Say { .. } => {
             Some(Reply::Receipt { count: number("count")?, total: number("total")? })
         }
-        Act::Get => Some(Reply::Value { value: number("value")? }),
-        Act::Write { .. } => Some(Reply::Written),
-        Act::Swap { .. } => Some(Reply::Swapped { swapped: value.get("swapped")?.as_bool()? }),
-        Act::Count => Some(Reply::Counted {
+        CallKind::Get => Some(Reply::Value { value: number("value")? }),
+        CallKind::Write { .. } => Some(Reply::Written),
+        CallKind::Swap { .. } => Some(Reply::Swapped { swapped: value.get("swapped")?.as_bool()? }),
+        CallKind::Count => Some(Reply::Counted {
             epoch: number("epoch")?,
             life: number("life")?,
             count: number("count")?,
@@ -116,13 +118,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replies_are_read_as_the_act_says() {
+    fn replies_are_parsed_according_to_the_operation() {
         let receipt = Some(Reply::Receipt { count: 2, total: 7 });
-        assert_eq!(reply(&Act::Add { amount: 1 }, br#"{"count":2,"total":7}"#), receipt);
-        assert_eq!(reply(&Act::Get, br#"{"value":4}"#), Some(Reply::Value { value: 4 }));
-        assert_eq!(reply(&Act::Write { value: 1 }, b""), Some(Reply::Written));
-        assert_eq!(reply(&Act::Get, b"{}"), None);
-        assert_eq!(reply(&Act::Get, b"junk"), None);
+        assert_eq!(reply(&CallKind::Add { amount: 1 }, br#"{"count":2,"total":7}"#), receipt);
+        assert_eq!(reply(&CallKind::Get, br#"{"value":4}"#), Some(Reply::Value { value: 4 }));
+        assert_eq!(reply(&CallKind::Write { value: 1 }, b""), Some(Reply::Written));
+        assert_eq!(reply(&CallKind::Get, b"{}"), None);
+        assert_eq!(reply(&CallKind::Get, b"junk"), None);
     }
 
     #[test]

@@ -18,7 +18,9 @@ use serde_json::json;
 use tokio::{task::JoinSet, time::timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Error, GIVE_UP, actors, client::Shared, history::Event, node, talk::ALARM};
+use super::{
+    CALL_TIMEOUT, Error, actors, client::Shared, history::Event, node, side_effects::ALARM,
+};
 
 /// How much each firing adds.
 pub const AMOUNT: u32 = 3;
@@ -38,9 +40,9 @@ const DELETE_MS: std::ops::Range<u64> = 0..2_500;
 /// The catch-up window, in milliseconds. It is long enough that a clock jump never causes a firing to be skipped.
 const WINDOW_MS: u64 = 24 * 3_600 * 1_000;
 /// The timeout of one attempt.
-const ATTEMPT: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between attempts.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Creates schedules until the run stops, then waits for the remaining schedule tasks.
 ///
@@ -48,28 +50,28 @@ const AGAIN: Duration = Duration::from_millis(50);
 /// Fails if a schedule task panicked.
 pub async fn run(shared: Arc<Shared>, seed: u64) -> Result<(), Error> {
     let mut random = StdRng::seed_from_u64(seed);
-    let share = u64::from(100 - shared.talk.min(99));
-    let mut lives = JoinSet::new();
+    let share = u64::from(100 - shared.side_effect_percent.min(99));
+    let mut tasks = JoinSet::new();
     let ended = |error| Error::failed(format!("a schedule task failed: {error}"));
     while !shared.stopping.load(Ordering::Relaxed) {
-        if lives.len() >= ALARMS_MAX
-            && let Some(life) = lives.join_next().await
+        if tasks.len() >= ALARMS_MAX
+            && let Some(joined) = tasks.join_next().await
         {
-            life.map_err(ended)?;
+            joined.map_err(ended)?;
         }
         // Always delete the first schedule, so that even a short run tests deletion.
-        let deleted = lives.is_empty() || random.random_ratio(1, 3);
-        lives.spawn(live(Arc::clone(&shared), random.random(), deleted));
+        let deleted = tasks.is_empty() || random.random_ratio(1, 3);
+        tasks.spawn(run_schedule(Arc::clone(&shared), random.random(), deleted));
         tokio::time::sleep(Duration::from_millis(random.random_range(PAUSE_MS) * share)).await;
     }
-    while let Some(life) = lives.join_next().await {
-        life.map_err(ended)?;
+    while let Some(joined) = tasks.join_next().await {
+        joined.map_err(ended)?;
     }
     Ok(())
 }
 
 /// Creates one schedule and, if `deleted` is true, deletes it after a delay.
-async fn live(shared: Arc<Shared>, seed: u64, deleted: bool) {
+async fn run_schedule(shared: Arc<Shared>, seed: u64, deleted: bool) {
     let mut random = StdRng::seed_from_u64(seed);
     let alarm = shared.next_call();
     let repeats = random.random_bool(0.5);
@@ -78,7 +80,7 @@ async fn live(shared: Arc<Shared>, seed: u64, deleted: bool) {
     let now_ms = Millis::now().0;
     let starts_ms = now_ms + random.random_range(AHEAD_MS);
     let recorder = shared.recorder();
-    recorder.note(Event::Alarm { alarm, starts_ms, interval_ms, firings, now_ms });
+    recorder.record(Event::Alarm { alarm, starts_ms, interval_ms, firings, now_ms });
     let argument = json!({"add": alarm, "amount": AMOUNT});
     let request = CreateScheduleRequest {
         name: name(alarm),
@@ -100,33 +102,33 @@ async fn live(shared: Arc<Shared>, seed: u64, deleted: bool) {
         request_id: name(alarm),
         ..CreateScheduleRequest::default()
     };
-    if !settle(&shared, &mut random, &Ask::Create(Box::new(request))).await {
+    if !send_with_retries(&shared, &mut random, &ScheduleRequest::Create(Box::new(request))).await {
         return;
     }
-    recorder.note(Event::AlarmMade { alarm });
+    recorder.record(Event::AlarmMade { alarm });
     if !deleted {
         return;
     }
     tokio::time::sleep(Duration::from_millis(random.random_range(DELETE_MS))).await;
-    recorder.note(Event::AlarmDeleting { alarm });
+    recorder.record(Event::AlarmDeleting { alarm });
     let request = DeleteScheduleRequest {
         name: name(alarm),
         request_id: name(alarm),
         ..DeleteScheduleRequest::default()
     };
-    if settle(&shared, &mut random, &Ask::Delete(request)).await {
-        recorder.note(Event::AlarmDeleted { alarm, now_ms: Millis::now().0 });
+    if send_with_retries(&shared, &mut random, &ScheduleRequest::Delete(request)).await {
+        recorder.record(Event::AlarmDeleted { alarm, now_ms: Millis::now().0 });
     }
 }
 
 /// A request to the schedules service.
-enum Ask {
+enum ScheduleRequest {
     Create(Box<CreateScheduleRequest>),
     Delete(DeleteScheduleRequest),
 }
 
-impl Ask {
-    async fn of(&self, mut client: SchedulesServiceClient<Channel>) -> Result<(), tonic::Status> {
+impl ScheduleRequest {
+    async fn send(&self, mut client: SchedulesServiceClient<Channel>) -> Result<(), tonic::Status> {
         match self {
             Self::Create(request) => {
                 client.create_schedule(CreateScheduleRequest::clone(request)).await.map(drop)
@@ -143,23 +145,23 @@ pub fn name(alarm: u64) -> String {
 }
 
 /// Sends a request to random nodes until it succeeds. Returns false on a permanent error or a timeout.
-async fn settle(shared: &Shared, random: &mut StdRng, ask: &Ask) -> bool {
-    let give_up = super::now() + GIVE_UP;
+async fn send_with_retries(shared: &Shared, random: &mut StdRng, ask: &ScheduleRequest) -> bool {
+    let give_up = super::now() + CALL_TIMEOUT;
     while super::now() < give_up {
         if let Some(client) = shared.pick_port(random).and_then(connect) {
-            match timeout(ATTEMPT, ask.of(client)).await {
+            match timeout(ATTEMPT_TIMEOUT, ask.send(client)).await {
                 Ok(Ok(())) => return true,
                 Ok(Err(refused)) => {
                     let error = status::from_status(&refused);
                     if error.retry() == Retry::Never {
-                        shared.recorder().say(format!("a schedule request was rejected: {error}"));
+                        shared.recorder().log(format!("a schedule request was rejected: {error}"));
                         return false;
                     }
                 }
                 Err(_) => {}
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     false
 }

@@ -19,10 +19,10 @@ use callboard_types::{CallError, Millis, Retry};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::{
-    GIVE_UP,
+    CALL_TIMEOUT,
     actors::{self, COUNTER, LEDGER, REGISTER, TALLY},
-    history::{Act, Event, Reply},
-    talk::{self, TELLER},
+    history::{CallKind, Event, Reply},
+    side_effects::{self, TELLER},
 };
 use crate::{link::Link, net::Port};
 pub use shared::Shared;
@@ -83,16 +83,16 @@ struct Client {
 struct Call {
     number: u64,
     actor: ActorId,
-    act: Act,
+    act: CallKind,
     asynchronous: bool,
     request: InvokeRequest,
 }
 
 impl Client {
     async fn call(&mut self) {
-        let call = self.draw();
+        let call = self.random_call();
         let actor = format!("{}/{}", call.actor.r#type, call.actor.key);
-        self.shared.recorder.note(Event::Call {
+        self.shared.recorder.record(Event::Call {
             call: call.number,
             client: self.number,
             actor: actor.clone(),
@@ -100,7 +100,7 @@ impl Client {
             asynchronous: call.asynchronous,
             request: call.request.request_id.clone(),
         });
-        let stored = !matches!(call.act, Act::Total | Act::Get | Act::Count);
+        let stored = !matches!(call.act, CallKind::Total | CallKind::Get | CallKind::Count);
         if stored && self.random.random_ratio(1, 50) {
             // Send a duplicate and ignore its reply. The cluster must deduplicate the two attempts.
             if let Some((_, link)) = self.shared.pick(&mut self.random) {
@@ -108,59 +108,59 @@ impl Client {
                 tokio::spawn(async move { link.unary(twin).await });
             }
         }
-        let Some(reply) = self.settle(&call).await else {
+        let Some(reply) = self.send_with_retries(&call).await else {
             return;
         };
         self.shared.answered.fetch_add(1, Ordering::Relaxed);
         match (&call.act, &reply) {
             (_, Reply::Value { value })
-            | (Act::Write { value } | Act::Swap { value, .. }, Reply::Written)
-            | (Act::Swap { value, .. }, Reply::Swapped { swapped: true }) => {
+            | (CallKind::Write { value } | CallKind::Swap { value, .. }, Reply::Written)
+            | (CallKind::Swap { value, .. }, Reply::Swapped { swapped: true }) => {
                 self.shared.remember(&actor, *value);
             }
             _ => {}
         }
-        let again = if matches!(call.act, Act::Relay { .. }) { 4 } else { 33 };
+        let again = if matches!(call.act, CallKind::Relay { .. }) { 4 } else { 33 };
         if stored && self.random.random_ratio(1, again) {
-            self.settle(&call).await;
+            self.send_with_retries(&call).await;
         }
     }
 
-    fn draw(&mut self) -> Call {
+    fn random_call(&mut self) -> Call {
         let number = self.shared.next_call();
         let seconds = self.shared.recorder.seconds();
         let random = &mut self.random;
-        let drawn = match random.random_ratio(self.shared.talk, 100) {
+        let drawn = match random.random_ratio(self.shared.side_effect_percent, 100) {
             true => None,
             false if self.shared.counters_only => Some(COUNTER_DRAWS.start),
             false => Some(random.random_range(0..90)),
         };
         let (kind, key, act) = match drawn {
             None => {
-                let (key, act) = talk::draw(random, seconds);
+                let (key, act) = side_effects::random_operation(random, seconds);
                 (TELLER, key, act)
             }
             Some(0..35) => (LEDGER, ledger_key(seconds, pick_ledger(random)), {
-                Act::Add { amount: random.random_range(1..100) }
+                CallKind::Add { amount: random.random_range(1..100) }
             }),
-            Some(35..42) => (LEDGER, ledger_key(seconds, pick_ledger(random)), Act::Total),
+            Some(35..42) => (LEDGER, ledger_key(seconds, pick_ledger(random)), CallKind::Total),
             Some(42..64) => {
                 let generation = (seconds / REGISTER_SECONDS) as u64;
                 let key = format!("r{generation}-{}", random.random_range(0..REGISTERS));
                 let expected = self.shared.expected(&format!("{REGISTER}/{key}"));
                 let act = match random.random_range(0..3) {
-                    0 => Act::Get,
-                    1 => Act::Write { value: number },
-                    _ => Act::Swap { expected, value: number },
+                    0 => CallKind::Get,
+                    1 => CallKind::Write { value: number },
+                    _ => CallKind::Swap { expected, value: number },
                 };
                 (REGISTER, key, act)
             }
             Some(drawn) if COUNTER_DRAWS.contains(&drawn) => {
-                (COUNTER, format!("c{}", random.random_range(0..COUNTERS)), Act::Count)
+                (COUNTER, format!("c{}", random.random_range(0..COUNTERS)), CallKind::Count)
             }
-            _ => (TALLY, format!("t{}", random.random_range(0..COUNTERS)), Act::Count),
+            _ => (TALLY, format!("t{}", random.random_range(0..COUNTERS)), CallKind::Count),
         };
-        let asynchronous = matches!(act, Act::Add { .. }) && random.random_ratio(1, 10);
+        let asynchronous = matches!(act, CallKind::Add { .. }) && random.random_ratio(1, 10);
         let actor = actors::id(kind, &key);
         let (action, payload) = actors::request(number, &act);
         let mode = if asynchronous { InvokeMode::Async } else { InvokeMode::Sync };
@@ -178,8 +178,8 @@ impl Client {
     }
 
     /// Retries a call until it gets a final reply, and records that reply. Returns `None` on timeout.
-    async fn settle(&mut self, call: &Call) -> Option<Reply> {
-        let mut give_up = super::now() + GIVE_UP;
+    async fn send_with_retries(&mut self, call: &Call) -> Option<Reply> {
+        let mut give_up = super::now() + CALL_TIMEOUT;
         let (mut backoff, mut attempts) = (BACKOFF_MS.0, 0);
         let mut last = "no node was available".to_owned();
         let mut place = None;
@@ -189,7 +189,7 @@ impl Client {
             if let Some((node, link)) = way {
                 attempts += 1;
                 match self.attempt(call, &link).await {
-                    Ok(reply) => return Some(self.answered(call, node, attempts, reply)),
+                    Ok(reply) => return Some(self.record_reply(call, node, attempts, reply)),
                     Err(error) if error.retry() == Retry::Never => {
                         let reason = error.reason().to_owned();
                         let reply = match reason.as_str() {
@@ -198,7 +198,7 @@ impl Client {
                             EXPIRED | NOT_KEPT => Reply::Unknown { reason },
                             _ => Reply::Refused { reason: format!("{reason}: {}", error.message) },
                         };
-                        return Some(self.answered(call, node, attempts, reply));
+                        return Some(self.record_reply(call, node, attempts, reply));
                     }
                     Err(error) => {
                         advised = u64::from(error.retry_after_ms).min(BACKOFF_MS.1);
@@ -214,29 +214,29 @@ impl Client {
             // A single node must complete every call, but on a slow machine it may be killed too often to finish a
             // chain. Extend the deadline, so that the node gets some time without faults.
             if self.shared.links.len() == 1 && !self.shared.stopping.load(Ordering::Relaxed) {
-                give_up = give_up.max(super::now() + GIVE_UP / 2);
+                give_up = give_up.max(super::now() + CALL_TIMEOUT / 2);
             }
         }
-        self.shared.recorder.note(Event::GaveUp { call: call.number, last });
+        self.shared.recorder.record(Event::GaveUp { call: call.number, last });
         None
     }
 
-    fn answered(&self, call: &Call, node: Port, attempts: u32, reply: Reply) -> Reply {
+    fn record_reply(&self, call: &Call, node: Port, attempts: u32, reply: Reply) -> Reply {
         let event = Event::Answer { call: call.number, node, attempts, reply: reply.clone() };
-        self.shared.recorder.note(event);
+        self.shared.recorder.record(event);
         reply
     }
 
     async fn attempt(&mut self, call: &Call, link: &Link) -> Result<Reply, CallError> {
-        if call.act == Act::Total && self.random.random_ratio(1, 3) {
-            return past_host(call, link).await;
+        if call.act == CallKind::Total && self.random.random_ratio(1, 3) {
+            return read_ledger_state(call, link).await;
         }
         let request = call.request.clone();
         let response = match self.random.random_ratio(1, 4) {
             true => link.unary(request).await,
             false => link.stream(request).await,
         }?;
-        Ok(understand(call, response))
+        Ok(parse_reply(call, response))
     }
 }
 
@@ -246,7 +246,7 @@ fn pick_ledger(random: &mut StdRng) -> u32 {
     random.random_range(0..bound)
 }
 
-fn understand(call: &Call, response: InvokeResponse) -> Reply {
+fn parse_reply(call: &Call, response: InvokeResponse) -> Reply {
     if call.asynchronous {
         return match response.durable {
             true => Reply::Accepted,
@@ -265,7 +265,7 @@ fn understand(call: &Call, response: InvokeResponse) -> Reply {
 }
 
 /// Reads a ledger's state directly, without running a turn on a host.
-async fn past_host(call: &Call, link: &Link) -> Result<Reply, CallError> {
+async fn read_ledger_state(call: &Call, link: &Link) -> Result<Reply, CallError> {
     Ok(actors::ledger(&state_of(link, call.actor.clone()).await?).map_or_else(
         || Reply::Refused { reason: "TORN_STATE".into() },
         |ledger| Reply::Receipt { count: ledger.entries.len() as u64, total: ledger.total },

@@ -61,7 +61,7 @@ impl Clock {
     }
 
     /// Configures a command to use this clock.
-    pub fn give_to(&self, command: &mut Command) {
+    pub fn apply_to(&self, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library).env("CALLBOARD_CHAOS_CLOCK", &self.path);
     }
 }

@@ -18,21 +18,21 @@ use super::{Error, node};
 use crate::net::Port;
 
 /// The timeout of a query.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout of a membership change.
-const CHANGE_MAX: Duration = Duration::from_secs(15);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Opens a connection to a node for one request.
 ///
 /// # Errors
 /// Fails if the node does not accept the connection in time.
-pub async fn connect(port: Port, patience: Duration) -> Result<Channel, Error> {
+pub async fn connect(port: Port, timeout: Duration) -> Result<Channel, Error> {
     let address = node::gateway(port);
     Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Error::failed(format!("{address}: {error}")))?
-        .connect_timeout(ANSWER_MAX)
-        .timeout(patience)
+        .connect_timeout(QUERY_TIMEOUT)
+        .timeout(timeout)
         .connect()
         .await
         .map_err(|error| Error::failed(format!("failed to connect to node {port}: {error}")))
@@ -43,7 +43,7 @@ pub async fn connect(port: Port, patience: Duration) -> Result<Channel, Error> {
 /// # Errors
 /// Fails if the node does not respond in time.
 pub async fn status(port: Port) -> Result<GetClusterStatusResponse, Error> {
-    let channel = connect(port, ANSWER_MAX).await?;
+    let channel = connect(port, QUERY_TIMEOUT).await?;
     let answer = ClusterServiceClient::new(channel)
         .get_cluster_status(GetClusterStatusRequest {})
         .await
@@ -71,7 +71,7 @@ pub fn port_of(status: &GetClusterStatusResponse, node: u64) -> Option<Port> {
 
 /// Returns the node id of the node at a port.
 #[must_use]
-pub fn number_of(status: &GetClusterStatusResponse, port: Port) -> Option<u64> {
+pub fn node_id_of(status: &GetClusterStatusResponse, port: Port) -> Option<u64> {
     let address = node::gateway(port);
     status.nodes.iter().find(|node| node.address == address).map(|node| node.node_id)
 }
@@ -94,7 +94,7 @@ pub async fn owner(ports: &[Port], actor: &ActorId) -> Option<Port> {
 }
 
 async fn owner_by(port: Port, actor: &ActorId) -> Option<u64> {
-    let channel = connect(port, ANSWER_MAX).await.ok()?;
+    let channel = connect(port, QUERY_TIMEOUT).await.ok()?;
     let request =
         GetActorTypeRequest { system: actor.system.clone(), r#type: actor.r#type.clone() };
     let described =
@@ -129,13 +129,13 @@ pub enum Change {
 /// Fails if the node does not respond or rejects the change.
 pub async fn change(asked: Port, port: Port, change: Change) -> Result<(), Error> {
     let status = status(asked).await?;
-    let Some(node_id) = number_of(&status, port) else {
+    let Some(node_id) = node_id_of(&status, port) else {
         return match change {
             Change::Remove => Ok(()),
             _ => Err(Error::failed(format!("node {asked} does not know node {port}"))),
         };
     };
-    let mut client = ClusterServiceClient::new(connect(asked, CHANGE_MAX).await?);
+    let mut client = ClusterServiceClient::new(connect(asked, CHANGE_TIMEOUT).await?);
     let done = match change {
         Change::Drain => client.drain_node(DrainNodeRequest { node_id }).await.map(|_| ()),
         Change::Undrain => client.undrain_node(UndrainNodeRequest { node_id }).await.map(|_| ()),

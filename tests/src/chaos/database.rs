@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use self::server::Server;
-use super::{Error, Options, cast::DATABASE, disk::Disk};
+use super::{Error, Options, disk::Disk, testbed::DATABASE};
 use crate::net::{self, Namespace, Port};
 
 /// The database user of the nodes.
@@ -26,10 +26,10 @@ const MEMBERS: [Port; 3] = [DATABASE, DATABASE + 1, DATABASE + 2];
 const ETCD: Port = DATABASE + 3;
 
 /// The startup timeout, which covers initializing the data, replaying the log, or copying another member.
-const START_MAX: Duration = Duration::from_secs(240);
+const START_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The kind of database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -79,7 +79,7 @@ pub struct Database {
     etcd: Option<Server>,
     disk: Option<Disk>,
     /// True once the database has responded for the first time.
-    made: bool,
+    initialized: bool,
 }
 
 impl Database {
@@ -97,13 +97,13 @@ impl Database {
         let server = |port| Server::new(engine, port, place(port)?, &folder(port));
         let mut database = Self {
             engine,
-            made: false,
+            initialized: false,
             disk: disk.transpose()?,
             servers: engine.members().iter().copied().map(server).collect::<Result<_, _>>()?,
             etcd: (engine == Engine::Patroni).then(|| server(ETCD)).transpose()?,
         };
         database.start().await?;
-        database.made = true;
+        database.initialized = true;
         let primary = database.primary().await?;
         primary.query(&format!("CREATE DATABASE {STORE}")).await?;
         if !engine.is_postgres() {
@@ -134,7 +134,10 @@ impl Database {
     /// # Errors
     /// Fails unless [`Options::small_database_disk`] is set.
     pub async fn fill_disk(&self) -> Result<&Disk, Error> {
-        let disk = self.disk.as_ref().ok_or_else(|| Error::failed("the database's disk is too large to fill"))?;
+        let disk = self
+            .disk
+            .as_ref()
+            .ok_or_else(|| Error::failed("the database's disk is too large to fill"))?;
         if self.engine.is_postgres() {
             // On a full disk, PostgreSQL exits at its next checkpoint or WAL segment. Postpone both, so that it has
             // time to report the error.
@@ -166,13 +169,13 @@ impl Database {
     /// # Errors
     /// Fails if the database is not ready in time.
     pub async fn start(&mut self) -> Result<(), Error> {
-        let give_up = super::now() + START_MAX;
+        let give_up = super::now() + START_TIMEOUT;
         loop {
             // Leftovers of a killed server can make a new server exit immediately, so launch again on every iteration.
             self.launch()?;
             let (ready, pause) = match self.engine.is_replicated() {
-                true => (self.replicates().await, LOOK * 5),
-                false => (self.servers[0].query("SELECT 1").await.map(drop), LOOK),
+                true => (self.check_replication().await, POLL_INTERVAL * 5),
+                false => (self.servers[0].query("SELECT 1").await.map(drop), POLL_INTERVAL),
             };
             match ready {
                 Ok(()) => return Ok(()),
@@ -181,8 +184,10 @@ impl Database {
                 }
                 Err(_) => tokio::time::sleep(pause).await,
             }
-            if !self.made && !self.servers[0].process.is_running()? {
-                return Err(self.failed("could not be created; use the scripts in tests/scripts to install it"));
+            if !self.initialized && !self.servers[0].process.is_running()? {
+                return Err(self.failed(
+                    "could not be created; use the scripts in tests/scripts to install it",
+                ));
             }
         }
     }

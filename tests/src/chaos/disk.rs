@@ -57,7 +57,7 @@ impl Disk {
     ///
     /// # Errors
     /// Fails if the disk cannot be mounted.
-    pub fn roomy(mount_point: &Path) -> Result<Self, Error> {
+    pub fn large_tmpfs(mount_point: &Path) -> Result<Self, Error> {
         fs::create_dir_all(mount_point).map_err(Error::io("creating a mount point"))?;
         run(Command::new("mount").args(["-t", "tmpfs", "none"]).arg(mount_point))?;
         Ok(Self { mount_point: mount_point.into(), image: None })
@@ -67,7 +67,7 @@ impl Disk {
     ///
     /// # Errors
     /// Returns the reason if they cannot.
-    pub async fn try_power(folder: &Path) -> Result<(), Error> {
+    pub async fn probe_power_cuts(folder: &Path) -> Result<(), Error> {
         let disk = Self::create(&folder.join("disk"), true)?;
         let keep = |name: &str, synced: bool| {
             let mut file = File::create(disk.path().join(name))?;
@@ -155,7 +155,7 @@ impl Disk {
     /// # Errors
     /// Fails if the file cannot be created.
     pub fn fill(&self) -> Result<(), Error> {
-        let mut file = File::create(self.filling()).map_err(Error::io("filling a disk"))?;
+        let mut file = File::create(self.filler_path()).map_err(Error::io("filling a disk"))?;
         let block = [0; 65_536];
         let mut size = block.len();
         // Halve the write size after each failure, until not even one byte fits.
@@ -172,7 +172,7 @@ impl Disk {
     /// # Errors
     /// Fails if the filler file cannot be removed.
     pub fn empty(&self) -> Result<(), Error> {
-        match fs::remove_file(self.filling()) {
+        match fs::remove_file(self.filler_path()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(Error::io("freeing disk space")(error))
             }
@@ -180,7 +180,7 @@ impl Disk {
         }
     }
 
-    fn filling(&self) -> PathBuf {
+    fn filler_path(&self) -> PathBuf {
         self.mount_point.join("filling")
     }
 }

@@ -8,12 +8,12 @@ use std::{fmt, time::Duration};
 
 use super::{
     Error, Options,
-    cast::{Cast, DATABASE},
     database::Engine,
     history::{self, Entry, Event, Reply},
     nemesis::Nemesis,
-    plan::{Kind, Planned, Round},
+    plan::{Kind, PlannedFault, Round},
     run::{self, HISTORY},
+    testbed::{DATABASE, Testbed},
     writes,
 };
 use crate::net::{Effect, Port, Ports, rules::between};
@@ -75,7 +75,7 @@ impl fmt::Display for Summary {
         if *commits != [0; 3] {
             writeln!(f, "commits by member {commits:?}, {conflicts} certification conflicts")?;
         }
-        write!(f, "lost {}, doubled {}\n{run}", run.verdict.lost, run.verdict.doubled)
+        write!(f, "lost {}, doubled {}\n{run}", run.report.lost, run.report.doubled)
     }
 }
 
@@ -87,10 +87,10 @@ pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summar
     let options = Options { database: engine, kinds: Vec::new(), ..options.clone() };
     let galera = engine == Engine::Galera;
     let mut summary = Summary::default();
-    summary.run = run::under(&options, async |cast, _, nemesis| {
+    summary.run = run::run_with_faults(&options, async |cast, _, nemesis| {
         for number in 0..kills {
-            writes::everywhere(cast.started).await?;
-            let member = cast.database()?.lock().await.in_use().await?;
+            writes::write_through_all_nodes(cast.started).await?;
+            let member = cast.database()?.lock().await.primary_port().await?;
             if galera {
                 summary.count(cast, member).await?;
             }
@@ -98,7 +98,7 @@ pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summar
             cast.database()?.lock().await.launch()?;
             nemesis.round(&moves(options.seed, number)).await?;
             if galera && number + 1 < kills {
-                return_to(member, cast, nemesis).await?;
+                reconnect_to(member, cast, nemesis).await?;
             }
         }
         for member in engine.ports().filter(|_| galera) {
@@ -108,7 +108,7 @@ pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summar
     })
     .await?;
     summary.count_failed(&history::read(&options.folder.join(HISTORY))?);
-    let run::Summary { verdict, findings, .. } = &mut summary.run;
+    let run::Summary { report: verdict, findings, .. } = &mut summary.run;
     if verdict.answered < verdict.calls {
         findings.push(format!("{} calls failed; expected none", verdict.calls - verdict.answered));
     }
@@ -118,54 +118,54 @@ pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summar
     Ok(summary)
 }
 
-async fn kill(cast: &Cast, member: Port, number: u64) -> Result<Kill, Error> {
+async fn kill(cast: &Testbed, member: Port, number: u64) -> Result<Kill, Error> {
     let (fault, silent) = (number * FAULTS, number % 2 == 1);
     let mut database = cast.database()?.lock().await;
     let what = format!("member {member} of the database is killed");
-    cast.recorder.note(Event::Fault { fault, kind: KILL.into(), what });
+    cast.recorder.record(Event::Fault { fault, kind: KILL.into(), what });
     if silent {
         cast.switch.rules().set(fault, between(Ports::of([member]), Ports::ALL, Effect::Cut));
     }
     let killed = super::now();
     database.kill(member).await?;
     let (outage, (refusals, served)) = tokio::try_join!(
-        async { database.takes_writes(member).await.map(|()| killed.elapsed()) },
-        async { Ok((writes::everywhere(cast.started).await?, killed.elapsed())) },
+        async { database.wait_until_writable(member).await.map(|()| killed.elapsed()) },
+        async { Ok((writes::write_through_all_nodes(cast.started).await?, killed.elapsed())) },
     )?;
     for refusal in &refusals {
-        cast.recorder.say(format!("a write was resent after {refusal}"));
+        cast.recorder.log(format!("a write was resent after {refusal}"));
     }
     cast.switch.rules().end(fault);
-    cast.recorder.note(Event::Healed { fault, what: "the nodes commit again".into() });
+    cast.recorder.record(Event::Healed { fault, what: "the nodes commit again".into() });
     let service = served.saturating_sub(outage);
     Ok(Kill { member, silent, outage, service, resent: refusals.len(), failed: 0 })
 }
 
 /// Returns the faults that move shards after a kill.
 fn moves(seed: u64, kill: u64) -> Round {
-    let lanes = [(1, Kind::StopInCommit), (2, Kind::DrainNode)].map(|(offset, kind)| {
+    let tracks = [(1, Kind::StopInCommit), (2, Kind::DrainNode)].map(|(offset, kind)| {
         let number = kill * FAULTS + offset;
         let seed = seed.wrapping_add(number);
-        vec![Planned { number, kind, after_ms: 0, lasts_ms: AWAY_MS, seed }]
+        vec![PlannedFault { number, kind, after_ms: 0, lasts_ms: AWAY_MS, seed }]
     });
-    Round { lanes }
+    Round { tracks }
 }
 
 /// Restarts the node whose URL lists `member` first. Otherwise all nodes would soon write to the same member.
-async fn return_to(member: Port, cast: &Cast, nemesis: &Nemesis<'_>) -> Result<(), Error> {
+async fn reconnect_to(member: Port, cast: &Testbed, nemesis: &Nemesis<'_>) -> Result<(), Error> {
     let port = member - DATABASE + 1;
     let mut node = cast.node(port)?.lock().await;
-    if !node.leave().await? {
+    if !node.shut_down().await? {
         return Err(Error::failed(format!("node {port} did not shut down gracefully")));
     }
     node.start()?;
     drop(node);
-    nemesis.serves().await.map(drop)
+    nemesis.wait_until_serving().await.map(drop)
 }
 
 impl Summary {
     /// Adds a Galera member's counters to the summary. The counters reset when the member restarts.
-    async fn count(&mut self, cast: &Cast, member: Port) -> Result<(), Error> {
+    async fn count(&mut self, cast: &Testbed, member: Port) -> Result<(), Error> {
         let (database, at) = (cast.database()?.lock().await, usize::from(member - DATABASE));
         self.commits[at] += database.commits().await[at];
         self.conflicts += database.conflicts().await[at];

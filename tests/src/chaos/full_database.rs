@@ -6,7 +6,7 @@ use std::time::Duration;
 use callboard_types::{ErrorKind, Retry};
 
 use super::{
-    Error, GIVE_UP, Options,
+    CALL_TIMEOUT, Error, Options,
     client::Shared,
     run::{self, Summary},
     writes,
@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 const STAYS_FULL: Duration = Duration::from_secs(5);
 
 /// Pause between two writes.
-const LOOK: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The text that the error must contain.
 const CAUSE: &str = "the database's disk is full";
@@ -30,43 +30,46 @@ const CAUSE: &str = "the database's disk is full";
 /// Fails if the run could not be completed. Violations are reported in the summary instead.
 pub async fn run(options: &Options) -> Result<Summary, Error> {
     let options = Options { small_database_disk: true, kinds: Vec::new(), ..options.clone() };
-    run::under(&options, async |cast, shared, nemesis| {
-        writes::everywhere(cast.started).await?;
+    run::run_with_faults(&options, async |cast, shared, nemesis| {
+        writes::write_through_all_nodes(cast.started).await?;
         let database = cast.database()?.lock().await;
         let disk = database.fill_disk().await?;
-        cast.recorder.say("the database's disk is full");
-        let told = until_told(shared, cast.started).await;
+        cast.recorder.log("the database's disk is full");
+        let rejected = write_until_rejected(shared, cast.started).await;
         tokio::time::sleep(STAYS_FULL).await;
         disk.empty()?;
         drop(database);
         // Restart the database, which may exit if it cannot write its log. A node that exited is reported as a finding.
         nemesis.heal().await?;
         let begun = super::now();
-        writes::everywhere(cast.started).await?;
-        cast.recorder.say(format!("the nodes committed again {:?} after space was freed", begun.elapsed()));
-        told
+        writes::write_through_all_nodes(cast.started).await?;
+        cast.recorder
+            .log(format!("the nodes committed again {:?} after space was freed", begun.elapsed()));
+        rejected
     })
     .await
 }
 
 /// Writes to new actors until a write fails with [`CAUSE`]. The first writes still fit in the database's existing
 /// files.
-async fn until_told(shared: &Shared, nodes: u8) -> Result<(), Error> {
-    let give_up = super::now() + GIVE_UP / 2;
+async fn write_until_rejected(shared: &Shared, nodes: u8) -> Result<(), Error> {
+    let give_up = super::now() + CALL_TIMEOUT / 2;
     let mut last = "none failed".to_owned();
     let links = (1..=nodes).filter_map(|port| shared.link(port)).cycle();
     for (register, link) in (0..).zip(links).take_while(|_| super::now() < give_up) {
         if let Err(error) = link.unary(writes::request(register, DEADLINE)).await {
             last = error.to_string();
-            shared.recorder().say(format!("a write failed: {last}"));
+            shared.recorder().log(format!("a write failed: {last}"));
             if error.retry() == Retry::Never {
-                return Err(Error::failed(format!("a write failed with a permanent error: {last}")));
+                return Err(Error::failed(format!(
+                    "a write failed with a permanent error: {last}"
+                )));
             }
             if error.kind == ErrorKind::StoreUnavailable && last.contains(CAUSE) {
                 return Ok(());
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
     }
     Err(Error::failed(format!("no caller received the disk-full error: {last}")))
 }

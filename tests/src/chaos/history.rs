@@ -36,7 +36,7 @@ pub enum Event {
         /// The actor, as type/key.
         actor: String,
         /// The requested operation.
-        act: Act,
+        act: CallKind,
         /// True if the caller does not wait for the result.
         asynchronous: bool,
         /// The call's request id.
@@ -134,7 +134,7 @@ pub enum Event {
 /// The operation that a call performs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Act {
+pub enum CallKind {
     /// Add to a ledger. The call's number identifies the add.
     Add {
         /// The amount to add.
@@ -163,7 +163,7 @@ pub enum Act {
         /// The amount that each target adds.
         amount: u32,
         /// The targets.
-        to: Vec<Told>,
+        to: Vec<TellTarget>,
     },
     /// Pass the call along a route of actors. The last actor replies.
     Relay {
@@ -183,7 +183,7 @@ pub enum Act {
 
 /// The target of a one-way `add` call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Told {
+pub struct TellTarget {
     /// The target's key.
     pub key: String,
     /// The delivery delay, in milliseconds.
@@ -268,7 +268,7 @@ impl Recorder {
     }
 
     /// Records an event with the current time.
-    pub fn note(&self, event: Event) {
+    pub fn record(&self, event: Event) {
         let mut sink = self.sink.lock().unwrap_or_else(PoisonError::into_inner);
         // Take the timestamp under the lock, so that the file is in chronological order.
         let at_ns = u64::try_from(self.begun.elapsed().as_nanos()).unwrap_or(u64::MAX);
@@ -281,8 +281,8 @@ impl Recorder {
     }
 
     /// Records a free-form note.
-    pub fn say(&self, text: impl Into<String>) {
-        self.note(Event::Note { text: text.into() });
+    pub fn log(&self, text: impl Into<String>) {
+        self.record(Event::Note { text: text.into() });
     }
 
     /// Returns the seconds since the history began.

@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::{
     Error,
     actors::{COUNTER, LEDGER, LedgerState, REGISTER, TALLY, payload},
-    talk::{self, ALARM, HEARER, TELLER},
+    side_effects::{self, ALARM, SUBSCRIBER, TELLER},
 };
 
 /// The maximum number of concurrent turns per session.
@@ -25,7 +25,7 @@ pub const IDLE_MS: u64 = 2_000;
 pub const SAVE_MS: u64 = 1_000;
 
 /// The upper bound of a counter's random `life` id. Every language can represent such numbers exactly.
-const LIVES: u64 = 1 << 52;
+const INCARNATION_ID_MAX: u64 = 1 << 52;
 
 /// One in this many attempts at a one-way call fails with an error that asks for a retry. Deliveries wait out the faults of
 /// a run, so without these errors their retries would not be tested.
@@ -52,15 +52,15 @@ fn types(ledgers: Durability) -> Vec<ActorTypeDefinition> {
     };
     let mut tally = definition(TALLY, Durability::Snapshot, &["count"]);
     tally.snapshot_interval_ms = SAVE_MS;
-    let mut hearer = definition(HEARER, Durability::Durable, &["join", "hear"]);
-    hearer.subscriptions = talk::subscriptions();
+    let mut subscriber = definition(SUBSCRIBER, Durability::Durable, &["join", "hear"]);
+    subscriber.subscriptions = side_effects::subscriptions();
     vec![
         definition(LEDGER, ledgers, &["add", "read?"]),
         definition(REGISTER, Durability::Durable, &["write", "swap", "read?"]),
         definition(COUNTER, Durability::Volatile, &["count"]),
         tally,
         definition(TELLER, Durability::Durable, &["tell", "add", "relay", "say"]),
-        hearer,
+        subscriber,
         definition(ALARM, Durability::Durable, &["ring"]),
     ]
 }
@@ -81,8 +81,8 @@ fn run_turn(turn: &Turn, context: Context<'_>) -> Done {
     let argument = turn.payload.as_ref().map(|payload| payload.data.as_ref()).unwrap_or_default();
     let argument = serde_json::from_slice(argument).unwrap_or_default();
     let state = context.state.map(|state| state.data.as_ref()).unwrap_or_default();
-    let acted = if matches!(kind, TELLER | HEARER | ALARM) {
-        talk::run(&context.actor.key, turn, &argument, state)
+    let acted = if matches!(kind, TELLER | SUBSCRIBER | ALARM) {
+        side_effects::run(&context.actor.key, turn, &argument, state)
             .map(|done| (done.reply, Some(done.state), done.workflow))
     } else {
         act(kind, &turn.action, context.epoch, &argument, state)
@@ -143,10 +143,11 @@ fn act(
         }
         (COUNTER | TALLY, "count") => {
             let number = |name: &str| before.get(name).and_then(Value::as_u64);
-            let life = number("life").unwrap_or_else(|| rand::rng().random_range(1..LIVES));
+            let incarnation =
+                number("life").unwrap_or_else(|| rand::rng().random_range(1..INCARNATION_ID_MAX));
             let count = number("count").unwrap_or(0) + 1;
-            let reply = json!({"epoch": epoch, "life": life, "count": count});
-            Some((reply, Some(json!({"life": life, "count": count}))))
+            let reply = json!({"epoch": epoch, "life": incarnation, "count": count});
+            Some((reply, Some(json!({"life": incarnation, "count": count}))))
         }
         _ => None,
     }
@@ -172,12 +173,13 @@ mod tests {
         let (reply, after) = act(REGISTER, "swap", 1, &swap, b"").expect("the action runs");
         assert_eq!((reply, &after), (json!({"swapped": true}), &Some(json!({"value": 4}))));
         let after = after.expect("the state changed").to_string();
-        let (reply, after) = act(REGISTER, "swap", 1, &swap, after.as_bytes()).expect("the action runs");
+        let (reply, after) =
+            act(REGISTER, "swap", 1, &swap, after.as_bytes()).expect("the action runs");
         assert_eq!((reply, after), (json!({"swapped": false}), None));
     }
 
     #[test]
-    fn a_counter_says_which_life_counted() {
+    fn a_counter_reports_its_incarnation() {
         let (reply, after) = act(COUNTER, "count", 9, &Value::Null, b"").expect("the action runs");
         let after = after.expect("the state changed");
         assert_eq!(reply["epoch"], 9);

@@ -16,7 +16,7 @@ const ATTEMPT_MS: u64 = 25_000;
 
 /// A bug that was found.
 #[derive(Debug)]
-pub struct Found {
+pub struct Detection {
     /// The number of runs that were needed.
     pub runs: u64,
     /// The total duration of those runs.
@@ -26,26 +26,28 @@ pub struct Found {
 }
 
 /// Returns options with the faults and the load that expose a bug.
-fn exposing(bug: Bug, options: &Options) -> Options {
+fn options_to_expose(bug: Bug, options: &Options) -> Options {
     // Commits stall on an unreachable database, and then the node dies. Any turn whose outputs were released too early
     // is lost.
     let lost_commits = [Kind::IsolateDatabase, Kind::KillNode, Kind::KillDatabase];
     let with = |kinds: &[Kind]| Options { kinds: kinds.to_vec(), ..options.clone() };
-    let with_workflows = |kinds: &[Kind]| Options { talk: 80, ..with(kinds) };
+    let with_workflows = |kinds: &[Kind]| Options { side_effect_percent: 80, ..with(kinds) };
     match bug {
         Bug::NoStoredOutcome => with(&[Kind::KillHost, Kind::Reset]),
         Bug::ReplyBeforeCommit => with(&lost_commits),
         // A client stops at its first write that cannot commit, and others must remain to read that write.
-        Bug::ReadUncommitted => Options { talk: 0, clients: 128, ..with(&lost_commits) },
+        Bug::ReadUncommitted => {
+            Options { side_effect_percent: 0, clients: 128, ..with(&lost_commits) }
+        }
         // The sender cannot know whether an attempt ran.
         Bug::DeliveryNotKept => with_workflows(&[Kind::Reset, Kind::KillNode, Kind::PairPartition]),
-        Bug::RowGoneEarly | Bug::WalkDoneEarly | Bug::FiringEndedEarly => {
+        Bug::RowDeletedEarly | Bug::ScanDoneEarly | Bug::FiringEndedEarly => {
             with_workflows(&lost_commits)
         }
         Bug::LinkNotStored => with_workflows(&[Kind::Reset]),
         // The old and the new owner must both answer soon after the partition. With few clients, all are blocked by then.
         Bug::LeaseNotChecked | Bug::NoTakeoverWait => Options {
-            talk: 0,
+            side_effect_percent: 0,
             counters_only: true,
             clients: 512,
             ..with(&[Kind::Minority, Kind::IsolateOwner, Kind::IsolateLeader])
@@ -57,9 +59,9 @@ fn exposing(bug: Bug, options: &Options) -> Options {
 ///
 /// # Errors
 /// Fails if a run could not be completed.
-pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Found>, Error> {
+pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Detection>, Error> {
     let begun = super::now();
-    let patience = options.duration;
+    let timeout = options.duration;
     for runs in 1.. {
         let folder = options.folder.join(format!("{}-{runs}", bug.name()));
         std::fs::create_dir_all(&folder).map_err(Error::io("creating a run's directory"))?;
@@ -67,19 +69,20 @@ pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Found>, Error> {
             folder,
             seed: options.seed + runs,
             planted: Some(bug.name().into()),
-            ..exposing(bug, options)
+            ..options_to_expose(bug, options)
         };
         let mut round = Plan::new(options.seed, options.nodes, &options.kinds).round(ATTEMPT_MS);
         if matches!(bug, Bug::LeaseNotChecked | Bug::NoTakeoverWait) {
             // Two partitions at once leave no majority, and without one no shard gets a second owner.
-            round.lanes[1..].iter_mut().for_each(Vec::clear);
+            round.tracks[1..].iter_mut().for_each(Vec::clear);
         }
         let summary =
-            run::under(&options, async |_, _, nemesis| nemesis.round(&round).await).await?;
-        if let Some(finding) = summary.broken_promises().first() {
-            return Ok(Some(Found { runs, took: begun.elapsed(), finding: finding.clone() }));
+            run::run_with_faults(&options, async |_, _, nemesis| nemesis.round(&round).await)
+                .await?;
+        if let Some(finding) = summary.violations().first() {
+            return Ok(Some(Detection { runs, took: begun.elapsed(), finding: finding.clone() }));
         }
-        if begun.elapsed() > patience {
+        if begun.elapsed() > timeout {
             break;
         }
     }

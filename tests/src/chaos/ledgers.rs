@@ -9,12 +9,12 @@ use super::{
     Error, RECOVERY_MAX,
     actors::{self, LEDGER},
     client::Shared,
-    history::{Act, Entry, Event, Recorder, Reply},
+    history::{CallKind, Entry, Event, Recorder, Reply},
 };
 use crate::check::Ledger;
 
 /// The interval for polling a ledger that still lacks accepted adds.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Polls every ledger that was called until it contains all accepted adds or the time is up, and records its state.
 /// Returns an error message for each ledger that could not be read.
@@ -23,7 +23,7 @@ pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Ve
     let mut findings = Vec::new();
     for (key, accepted) in expected(entries) {
         match read_one(shared, key, &accepted, give_up).await {
-            Ok(ledger) => recorder.note(Event::Ledger {
+            Ok(ledger) => recorder.record(Event::Ledger {
                 key: key.to_owned(),
                 total: ledger.total,
                 entries: ledger.entries.iter().map(|one| (one.add, one.amount)).collect(),
@@ -40,7 +40,7 @@ fn expected(entries: &[Entry]) -> BTreeMap<&str, BTreeSet<u64>> {
     let mut ledger_of = BTreeMap::new();
     for entry in entries {
         match &entry.event {
-            Event::Call { call, actor, act: Act::Add { .. } | Act::Total, .. } => {
+            Event::Call { call, actor, act: CallKind::Add { .. } | CallKind::Total, .. } => {
                 let key = actor.strip_prefix(LEDGER).map(|key| key.trim_start_matches('/'));
                 if let Some(key) = key {
                     ledger_of.insert(*call, key);
@@ -73,6 +73,6 @@ async fn read_one(
         if accepted.is_subset(&held) || super::now() > give_up {
             return Ok(ledger);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -10,48 +10,51 @@ use callboard_proto::gateway::v1::InvokeRequest;
 use callboard_types::Millis;
 
 use super::{
-    Error, Options, RECOVERY_MAX, actors, cast,
+    Error, Options, RECOVERY_MAX, actors,
     client::Shared,
     history::{Entry, Event, Recorder},
-    talk::{self, HEARER, HEARERS},
-    verdict::talk as told,
+    report::side_effects as told,
+    side_effects::{self, SUBSCRIBER, SUBSCRIBER_KEYS},
+    testbed,
 };
 use crate::check::once::{self, Marks, Violation};
 
 /// The time within which all side effects must be delivered once the cluster serves again.
-const DRAIN_MAX: Duration = Duration::from_secs(60);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Calls each subscriber once, so that it has a state and receives all later channel messages.
 ///
 /// # Errors
 /// Fails if a subscriber cannot be called in time.
-pub async fn join_hearers(options: &Options, shared: &Shared) -> Result<(), Error> {
+pub async fn create_subscribers(options: &Options, shared: &Shared) -> Result<(), Error> {
     let give_up = super::now() + RECOVERY_MAX;
-    for key in HEARERS {
+    for key in SUBSCRIBER_KEYS {
         let call = InvokeRequest {
-            actor: Some(actors::id(HEARER, key)),
+            actor: Some(actors::id(SUBSCRIBER, key)),
             action: "join".into(),
             request_id: uuid::Uuid::now_v7().to_string(),
             created_at_ms: Millis::now().0,
             timeout_ms: 4_000,
             ..InvokeRequest::default()
         };
-        let mut ports = cast::node_ports(options.nodes).into_iter().cycle();
+        let mut ports = testbed::node_ports(options.nodes).into_iter().cycle();
         loop {
             let link = ports.next().and_then(|port| shared.usable_link(port));
             let Some(link) = link else {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             };
             match link.unary(call.clone()).await {
                 Ok(_) => break,
                 Err(error) if super::now() > give_up => {
-                    return Err(Error::failed(format!("failed to create subscriber {key}: {error}")));
+                    return Err(Error::failed(format!(
+                        "failed to create subscriber {key}: {error}"
+                    )));
                 }
-                Err(_) => tokio::time::sleep(LOOK).await,
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -63,8 +66,8 @@ pub async fn join_hearers(options: &Options, shared: &Shared) -> Result<(), Erro
 /// # Errors
 /// Fails if an actor cannot be read.
 pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Result<(), Error> {
-    let give_up = super::now() + DRAIN_MAX;
-    let mut story = told::story(entries);
+    let give_up = super::now() + DRAIN_TIMEOUT;
+    let mut story = told::observations(entries);
     let actors: BTreeSet<String> = story
         .causes
         .values()
@@ -84,14 +87,14 @@ pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Re
         if left.is_empty() || super::now() > give_up {
             break;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     // Read all actors again, to catch late and duplicate deliveries.
     for actor in actors {
         let Marks { total, marks } = read_one(shared, &actor, super::now() + RECOVERY_MAX).await?;
         let marks = marks.into_iter();
         let marks = marks.map(|mark| (mark.cause, mark.amount, mark.number, mark.at_ms));
-        recorder.note(Event::Marks { actor, total, marks: marks.collect() });
+        recorder.record(Event::Marks { actor, total, marks: marks.collect() });
     }
     Ok(())
 }
@@ -99,5 +102,6 @@ pub async fn read(shared: &Shared, recorder: &Recorder, entries: &[Entry]) -> Re
 async fn read_one(shared: &Shared, actor: &str, give_up: Instant) -> Result<Marks, Error> {
     let (kind, key) = actor.split_once('/').unwrap_or((actor, ""));
     let data = shared.read(actors::id(kind, key), give_up).await?;
-    talk::marks(&data).ok_or_else(|| Error::failed(format!("the state of {actor} is corrupt")))
+    side_effects::marks(&data)
+        .ok_or_else(|| Error::failed(format!("the state of {actor} is corrupt")))
 }

@@ -15,11 +15,11 @@ use tokio::sync::{Mutex, RwLock};
 use super::{
     Error, RECOVERY_MAX,
     actors::{self, REGISTER},
-    cast::Cast,
     client::Shared,
     history::Event,
     node::Node,
-    plan::{Kind, Planned, Round},
+    plan::{Kind, PlannedFault, Round},
+    testbed::Testbed,
 };
 use crate::net::Port;
 
@@ -27,23 +27,23 @@ use crate::net::Port;
 const BETWEEN_FAULTS: std::ops::Range<u64> = 5..120;
 
 /// The polling interval.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The timeout of a probe call, in milliseconds.
 const PROBE_MS: u32 = 2_000;
 
 /// The fault injector.
 pub struct Nemesis<'a> {
-    cast: &'a Cast,
+    testbed: &'a Testbed,
     shared: &'a Shared,
     /// Ports of the cluster's nodes.
     members: RwLock<Vec<Port>>,
     /// Held during a fault of a node's process.
-    node_trouble: Mutex<()>,
+    node_fault_lock: Mutex<()>,
     /// Held while a node's clock is wrong. Cluster time follows the majority of clocks, so only one may be wrong.
-    clock_trouble: Mutex<()>,
+    clock_fault_lock: Mutex<()>,
     /// The ports of nodes that are allowed to exit on their own because their disk was full.
-    excused: Mutex<Vec<Port>>,
+    may_exit: Mutex<Vec<Port>>,
     /// Descriptions of the violations found so far.
     findings: Mutex<Vec<String>>,
     /// The time that the cluster needed to serve again after each round.
@@ -53,18 +53,18 @@ pub struct Nemesis<'a> {
 impl<'a> Nemesis<'a> {
     /// Creates a nemesis, and marks the started nodes as usable for clients.
     #[must_use]
-    pub fn new(cast: &'a Cast, shared: &'a Shared) -> Self {
-        let members: Vec<Port> = (1..=cast.started).collect();
+    pub fn new(testbed: &'a Testbed, shared: &'a Shared) -> Self {
+        let members: Vec<Port> = (1..=testbed.started).collect();
         for port in &members {
             shared.use_node(*port, true);
         }
         Self {
-            cast,
+            testbed,
             shared,
             members: RwLock::new(members),
-            node_trouble: Mutex::new(()),
-            clock_trouble: Mutex::new(()),
-            excused: Mutex::new(Vec::new()),
+            node_fault_lock: Mutex::new(()),
+            clock_fault_lock: Mutex::new(()),
+            may_exit: Mutex::new(Vec::new()),
             findings: Mutex::new(Vec::new()),
             recoveries: Mutex::new(Vec::new()),
         }
@@ -75,36 +75,45 @@ impl<'a> Nemesis<'a> {
     /// # Errors
     /// Fails if a fault cannot be injected or healed, or if the cluster does not recover in time.
     pub async fn round(&self, round: &Round) -> Result<(), Error> {
-        let [first, second] = &round.lanes;
-        tokio::try_join!(self.lane(first), self.lane(second))?;
+        let [first, second] = &round.tracks;
+        tokio::try_join!(self.run_track(first), self.run_track(second))?;
         self.heal().await?;
-        self.recovers("healing").await
+        self.wait_for_recovery("healing").await
     }
 
     /// Waits until all nodes serve, and records the recovery time.
-    async fn recovers(&self, after: &str) -> Result<(), Error> {
-        let took = self.serves().await?;
+    async fn wait_for_recovery(&self, after: &str) -> Result<(), Error> {
+        let took = self.wait_until_serving().await?;
         self.recoveries.lock().await.push(took);
-        self.cast.recorder.say(format!("all nodes served {} ms after {after}", took.as_millis()));
+        self.testbed
+            .recorder
+            .log(format!("all nodes served {} ms after {after}", took.as_millis()));
         Ok(())
     }
 
     /// Restarts a node after a fault. In a single-node run, also waits until the node has completed some calls.
-    async fn starts(&self, port: Port, fault: &Planned, random: &mut StdRng) -> Result<(), Error> {
-        self.cast.node(port)?.lock().await.start()?;
-        self.ends(fault, "restarted");
-        if self.cast.started > 1 {
+    async fn restart_node(
+        &self,
+        port: Port,
+        fault: &PlannedFault,
+        random: &mut StdRng,
+    ) -> Result<(), Error> {
+        self.testbed.node(port)?.lock().await.start()?;
+        self.record_end(fault, "restarted");
+        if self.testbed.started > 1 {
             return Ok(());
         }
-        self.recovers("the restart").await?;
+        self.wait_for_recovery("the restart").await?;
         let (begun, answered) = (super::now(), || self.shared.answered.load(Ordering::Relaxed));
         let enough = answered() + random.random_range(BETWEEN_FAULTS);
         while answered() < enough {
             if begun.elapsed() > RECOVERY_MAX {
                 let logs = self.logs().await;
-                return Err(Error::failed(format!("the node completed too few calls after its restart\n{logs}")));
+                return Err(Error::failed(format!(
+                    "the node completed too few calls after its restart\n{logs}"
+                )));
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -113,13 +122,13 @@ impl<'a> Nemesis<'a> {
     ///
     /// # Errors
     /// Fails if the node does not recover in time.
-    pub async fn forget(&self) -> Result<(), Error> {
-        let [node] = self.cast.nodes.as_slice() else { return Ok(()) };
+    pub async fn restart_single_node(&self) -> Result<(), Error> {
+        let [node] = self.testbed.nodes.as_slice() else { return Ok(()) };
         let mut node = node.lock().await;
         node.process().kill().await?;
         node.start()?;
         drop(node);
-        self.recovers("the last kill").await
+        self.wait_for_recovery("the last kill").await
     }
 
     /// Takes the findings and the recovery times.
@@ -128,7 +137,7 @@ impl<'a> Nemesis<'a> {
         (findings, std::mem::take(&mut *self.recoveries.lock().await))
     }
 
-    async fn lane(&self, faults: &[Planned]) -> Result<(), Error> {
+    async fn run_track(&self, faults: &[PlannedFault]) -> Result<(), Error> {
         for fault in faults {
             tokio::time::sleep(Duration::from_millis(fault.after_ms)).await;
             self.fault(fault).await?;
@@ -136,7 +145,7 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    async fn fault(&self, fault: &Planned) -> Result<(), Error> {
+    async fn fault(&self, fault: &PlannedFault) -> Result<(), Error> {
         let mut random = StdRng::seed_from_u64(fault.seed);
         let lasts = Duration::from_millis(fault.lasts_ms);
         match fault.kind {
@@ -148,7 +157,7 @@ impl<'a> Nemesis<'a> {
             | Kind::IsolateDatabase
             | Kind::Reset
             | Kind::Loss
-            | Kind::Delay => self.disturb(fault, &mut random).await,
+            | Kind::Delay => self.inject_network_fault(fault, &mut random).await,
             Kind::KillNode => self.kill_node(fault, lasts, &mut random).await,
             Kind::PowerCut => self.cut_power(fault, lasts, &mut random).await,
             Kind::PauseNode => self.pause_node(fault, lasts, &mut random).await,
@@ -160,25 +169,25 @@ impl<'a> Nemesis<'a> {
             Kind::RollingHosts => self.roll_hosts(fault, lasts).await,
             Kind::DrainNode => self.drain_node(fault, lasts, &mut random).await,
             Kind::ReplaceNode => self.replace_node(fault, lasts, &mut random).await,
-            Kind::KillDatabase => self.end_database(fault, lasts, false).await,
-            Kind::RestartDatabase => self.end_database(fault, lasts, true).await,
+            Kind::KillDatabase => self.restart_database(fault, lasts, false).await,
+            Kind::RestartDatabase => self.restart_database(fault, lasts, true).await,
         }
     }
 
-    fn begins(&self, fault: &Planned, what: impl Into<String>) {
-        self.cast.recorder.note(Event::Fault {
+    fn record_start(&self, fault: &PlannedFault, what: impl Into<String>) {
+        self.testbed.recorder.record(Event::Fault {
             fault: fault.number,
             kind: fault.kind.name().into(),
             what: what.into(),
         });
     }
 
-    fn ends(&self, fault: &Planned, what: impl Into<String>) {
-        self.cast.recorder.note(Event::Healed { fault: fault.number, what: what.into() });
+    fn record_end(&self, fault: &PlannedFault, what: impl Into<String>) {
+        self.testbed.recorder.record(Event::Healed { fault: fault.number, what: what.into() });
     }
 
     async fn finding(&self, text: String) {
-        self.cast.recorder.say(format!("FINDING: {text}"));
+        self.testbed.recorder.log(format!("FINDING: {text}"));
         self.findings.lock().await.push(text);
     }
 
@@ -202,30 +211,30 @@ impl<'a> Nemesis<'a> {
     /// # Errors
     /// Fails if a process cannot be started.
     pub async fn heal(&self) -> Result<(), Error> {
-        self.cast.switch.rules().heal();
-        if let Some(database) = &self.cast.database {
+        self.testbed.switch.rules().heal();
+        if let Some(database) = &self.testbed.database {
             database.lock().await.start().await?;
         }
         for port in self.members.read().await.iter().copied() {
-            let mut node = self.cast.node(port)?.lock().await;
+            let mut node = self.testbed.node(port)?.lock().await;
             node.process().resume()?;
             node.clock().set(0)?;
             node.disk().empty()?;
             self.revive(port, &mut node).await?;
         }
-        for host in &self.cast.hosts {
+        for host in &self.testbed.hosts {
             host.lock().await.start()?;
         }
-        self.excused.lock().await.clear();
+        self.may_exit.lock().await.clear();
         Ok(())
     }
 
     /// Starts a node if it is down. Records a finding if the node exited unexpectedly.
     async fn revive(&self, port: Port, node: &mut Node) -> Result<(), Error> {
-        if let Some(status) = node.process().ended()? {
-            if self.excused.lock().await.contains(&port) {
+        if let Some(status) = node.process().exit_status()? {
+            if self.may_exit.lock().await.contains(&port) {
                 let text = format!("node {port} exited ({status}) because its disk was full");
-                self.cast.recorder.say(text);
+                self.testbed.recorder.log(text);
             } else {
                 let tail = node.process().log_tail();
                 self.finding(format!("node {port} exited unexpectedly: {status}\n{tail}")).await;
@@ -238,7 +247,7 @@ impl<'a> Nemesis<'a> {
     ///
     /// # Errors
     /// Fails on timeout. The error includes the end of each node's log.
-    pub async fn serves(&self) -> Result<Duration, Error> {
+    pub async fn wait_until_serving(&self) -> Result<Duration, Error> {
         let begun = super::now();
         for port in self.members.read().await.iter().copied() {
             let mut probe = 0;
@@ -254,7 +263,7 @@ impl<'a> Nemesis<'a> {
                              {error}\n{logs}"
                     )));
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
         Ok(begun.elapsed())
@@ -280,7 +289,7 @@ impl<'a> Nemesis<'a> {
     async fn logs(&self) -> String {
         let mut logs = String::new();
         for port in self.members.read().await.iter().copied() {
-            if let Ok(node) = self.cast.node(port) {
+            if let Ok(node) = self.testbed.node(port) {
                 let tail = node.lock().await.process().log_tail();
                 logs.push_str(&format!("the end of the log of node {port}:\n{tail}\n"));
             }

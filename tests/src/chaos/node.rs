@@ -11,7 +11,7 @@ use super::{Error, clock::Clock, disk::Disk, process::Process};
 use crate::net::{self, Namespace, Port};
 
 /// The timeout for a node's graceful shutdown.
-const LEAVE_MAX: Duration = Duration::from_secs(40);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The number of spare nodes that can join during a run.
 pub const SPARE: u8 = 2;
@@ -113,7 +113,7 @@ impl Node {
         if let Some(planted) = &setup.planted {
             command.env("CALLBOARD_PLANTED", planted);
         }
-        self.clock.give_to(&mut command);
+        self.clock.apply_to(&mut command);
         self.namespace.confine(&mut command);
         self.process.start(command)
     }
@@ -132,8 +132,8 @@ impl Node {
     ///
     /// # Errors
     /// Fails if the signal cannot be sent.
-    pub async fn leave(&mut self) -> Result<bool, Error> {
-        self.process.stop(libc::SIGTERM, LEAVE_MAX).await
+    pub async fn shut_down(&mut self) -> Result<bool, Error> {
+        self.process.stop(libc::SIGTERM, SHUTDOWN_TIMEOUT).await
     }
 
     /// Returns the node's wall clock.

@@ -6,16 +6,16 @@ use std::{fmt, str::FromStr};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 /// The number of concurrent faults. Each track is a sequence of faults that runs in parallel with the others.
-pub const LANES: usize = 2;
+pub const TRACKS: usize = 2;
 
 /// The maximum length of a round. After a round, all faults are healed and the cluster must serve again.
 const ROUND_MS: u64 = 40_000;
 
 /// The delay before each fault in a track, in milliseconds.
-const CALM_MS: std::ops::Range<u64> = 300..2_500;
+const GAP_MS: std::ops::Range<u64> = 300..2_500;
 
 /// The factor by which delays and durations shrink in a single-node run, where recovery does not wait for leases.
-const HASTE_ALONE: u64 = 6;
+const SINGLE_NODE_SPEEDUP: u64 = 6;
 
 macro_rules! kinds {
     ($($name:ident $text:literal $needs:literal $low:literal..$high:literal,)*) => {
@@ -92,7 +92,7 @@ impl FromStr for Kind {
 
 /// A planned fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Planned {
+pub struct PlannedFault {
     /// The fault's number in the run.
     pub number: u64,
     /// The kind of fault.
@@ -109,7 +109,7 @@ pub struct Planned {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Round {
     /// The parallel tracks. The faults in each track run sequentially.
-    pub lanes: [Vec<Planned>; LANES],
+    pub tracks: [Vec<PlannedFault>; TRACKS],
 }
 
 /// Returns the `chosen` kinds that apply to a cluster of `nodes` nodes.
@@ -124,7 +124,7 @@ pub struct Plan {
     kinds: Vec<Kind>,
     bag: Vec<Kind>,
     numbers: u64,
-    haste: u64,
+    speedup: u64,
 }
 
 impl Plan {
@@ -132,31 +132,31 @@ impl Plan {
     #[must_use]
     pub fn new(seed: u64, nodes: u8, chosen: &[Kind]) -> Self {
         let (random, kinds) = (StdRng::seed_from_u64(seed), possible(nodes, chosen));
-        let haste = if nodes > 1 { 1 } else { HASTE_ALONE };
-        Self { random, kinds, bag: Vec::new(), numbers: 0, haste }
+        let speedup = if nodes > 1 { 1 } else { SINGLE_NODE_SPEEDUP };
+        Self { random, kinds, bag: Vec::new(), numbers: 0, speedup }
     }
 
     /// Generates the next round, which lasts at most `longest_ms`.
     pub fn round(&mut self, longest_ms: u64) -> Round {
         let mut round = Round::default();
-        let longest = longest_ms.min(ROUND_MS) / self.haste;
-        let mut used = [0; LANES];
+        let longest = longest_ms.min(ROUND_MS) / self.speedup;
+        let mut used = [0; TRACKS];
         loop {
-            let lane = (0..LANES).min_by_key(|lane| used[*lane]).unwrap_or(0);
-            let Some(kind) = self.draw() else {
+            let track = (0..TRACKS).min_by_key(|track| used[*track]).unwrap_or(0);
+            let Some(kind) = self.next_kind() else {
                 return round;
             };
-            let after_ms = self.random.random_range(CALM_MS) / self.haste;
-            let lasts_ms = self.random.random_range(kind.lasts()) / self.haste;
-            if used[lane] > 0 && used[lane] + after_ms + lasts_ms > longest {
+            let after_ms = self.random.random_range(GAP_MS) / self.speedup;
+            let lasts_ms = self.random.random_range(kind.lasts()) / self.speedup;
+            if used[track] > 0 && used[track] + after_ms + lasts_ms > longest {
                 // Put the fault back, so that it starts the next round.
                 self.bag.push(kind);
                 return round;
             }
-            used[lane] += after_ms + lasts_ms;
+            used[track] += after_ms + lasts_ms;
             self.numbers += 1;
             let (number, seed) = (self.numbers, self.random.random());
-            round.lanes[lane].push(Planned { number, kind, after_ms, lasts_ms, seed });
+            round.tracks[track].push(PlannedFault { number, kind, after_ms, lasts_ms, seed });
         }
     }
 
@@ -166,7 +166,7 @@ impl Plan {
         usize::try_from(self.numbers).is_ok_and(|drawn| drawn >= self.kinds.len())
     }
 
-    fn draw(&mut self) -> Option<Kind> {
+    fn next_kind(&mut self) -> Option<Kind> {
         if self.bag.is_empty() {
             self.bag.clone_from(&self.kinds);
             self.bag.shuffle(&mut self.random);
@@ -197,7 +197,7 @@ mod tests {
         let mut seen: BTreeMap<Kind, usize> = BTreeMap::new();
         let mut plan = Plan::new(1, 3, Kind::ALL);
         while seen.len() < Kind::ALL.len() {
-            for fault in plan.round(600_000).lanes.iter().flatten() {
+            for fault in plan.round(600_000).tracks.iter().flatten() {
                 *seen.entry(fault.kind).or_default() += 1;
             }
         }
@@ -210,7 +210,7 @@ mod tests {
         let mut seen = BTreeSet::new();
         while !plan.is_covered() {
             assert!(seen.len() < Kind::ALL.len());
-            seen.extend(plan.round(600_000).lanes.iter().flatten().map(|fault| fault.kind));
+            seen.extend(plan.round(600_000).tracks.iter().flatten().map(|fault| fault.kind));
         }
         assert_eq!(seen.len(), Kind::ALL.len());
     }
@@ -218,17 +218,17 @@ mod tests {
     #[test]
     fn a_round_ends_in_time_and_a_short_one_still_has_faults() {
         for round in rounds(3, 20) {
-            for lane in &round.lanes {
-                let long: u64 = lane.iter().map(|fault| fault.after_ms + fault.lasts_ms).sum();
+            for track in &round.tracks {
+                let long: u64 = track.iter().map(|fault| fault.after_ms + fault.lasts_ms).sum();
                 assert!(long <= ROUND_MS, "{long}");
             }
         }
         let short = Plan::new(1, 3, Kind::ALL).round(1_000);
-        assert!(short.lanes.iter().any(|lane| !lane.is_empty()));
+        assert!(short.tracks.iter().any(|track| !track.is_empty()));
     }
 
     #[test]
-    fn one_node_meets_only_what_one_node_can() {
+    fn a_single_node_gets_only_applicable_faults() {
         let kinds = possible(1, Kind::ALL);
         assert!(kinds.contains(&Kind::KillNode) && !kinds.contains(&Kind::Minority));
         assert_eq!(possible(3, &[Kind::Reset]), [Kind::Reset]);

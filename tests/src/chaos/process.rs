@@ -13,15 +13,15 @@ use super::Error;
 use crate::signal;
 
 /// How long to wait for a process that was killed.
-const REAP_MAX: Duration = Duration::from_secs(20);
+const REAP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time within which all threads must stop after SIGSTOP.
-const STOP_MAX: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval for polling the threads' states.
-const STOP_LOOK: Duration = Duration::from_micros(100);
+const STOP_POLL_INTERVAL: Duration = Duration::from_micros(100);
 
 /// Whether a frozen process may have disk I/O in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Still {
+pub enum FreezeMode {
     /// No thread is waiting for the disk.
     Idle,
     /// Threads may be waiting for the disk inside the kernel, but run no user code.
@@ -74,14 +74,14 @@ impl Process {
     /// # Errors
     /// Fails if the exit status cannot be queried.
     pub fn is_running(&mut self) -> Result<bool, Error> {
-        Ok(self.child.is_some() && self.ended()?.is_none())
+        Ok(self.child.is_some() && self.exit_status()?.is_none())
     }
 
     /// Returns the exit status if the process exited on its own.
     ///
     /// # Errors
     /// Fails if the exit status cannot be queried.
-    pub fn ended(&mut self) -> Result<Option<ExitStatus>, Error> {
+    pub fn exit_status(&mut self) -> Result<Option<ExitStatus>, Error> {
         match &mut self.child {
             Some(child) => {
                 child.try_wait().map_err(Error::io(format!("checking the status of {}", self.name)))
@@ -98,7 +98,7 @@ impl Process {
         let Some(mut child) = self.child.take() else {
             return Ok(());
         };
-        match tokio::time::timeout(REAP_MAX, child.kill()).await {
+        match tokio::time::timeout(REAP_TIMEOUT, child.kill()).await {
             Ok(killed) => killed.map_err(Error::io(format!("killing {}", self.name))),
             Err(_) => Err(Error::failed(format!("{} is still running after SIGKILL", self.name))),
         }
@@ -109,12 +109,12 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the process cannot be signalled or killed.
-    pub async fn stop(&mut self, signal: i32, patience: Duration) -> Result<bool, Error> {
+    pub async fn stop(&mut self, signal: i32, timeout: Duration) -> Result<bool, Error> {
         self.signal(signal)?;
         let Some(child) = &mut self.child else {
             return Ok(true);
         };
-        let ended = tokio::time::timeout(patience, child.wait()).await;
+        let ended = tokio::time::timeout(timeout, child.wait()).await;
         let well = matches!(ended, Ok(Ok(status)) if status.success());
         self.kill().await?;
         Ok(well)
@@ -133,16 +133,16 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the threads do not stop in time.
-    pub async fn freeze(&mut self, still: Still) -> Result<(), Error> {
+    pub async fn freeze(&mut self, mode: FreezeMode) -> Result<(), Error> {
         self.paused = true;
         let Some(id) = self.signal(libc::SIGSTOP)? else { return Ok(()) };
         let begun = super::now();
-        while !stands(id, still)? {
-            if begun.elapsed() > STOP_MAX {
+        while !is_stopped(id, mode)? {
+            if begun.elapsed() > STOP_TIMEOUT {
                 let text = format!("{} did not stop after SIGSTOP", self.name);
                 return Err(Error::failed(text));
             }
-            tokio::time::sleep(STOP_LOOK).await;
+            tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -174,7 +174,7 @@ impl Process {
 }
 
 /// Returns true if all threads of a process are stopped.
-fn stands(id: i32, still: Still) -> Result<bool, Error> {
+fn is_stopped(id: i32, mode: FreezeMode) -> Result<bool, Error> {
     let threads = std::fs::read_dir(format!("/proc/{id}/task"));
     for thread in threads.map_err(Error::io("listing a process's threads"))?.flatten() {
         // Skip a thread that has just exited.
@@ -183,7 +183,7 @@ fn stands(id: i32, still: Still) -> Result<bool, Error> {
         let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
         let stopped = match state {
             Some('T' | 't' | 'Z' | 'X') => true,
-            Some('D') => still == Still::InFlight,
+            Some('D') => mode == FreezeMode::InFlight,
             _ => false,
         };
         if !stopped {

@@ -9,17 +9,17 @@ use std::{
 
 use super::{
     Error, Options,
-    cast::{self, Cast},
     client::Shared,
     history::{Event, Recorder},
     ledgers,
     nemesis::Nemesis,
+    report,
     run::{Clients, HISTORY},
-    verdict,
+    testbed::{self, Testbed},
 };
 
 /// The delay before each restart.
-const CALM: Duration = Duration::from_secs(2);
+const RESTART_DELAY: Duration = Duration::from_secs(2);
 
 /// The results of a rolling restart.
 #[derive(Debug, Default)]
@@ -62,57 +62,57 @@ pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, E
     let recorder = Arc::new(Recorder::create(&options.folder.join(HISTORY))?);
     let mut begin = options.clone();
     begin.node_bin = old_bin.unwrap_or(&options.node_bin).into();
-    let cast = Cast::start(&begin, Arc::clone(&recorder)).await?;
-    let ports = cast::node_ports(options.nodes);
+    let testbed = Testbed::start(&begin, Arc::clone(&recorder)).await?;
+    let ports = testbed::node_ports(options.nodes);
     let shared = Arc::new(Shared::new(options, &ports, Arc::clone(&recorder))?);
-    let nemesis = Nemesis::new(&cast, &shared);
-    nemesis.serves().await?;
+    let nemesis = Nemesis::new(&testbed, &shared);
+    nemesis.wait_until_serving().await?;
     let mut clients = Clients::start(options, &shared);
     let mut findings = Vec::new();
     let mut restarts = 0;
     for port in 1..=options.nodes {
-        tokio::time::sleep(CALM).await;
-        recorder.say(format!("stopping node {port}"));
-        let mut node = cast.node(port)?.lock().await;
-        if !node.leave().await? {
+        tokio::time::sleep(RESTART_DELAY).await;
+        recorder.log(format!("stopping node {port}"));
+        let mut node = testbed.node(port)?.lock().await;
+        if !node.shut_down().await? {
             findings.push(format!("node {port} did not shut down gracefully"));
         }
         node.set_bin(&options.node_bin);
         node.start()?;
         drop(node);
-        nemesis.serves().await?;
-        recorder.say(format!("node {port} is back"));
+        nemesis.wait_until_serving().await?;
+        recorder.log(format!("node {port} is back"));
         restarts += 1;
     }
-    for host in &cast.hosts {
-        tokio::time::sleep(CALM).await;
+    for host in &testbed.hosts {
+        tokio::time::sleep(RESTART_DELAY).await;
         let mut host = host.lock().await;
-        recorder.say(format!("stopping host {}", host.name()));
-        if !host.leave().await? {
+        recorder.log(format!("stopping host {}", host.name()));
+        if !host.shut_down().await? {
             findings.push(format!("host {} did not shut down gracefully", host.name()));
         }
         host.start()?;
         restarts += 1;
     }
-    tokio::time::sleep(CALM).await;
+    tokio::time::sleep(RESTART_DELAY).await;
     shared.stopping.store(true, Ordering::Relaxed);
     clients.join().await?;
     let mut entries = recorder.finish()?;
     findings.extend(ledgers::read(&shared, &recorder, &entries).await);
     entries.extend(recorder.finish()?);
-    let verdict = verdict::judge(&entries);
-    findings.extend(verdict.failures());
-    let refused: usize = verdict.refused.values().sum();
-    if refused + verdict.unknown > 0 {
-        let reasons = verdict.refused.keys().cloned().collect::<Vec<_>>().join(", ");
+    let report = report::check_history(&entries);
+    findings.extend(report.failures());
+    let refused: usize = report.refused.values().sum();
+    if refused + report.unknown > 0 {
+        let reasons = report.refused.keys().cloned().collect::<Vec<_>>().join(", ");
         findings.push(format!(
             "{refused} calls were rejected ({reasons}) and {} had no reply; expected no failures",
-            verdict.unknown
+            report.unknown
         ));
     }
-    let times = answer_times(&entries);
+    let times = latencies(&entries);
     Ok(Summary {
-        calls: verdict.calls,
+        calls: report.calls,
         restarts,
         slowest: times.last().copied().unwrap_or_default(),
         p99: times.get(times.len() * 99 / 100).copied().unwrap_or_default(),
@@ -121,7 +121,7 @@ pub async fn run(options: &Options, old_bin: Option<&Path>) -> Result<Summary, E
 }
 
 /// Returns the sorted latencies of all calls, measured to each call's first reply.
-fn answer_times(entries: &[super::history::Entry]) -> Vec<Duration> {
+fn latencies(entries: &[super::history::Entry]) -> Vec<Duration> {
     let mut made = std::collections::HashMap::new();
     let mut times = Vec::new();
     for entry in entries {

@@ -14,14 +14,15 @@ use std::{
 use tokio::task::JoinSet;
 
 use super::{
-    Error, GIVE_UP, Options, alarms,
-    cast::{self, Cast},
+    CALL_TIMEOUT, Error, Options, alarms,
     client::{self, Shared},
+    dead_letters,
     history::{self, Recorder},
-    ledgers, letters, marks,
+    ledgers, marks,
     nemesis::Nemesis,
     plan::{self, Plan},
-    verdict::{self, Verdict},
+    report::{self, Report},
+    testbed::{self, Testbed},
 };
 
 /// The minimum percentage of calls that must succeed. A run in which few calls succeed tests little.
@@ -42,7 +43,7 @@ const FINDING_LINES: usize = 40;
 /// The results of a run.
 #[derive(Debug, Default)]
 pub struct Summary {
-    pub(super) verdict: Verdict,
+    pub(super) report: Report,
     recoveries: Vec<Duration>,
     frames: Frames,
     retried: usize,
@@ -63,18 +64,19 @@ struct Frames {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { verdict, frames, .. } = self;
-        let refused: usize = verdict.refused.values().sum();
+        let Self { report, frames, .. } = self;
+        let refused: usize = report.refused.values().sum();
         writeln!(
             f,
             "{} calls in {:.0} s: {} succeeded, {refused} rejected, {} without a reply; ownership moved {} times",
-            verdict.calls,
+            report.calls,
             self.took.as_secs_f64(),
-            verdict.answered,
-            verdict.unknown,
-            verdict.moves,
+            report.answered,
+            report.unknown,
+            report.moves,
         )?;
-        let verdict::Talk { effects, chains, broadcasts, firings, deleted } = &verdict.talk;
+        let report::SideEffectCounts { effects, chains, broadcasts, firings, deleted } =
+            &report.side_effects;
         writeln!(
             f,
             "{effects} effects, {chains} chains, {broadcasts} broadcasts, {firings} firings; {deleted} schedules deleted; \
@@ -86,9 +88,9 @@ impl fmt::Display for Summary {
             "frames: {} passed, {} cut, {} reset, {} lost, {} delayed",
             frames.passed, frames.cut, frames.reset, frames.lost, frames.delayed
         )?;
-        let faults: usize = verdict.faults.values().sum();
-        writeln!(f, "{faults} faults of {} kinds:", verdict.faults.len())?;
-        for (kind, count) in &verdict.faults {
+        let faults: usize = report.faults.values().sum();
+        writeln!(f, "{faults} faults of {} kinds:", report.faults.len())?;
+        for (kind, count) in &report.faults {
             writeln!(f, "  {kind:<20} {count}")?;
         }
         let mut recoveries = self.recoveries.clone();
@@ -118,8 +120,8 @@ impl fmt::Display for Summary {
 impl Summary {
     /// Returns the violations that the checkers found, without the run's other failures.
     #[must_use]
-    pub fn broken_promises(&self) -> &[String] {
-        &self.verdict.findings
+    pub fn violations(&self) -> &[String] {
+        &self.report.findings
     }
 }
 
@@ -130,33 +132,33 @@ impl Summary {
 /// Fails if the run could not be completed. Violations are reported in the summary instead.
 pub async fn run(options: &Options) -> Result<Summary, Error> {
     let begun = super::now();
-    under(options, async |_, _, nemesis| make_rounds(options, nemesis, begun).await).await
+    run_with_faults(options, async |_, _, nemesis| make_rounds(options, nemesis, begun).await).await
 }
 
 /// Runs the chaos test with custom faults. An error from `faults` becomes a finding.
-pub(super) async fn under(
+pub(super) async fn run_with_faults(
     options: &Options,
-    faults: impl AsyncFnOnce(&Cast, &Shared, &Nemesis<'_>) -> Result<(), Error>,
+    faults: impl AsyncFnOnce(&Testbed, &Shared, &Nemesis<'_>) -> Result<(), Error>,
 ) -> Result<Summary, Error> {
     let begun = super::now();
     let recorder = Arc::new(Recorder::create(&options.folder.join(HISTORY))?);
-    let cast = Cast::start(options, Arc::clone(&recorder)).await?;
+    let testbed = Testbed::start(options, Arc::clone(&recorder)).await?;
     let shared =
-        Arc::new(Shared::new(options, &cast::node_ports(options.nodes), Arc::clone(&recorder))?);
-    let nemesis = Nemesis::new(&cast, &shared);
-    let first = nemesis.serves().await?;
-    recorder.say(format!("all nodes served {} ms after the start", first.as_millis()));
-    marks::join_hearers(options, &shared).await?;
+        Arc::new(Shared::new(options, &testbed::node_ports(options.nodes), Arc::clone(&recorder))?);
+    let nemesis = Nemesis::new(&testbed, &shared);
+    let first = nemesis.wait_until_serving().await?;
+    recorder.log(format!("all nodes served {} ms after the start", first.as_millis()));
+    marks::create_subscribers(options, &shared).await?;
     let mut clients = Clients::start(options, &shared);
     let alarms = tokio::spawn(alarms::run(Arc::clone(&shared), options.seed));
     tokio::time::sleep(WARM_UP).await;
-    let made = Box::pin(faults(&cast, &shared, &nemesis)).await;
+    let made = Box::pin(faults(&testbed, &shared, &nemesis)).await;
     shared.stopping.store(true, Ordering::Relaxed);
     let mut findings = Vec::new();
     if let Err(error) = made {
         findings.push(error.to_string());
         // If the cluster does not serve, skip the final reads, because each would wait for its full timeout.
-        if let Err(still) = nemesis.serves().await {
+        if let Err(still) = nemesis.wait_until_serving().await {
             alarms.abort();
             findings.extend(nemesis.report().await.0);
             findings.push(format!("the final states were not read: {still}"));
@@ -164,8 +166,10 @@ pub(super) async fn under(
         }
     }
     clients.join().await?;
-    alarms.await.map_err(|error| Error::failed(format!("the schedule workload failed: {error}")))??;
-    nemesis.forget().await?;
+    alarms
+        .await
+        .map_err(|error| Error::failed(format!("the schedule workload failed: {error}")))??;
+    nemesis.restart_single_node().await?;
     let mut entries = recorder.finish()?;
     let reading = async {
         findings.extend(ledgers::read(&shared, &recorder, &entries).await);
@@ -173,18 +177,19 @@ pub(super) async fn under(
             findings.push(error.to_string());
         }
     };
-    let letters = letters::retry_until(reading, options, &shared, &recorder).await;
+    let retried_dead_letters =
+        dead_letters::retry_until(reading, options, &shared, &recorder).await;
     entries.extend(recorder.finish()?);
     let (found, recoveries) = nemesis.report().await;
     findings.extend(found);
-    let mut verdict = verdict::judge(&entries);
+    let mut report = report::check_history(&entries);
     // The run retries dead letters, so the history hides a delivery that was abandoned too early. Add those findings
     // here.
-    verdict.findings.extend(letters.findings);
-    judge_coverage(options, &verdict, &mut findings);
-    findings.extend(verdict.failures());
+    report.findings.extend(retried_dead_letters.findings);
+    check_coverage(options, &report, &mut findings);
+    findings.extend(report.failures());
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    let counters = cast.switch.counters();
+    let counters = testbed.switch.counters();
     let frames = Frames {
         passed: load(&counters.passed),
         cut: load(&counters.cut),
@@ -192,20 +197,20 @@ pub(super) async fn under(
         lost: load(&counters.lost),
         delayed: load(&counters.delayed),
     };
-    let retried = letters.retried;
-    Ok(Summary { verdict, recoveries, frames, retried, took: begun.elapsed(), findings })
+    let retried = retried_dead_letters.retried;
+    Ok(Summary { report, recoveries, frames, retried, took: begun.elapsed(), findings })
 }
 
 /// Checks a history that an earlier run recorded.
 ///
 /// # Errors
 /// Fails if the file cannot be read.
-pub fn judge_again(path: &Path) -> Result<Summary, Error> {
+pub fn check_history_file(path: &Path) -> Result<Summary, Error> {
     let entries = history::read(path)?;
-    let verdict = verdict::judge(&entries);
+    let report = report::check_history(&entries);
     let took = Duration::from_nanos(entries.last().map_or(0, |entry| entry.at_ns));
-    let findings = verdict.failures().collect();
-    Ok(Summary { verdict, took, findings, ..Summary::default() })
+    let findings = report.failures().collect();
+    Ok(Summary { report, took, findings, ..Summary::default() })
 }
 
 async fn make_rounds(
@@ -255,24 +260,24 @@ impl Clients {
 
 /// Adds findings for unexpected call failures, and for a run that tested too little: few successful calls, or a missing
 /// kind of fault or side effect.
-fn judge_coverage(options: &Options, verdict: &Verdict, findings: &mut Vec<String>) {
-    if verdict.answered * 100 < verdict.calls * ANSWERED_PERCENT_MIN || verdict.answered == 0 {
+fn check_coverage(options: &Options, report: &Report, findings: &mut Vec<String>) {
+    if report.answered * 100 < report.calls * ANSWERED_PERCENT_MIN || report.answered == 0 {
         findings.push(format!(
             "only {} of {} calls succeeded, so the run is inconclusive",
-            verdict.answered, verdict.calls
+            report.answered, report.calls
         ));
     }
     // Parts of a cluster may be unreachable for a long time, but a single node restarts immediately.
-    if options.nodes == 1 && verdict.unknown > 0 {
-        findings.push(format!("{} calls had no reply after {GIVE_UP:?}", verdict.unknown));
+    if options.nodes == 1 && report.unknown > 0 {
+        findings.push(format!("{} calls had no reply after {CALL_TIMEOUT:?}", report.unknown));
     }
-    for (reason, count) in &verdict.refused {
+    for (reason, count) in &report.refused {
         // A turn fails permanently after its host has died three times. No other permanent error is acceptable.
         if !reason.starts_with("TURN_CRASHED_HOST") {
             findings.push(format!("{count} calls failed permanently: {reason}"));
         }
     }
-    let talk = &verdict.talk;
+    let talk = &report.side_effects;
     for (what, count) in [
         ("effect", talk.effects),
         ("chain", talk.chains),
@@ -287,7 +292,7 @@ fn judge_coverage(options: &Options, verdict: &Verdict, findings: &mut Vec<Strin
     let missed: Vec<&str> = plan::possible(options.nodes, &options.kinds)
         .into_iter()
         .map(plan::Kind::name)
-        .filter(|kind| !verdict.faults.contains_key(*kind))
+        .filter(|kind| !report.faults.contains_key(*kind))
         .collect();
     if !missed.is_empty() {
         findings.push(format!(

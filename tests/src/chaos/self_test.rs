@@ -129,10 +129,11 @@ fn test_clock(folder: &Path) -> Result<(), Error> {
     let year = || {
         let mut command = Command::new("date");
         command.arg("+%Y");
-        clock.give_to(&mut command);
+        clock.apply_to(&mut command);
         let output = command.output().map_err(Error::io("running date"))?;
         let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        text.parse::<i32>().map_err(|_| Error::failed(format!("unexpected output from date: {text:?}")))
+        text.parse::<i32>()
+            .map_err(|_| Error::failed(format!("unexpected output from date: {text:?}")))
     };
     let now = year()?;
     clock.set(2 * 366 * 24 * 3_600)?;

@@ -10,10 +10,10 @@ use callboard_types::{CallError, Millis, Retry};
 use futures::future::try_join_all;
 
 use super::{
-    Error, GIVE_UP,
+    CALL_TIMEOUT, Error,
     actors::{self, REGISTER},
     cluster,
-    history::Act,
+    history::CallKind,
 };
 use crate::net::Port;
 
@@ -21,13 +21,13 @@ use crate::net::Port;
 pub const ACTORS: u8 = 24;
 
 /// The delay before a write is retried.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Builds a write to a register that no client uses.
 #[must_use]
 pub fn request(register: u64, deadline: Duration) -> InvokeRequest {
     let now = Millis::now().0;
-    let (action, payload) = actors::request(0, &Act::Write { value: now.unsigned_abs() });
+    let (action, payload) = actors::request(0, &CallKind::Write { value: now.unsigned_abs() });
     InvokeRequest {
         actor: Some(actors::id(REGISTER, &format!("write-{register}"))),
         action: action.into(),
@@ -44,15 +44,15 @@ pub fn request(register: u64, deadline: Duration) -> InvokeRequest {
 ///
 /// # Errors
 /// Fails if a write fails permanently or times out.
-pub async fn everywhere(nodes: u8) -> Result<Vec<CallError>, Error> {
+pub async fn write_through_all_nodes(nodes: u8) -> Result<Vec<CallError>, Error> {
     let writes = (0..ACTORS).map(|actor| write(actor % nodes + 1, actor.into()));
     Ok(try_join_all(writes).await?.into_iter().flatten().collect())
 }
 
 async fn write(node: Port, register: u64) -> Result<Option<CallError>, Error> {
-    let give_up = super::now() + GIVE_UP;
-    let mut client = GatewayServiceClient::new(cluster::connect(node, GIVE_UP).await?);
-    let request = request(register, GIVE_UP);
+    let give_up = super::now() + CALL_TIMEOUT;
+    let mut client = GatewayServiceClient::new(cluster::connect(node, CALL_TIMEOUT).await?);
+    let request = request(register, CALL_TIMEOUT);
     let mut first = None;
     while let Err(status) = client.invoke(request.clone()).await {
         let error = status::from_status(&status);
@@ -60,7 +60,7 @@ async fn write(node: Port, register: u64) -> Result<Option<CallError>, Error> {
             return Err(Error::failed(format!("a write through node {node} failed: {error}")));
         }
         first.get_or_insert(error);
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     Ok(first)
 }

@@ -24,18 +24,18 @@ pub struct Count {
     /// The epoch under which the turn ran.
     pub epoch: u64,
     /// The id of the incarnation that ran the turn.
-    pub life: u64,
+    pub incarnation: u64,
     /// The incarnation's count, including this call.
     pub count: u64,
 }
 
 /// Whether a counter's incarnation survives deactivation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lives {
+pub enum Persistence {
     /// The state is volatile, so each activation is a new incarnation.
-    End,
+    Volatile,
     /// The next activation continues the incarnation from the last saved count.
-    GoOn,
+    Snapshot,
 }
 
 /// A violated guarantee. Calls are identified by their numbers.
@@ -61,14 +61,14 @@ pub enum Violation {
         later: u64,
     },
     /// Two incarnations of one actor served calls alternately.
-    LivesOverlap {
+    IncarnationsOverlap {
         /// A call that the first incarnation served.
         one: u64,
         /// A call that the second incarnation served.
         other: u64,
     },
     /// A volatile incarnation served calls under two epochs.
-    LifeCrossedEpochs {
+    IncarnationCrossedEpochs {
         /// A call under the first epoch.
         one: u64,
         /// A call under the second epoch.
@@ -94,10 +94,10 @@ impl fmt::Display for Violation {
                     "call {later} was counted after a call that was sent after it had completed"
                 )
             }
-            Self::LivesOverlap { one, other } => {
+            Self::IncarnationsOverlap { one, other } => {
                 write!(f, "the incarnations that served calls {one} and {other} overlap")
             }
-            Self::LifeCrossedEpochs { one, other } => {
+            Self::IncarnationCrossedEpochs { one, other } => {
                 write!(f, "one incarnation served calls {one} and {other} under two epochs")
             }
         }
@@ -107,18 +107,18 @@ impl fmt::Display for Violation {
 /// Returns all violations for one actor. Runs in O(n log n) for n calls, plus quadratic time in the number of
 /// incarnations.
 #[must_use]
-pub fn check(counts: &[Count], lives: Lives) -> Vec<Violation> {
+pub fn check(counts: &[Count], persistence: Persistence) -> Vec<Violation> {
     let mut violations = Vec::new();
     check_epochs(counts, &mut violations);
     let mut groups: BTreeMap<(u64, u64), Vec<Count>> = BTreeMap::new();
     for count in counts {
-        groups.entry((count.epoch, count.life)).or_default().push(*count);
+        groups.entry((count.epoch, count.incarnation)).or_default().push(*count);
     }
     for group in groups.values_mut() {
         check_counts(group, &mut violations);
     }
-    if lives == Lives::End {
-        check_lives(&groups, &mut violations);
+    if persistence == Persistence::Volatile {
+        check_incarnations(&groups, &mut violations);
     }
     violations
 }
@@ -163,7 +163,7 @@ fn check_counts(group: &mut [Count], violations: &mut Vec<Violation>) {
 
 /// The interval during which an incarnation is known to have existed.
 struct Span {
-    life: u64,
+    incarnation: u64,
     /// The time and call number of the first reply. The incarnation had begun by then.
     first_answer: (u64, u64),
     /// The send time and number of the last call. The incarnation still existed then.
@@ -171,14 +171,14 @@ struct Span {
 }
 
 /// Checks that no two incarnations overlap, and that none spans two epochs.
-fn check_lives(groups: &BTreeMap<(u64, u64), Vec<Count>>, violations: &mut Vec<Violation>) {
+fn check_incarnations(groups: &BTreeMap<(u64, u64), Vec<Count>>, violations: &mut Vec<Violation>) {
     let spans: Vec<Span> = groups
         .iter()
-        .map(|((_, life), counts)| {
+        .map(|((_, incarnation), counts)| {
             let answers = counts.iter().map(|count| (count.returned_ns, count.number));
             let calls = counts.iter().map(|count| (count.invoked_ns, count.number));
             Span {
-                life: *life,
+                incarnation: *incarnation,
                 first_answer: answers.min().unwrap_or_default(),
                 last_call: calls.max().unwrap_or_default(),
             }
@@ -187,15 +187,15 @@ fn check_lives(groups: &BTreeMap<(u64, u64), Vec<Count>>, violations: &mut Vec<V
     for (index, one) in spans.iter().enumerate() {
         for other in &spans[index + 1..] {
             let (a, b) = (one.first_answer.1, other.first_answer.1);
-            if one.life == other.life {
-                violations.push(Violation::LifeCrossedEpochs { one: a, other: b });
+            if one.incarnation == other.incarnation {
+                violations.push(Violation::IncarnationCrossedEpochs { one: a, other: b });
                 continue;
             }
             // The incarnations overlap if each served a call that was sent after the other's first reply.
             let both =
                 one.last_call.0 > other.first_answer.0 && other.last_call.0 > one.first_answer.0;
             if both {
-                violations.push(Violation::LivesOverlap { one: a, other: b });
+                violations.push(Violation::IncarnationsOverlap { one: a, other: b });
             }
         }
     }

@@ -33,20 +33,20 @@ pub struct Marks {
 
 /// Whether a cause is known to have happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Known {
+pub enum CauseStatus {
     /// The cause happened, so all its marks must exist.
     Happened,
     /// The cause did not happen and never will.
     Never,
     /// The cause happened if its first mark exists. In that case, all its other marks must exist too.
-    AsTheFirst,
+    IfFirstMarkExists,
     /// Nothing is known, so each mark is optional.
-    Nothing,
+    Unknown,
 }
 
 /// A mark that a cause is expected to leave.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct ExpectedMark {
     /// The actor that should have the mark.
     pub actor: String,
     /// The expected amount.
@@ -63,14 +63,14 @@ pub struct Place {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cause {
     /// Whether the cause is known to have happened.
-    pub known: Known,
+    pub known: CauseStatus,
     /// The expected marks. The first belongs to the turn that triggered the others.
-    pub places: Vec<Place>,
+    pub places: Vec<ExpectedMark>,
 }
 
 /// The input of the check: the expected and the actual marks.
 #[derive(Debug, Clone, Default)]
-pub struct Story {
+pub struct Observations {
     /// Causes by their numbers.
     pub causes: BTreeMap<u64, Cause>,
     /// The final marks of each actor.
@@ -101,7 +101,7 @@ pub enum Violation {
         times: usize,
     },
     /// A mark exists that was not expected.
-    Unasked {
+    Unexpected {
         /// The cause that the mark refers to.
         cause: u64,
         /// The actor that has the mark.
@@ -149,13 +149,15 @@ impl fmt::Display for Violation {
             Self::Doubled { cause, actor, number, times } => {
                 write!(f, "the effect of {cause}{} ran {times} times at {actor}", which(number))
             }
-            Self::Unasked { cause, actor, number } => {
+            Self::Unexpected { cause, actor, number } => {
                 write!(f, "{actor} ran {cause}{}, which was not expected", which(number))
             }
             Self::Early { cause, actor, by_ms } => {
                 write!(f, "the effect of {cause} ran {by_ms} ms too early at {actor}")
             }
-            Self::Amount { cause, actor } => write!(f, "{actor} added the wrong amount for {cause}"),
+            Self::Amount { cause, actor } => {
+                write!(f, "{actor} added the wrong amount for {cause}")
+            }
             Self::Total { actor, total, sum } => {
                 write!(f, "the total of {actor} is {total}, but its marks add up to {sum}")
             }
@@ -165,10 +167,10 @@ impl fmt::Display for Violation {
 
 /// Compares the actual marks with the expected marks, and returns all violations.
 #[must_use]
-pub fn check(story: &Story) -> Vec<Violation> {
+pub fn check(observations: &Observations) -> Vec<Violation> {
     let mut found = Vec::new();
     let mut seen: HashMap<(u64, String, u64), Vec<&Mark>> = HashMap::new();
-    for (actor, marks) in &story.actors {
+    for (actor, marks) in &observations.actors {
         let sum = marks.marks.iter().map(|mark| u64::from(mark.amount)).sum();
         if sum != marks.total {
             found.push(Violation::Total { actor: actor.clone(), total: marks.total, sum });
@@ -177,13 +179,17 @@ pub fn check(story: &Story) -> Vec<Violation> {
             seen.entry((mark.cause, actor.clone(), mark.number)).or_default().push(mark);
         }
     }
-    for (number, cause) in &story.causes {
+    for (number, cause) in &observations.causes {
         check_cause(*number, cause, &mut seen, &mut found);
     }
-    let mut unasked: Vec<_> = seen.into_keys().collect();
-    unasked.sort_unstable();
-    let unasked = unasked.into_iter();
-    found.extend(unasked.map(|(cause, actor, number)| Violation::Unasked { cause, actor, number }));
+    let mut unexpected: Vec<_> = seen.into_keys().collect();
+    unexpected.sort_unstable();
+    let unexpected = unexpected.into_iter();
+    found.extend(unexpected.map(|(cause, actor, number)| Violation::Unexpected {
+        cause,
+        actor,
+        number,
+    }));
     found
 }
 
@@ -196,15 +202,15 @@ fn check_cause(
     found: &mut Vec<Violation>,
 ) {
     let happened = match cause.known {
-        Known::Happened => true,
-        Known::Never => return,
-        Known::AsTheFirst => cause
+        CauseStatus::Happened => true,
+        CauseStatus::Never => return,
+        CauseStatus::IfFirstMarkExists => cause
             .places
             .first()
             .is_some_and(|first| seen.contains_key(&(number, first.actor.clone(), first.number))),
-        Known::Nothing => false,
+        CauseStatus::Unknown => false,
     };
-    if cause.known == Known::AsTheFirst && !happened {
+    if cause.known == CauseStatus::IfFirstMarkExists && !happened {
         return;
     }
     for place in &cause.places {

@@ -101,9 +101,9 @@ struct Search<'a> {
     answered_left: usize,
     seen: HashSet<(Box<[u64]>, u64)>,
     /// Values that an operation observed, or may have observed.
-    met: HashSet<u64>,
+    observed: HashSet<u64>,
     /// Values that a failed swap expected, and therefore did not observe.
-    missed: HashSet<u64>,
+    not_observed: HashSet<u64>,
 }
 
 /// One level of the backtracking stack.
@@ -117,15 +117,17 @@ struct Step {
 impl<'a> Search<'a> {
     fn new(operations: &'a [Operation]) -> Self {
         let mut times: Vec<(u64, bool, usize)> = Vec::with_capacity(operations.len() * 2);
-        let (mut met, mut missed) = (HashSet::new(), HashSet::new());
+        let (mut observed, mut not_observed) = (HashSet::new(), HashSet::new());
         for (index, operation) in operations.iter().enumerate() {
             times.push((operation.invoked_ns, true, index));
             times.push((operation.returned_ns.unwrap_or(u64::MAX), false, index));
             match operation.act {
-                Act::Read { seen: Some(seen) } => drop(met.insert(seen)),
-                Act::Swap { expected, swapped: Some(false), .. } => drop(missed.insert(expected)),
+                Act::Read { seen: Some(seen) } => drop(observed.insert(seen)),
+                Act::Swap { expected, swapped: Some(false), .. } => {
+                    drop(not_observed.insert(expected))
+                }
                 // A swap without a reply may have observed its expected value.
-                Act::Swap { expected, .. } => drop(met.insert(expected)),
+                Act::Swap { expected, .. } => drop(observed.insert(expected)),
                 _ => {}
             }
         }
@@ -151,8 +153,8 @@ impl<'a> Search<'a> {
             value: 0,
             answered_left: operations.iter().filter(|one| one.returned_ns.is_some()).count(),
             seen: HashSet::new(),
-            met,
-            missed,
+            observed,
+            not_observed,
         }
     }
 
@@ -212,7 +214,9 @@ impl<'a> Search<'a> {
     fn can_matter(&self, index: usize) -> bool {
         let after = self.operations[index].act.apply(self.value);
         let changes = after.filter(|after| *after != self.value);
-        changes.is_some_and(|after| self.met.contains(&after) || self.missed.contains(&self.value))
+        changes.is_some_and(|after| {
+            self.observed.contains(&after) || self.not_observed.contains(&self.value)
+        })
     }
 
     /// Returns the remaining operation with the earliest reply.

@@ -62,7 +62,11 @@ fn acknowledged(history: &History, random: &mut StdRng) -> (u64, String, usize) 
         if !add.answers.is_empty() {
             let entries = &history.ledgers[&add.ledger].entries;
             let place = entries.iter().position(|entry| entry.add == number);
-            return (number, add.ledger.clone(), place.expect("a valid history contains every add"));
+            return (
+                number,
+                add.ledger.clone(),
+                place.expect("a valid history contains every add"),
+            );
         }
     }
 }
@@ -147,7 +151,7 @@ fn a_doubled_add_is_found() {
 }
 
 #[test]
-fn an_add_nobody_sent_is_found() {
+fn an_add_that_was_never_sent_is_found() {
     always_found(
         |history, random| {
             let (_, name, _) = acknowledged(history, random);

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::{
     check::{Check, Failure, json},
-    stage::START,
+    stage::START_TIMEOUT,
 };
 
 /// Converts pairs into a metadata map.
@@ -56,8 +56,8 @@ impl IncomingStream {
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn left(&self) -> Check {
+    pub async fn wait_for_cancel(&self) -> Check {
         let late = |_| Failure("the reader did not cancel its stream".to_owned());
-        timeout(START, self.send.closed()).await.map_err(late)
+        timeout(START_TIMEOUT, self.send.closed()).await.map_err(late)
     }
 }

@@ -11,7 +11,7 @@ use super::{
     check::{Check, Failure, ensure, same},
     session::{Session, is_cancelled, reply, run, turn},
     stage::Stage,
-    typed::{play_typed, typed},
+    typed::{run_typed_turn, typed},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["alive":
@@ -22,7 +22,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["alive":
 ];
 
 /// Waits for the next TurnsAlive frame or result. Returns its turn ids, and true if it is a result.
-async fn sign(session: &mut Session) -> Result<(Vec<u64>, bool), Failure> {
+async fn next_heartbeat_or_result(session: &mut Session) -> Result<(Vec<u64>, bool), Failure> {
     let what = "a result or a heartbeat";
     session
         .take(what, |frame| match frame {
@@ -38,18 +38,18 @@ async fn heartbeat(stage: Stage) -> Check {
     let session = &mut host.session;
     let start = Instant::now();
     session.run(typed("k", None, [turn(1, "beat", &json!({"ms": 5_500}))])).await;
-    let mut signs = 0;
+    let mut heartbeats = 0;
     loop {
-        let (turns, ended) = sign(session).await?;
+        let (turns, ended) = next_heartbeat_or_result(session).await?;
         same("the turn", turns, vec![1])?;
         if ended {
             break;
         }
-        signs += 1;
+        heartbeats += 1;
     }
     let most = 1 + start.elapsed().as_secs();
-    let text = format!("{signs} heartbeats in {:?}; expected 2 to {most}", start.elapsed());
-    ensure((2..=most).contains(&signs), text)
+    let text = format!("{heartbeats} heartbeats in {:?}; expected 2 to {most}", start.elapsed());
+    ensure((2..=most).contains(&heartbeats), text)
 }
 
 async fn waiting(stage: Stage) -> Check {
@@ -60,7 +60,7 @@ async fn waiting(stage: Stage) -> Check {
     let mut host = stage.host().await?;
     let (hello, _) = host.session.handshake().await?;
     let session = &mut host.session;
-    session.works(5000).await?;
+    session.check_works(5000).await?;
     let count = TURNS.min(hello.credits.into());
     let mut since = BTreeMap::new();
     for id in 1..=count {
@@ -70,12 +70,15 @@ async fn waiting(stage: Stage) -> Check {
         since.insert(id, Instant::now());
     }
     while !since.is_empty() {
-        let (turns, ended) = sign(session).await?;
+        let (turns, ended) = next_heartbeat_or_result(session).await?;
         for id in turns {
             // Like a node, ignore a heartbeat for a turn that has completed.
             let Some(start) = since.get_mut(&id) else { continue };
             let silent = start.elapsed();
-            ensure(silent < TIMEOUT, format!("turn {id} of {count} sent no heartbeat for {silent:?}"))?;
+            ensure(
+                silent < TIMEOUT,
+                format!("turn {id} of {count} sent no heartbeat for {silent:?}"),
+            )?;
             *start = Instant::now();
             if ended {
                 since.remove(&id);
@@ -92,7 +95,7 @@ async fn too_long(stage: Stage) -> Check {
     wait.timeout_ms = 1_000;
     wait.attempt = 4711;
     session.run(run("too-long", None, [wait])).await;
-    stage.log().says_all(&["Conformance", "too-long", "wait", "4711"]).await?;
+    stage.log().wait_for_all(&["Conformance", "too-long", "wait", "4711"]).await?;
     session.send([node_frame::Frame::Cancel(CancelTurn { turn_id: 1 })]).await;
     let result = session.result(1).await?;
     let over =
@@ -102,7 +105,7 @@ async fn too_long(stage: Stage) -> Check {
 
 async fn deleted(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
-    let result = play_typed(&mut host.session, None, turn(1, "leave", &json!({}))).await?;
+    let result = run_typed_turn(&mut host.session, None, turn(1, "leave", &json!({}))).await?;
     same("the reply", reply(&result)?, json!({"count": 1}))?;
     let expected = Workflow { delete: true, ..Workflow::default() };
     same("the workflow", result.workflow, Some(expected))

@@ -53,7 +53,7 @@ async fn thousand(stage: Stage) -> Check {
     let (hello, _) = host.session.handshake().await?;
     let session = &mut host.session;
     // Warm up, because the first turn of a process is slow in every runtime.
-    session.works(5000).await?;
+    session.check_works(5000).await?;
     let before = session.messages;
     let wave = (u64::from(hello.credits) / TURNS_OF_ACTOR).clamp(1, ACTORS) as usize;
     let all = runs();

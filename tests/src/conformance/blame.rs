@@ -8,7 +8,7 @@ use super::{
     check::{Check, same},
     session::{actor, error, reply, run, turn},
     stage::Stage,
-    typed::{play_typed, stored, typed, without_nulls},
+    typed::{run_typed_turn, stored, typed, without_nulls},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["blame":
@@ -24,11 +24,11 @@ fn facts(error: &CallError) -> (bool, bool, Retry) {
 async fn crashed(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    let result = session.play("k", None, turn(1, "crash", &json!({}))).await?;
+    let result = session.run_turn("k", None, turn(1, "crash", &json!({}))).await?;
     let expected = (true, true, Retry::Never);
     same("from_actor, crashed and retry of a crash", facts(error(&result)?), expected)?;
     let fail = turn(2, "fail", &json!({"reason": "NO", "message": "no"}));
-    let result = session.play("k", None, fail).await?;
+    let result = session.run_turn("k", None, fail).await?;
     let expected = (true, false, Retry::Never);
     same("from_actor, crashed and retry of a declared error", facts(error(&result)?), expected)
 }
@@ -76,8 +76,8 @@ async fn not_run(stage: Stage) -> Check {
         let failure = error(&result)?;
         same("code and reason", (failure.code, failure.reason.as_str()), (code, reason))?;
         same("from_actor and crashed", (failure.from_actor, failure.crashed), (false, false))?;
-        stage.log().says_all(&[name, &key, &action, "4711"]).await?;
+        stage.log().wait_for_all(&[name, &key, &action, "4711"]).await?;
     }
-    let result = play_typed(session, None, turn(9, "edit", &json!({"add": 1}))).await?;
+    let result = run_typed_turn(session, None, turn(9, "edit", &json!({"add": 1}))).await?;
     same("the next turn", without_nulls(reply(&result)?), json!({"count": 1}))
 }

@@ -13,7 +13,7 @@ use super::{
     gateway::{Event, IncomingCall, Transport},
     program::{Program, Role},
     server::FakeServer,
-    stage::{START, Stage},
+    stage::{START_TIMEOUT, Stage},
     tools::ControlCall,
 };
 
@@ -64,9 +64,9 @@ impl Client {
     /// # Errors
     /// Fails on timeout.
     pub async fn event(&mut self) -> Result<Event, Failure> {
-        match timeout(START, self.server.events.recv()).await {
+        match timeout(START_TIMEOUT, self.server.events.recv()).await {
             Ok(Some(event)) => Ok(event),
-            _ => Err(Failure(format!("the gateway received nothing within {START:?}"))),
+            _ => Err(Failure(format!("the gateway received nothing within {START_TIMEOUT:?}"))),
         }
     }
 
@@ -125,7 +125,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails if the command cannot be written to the program.
-    pub async fn tell(&mut self, op: &str, fields: Value) -> Result<u64, Failure> {
+    pub async fn send_command(&mut self, op: &str, fields: Value) -> Result<u64, Failure> {
         let id = self.next_id;
         self.next_id += 1;
         let mut command = json!({"op": op, "id": id});
@@ -177,7 +177,7 @@ impl Client {
     /// Fails if a call arrives, or if the program does not exit with code 0.
     pub async fn no_more_calls(&mut self) -> Result<(), Failure> {
         self.program.no_more_commands();
-        let status = self.program.ended(START).await?;
+        let status = self.program.wait_for_exit(START_TIMEOUT).await?;
         ensure(status.success(), format!("the client program exited with {status}"))?;
         match timeout(Duration::from_millis(50), self.call()).await {
             Ok(Ok(call)) => Err(Failure(format!("unexpected extra call: {:?}", call.request))),

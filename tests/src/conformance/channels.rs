@@ -17,7 +17,7 @@ use tonic::Status;
 use super::{
     check::{Failure, json},
     gateway,
-    stage::START,
+    stage::START_TIMEOUT,
 };
 
 /// The publication time of all channel messages in scenarios, in Unix milliseconds.
@@ -35,7 +35,7 @@ pub struct IncomingPublication {
 
 impl IncomingPublication {
     /// Responds with success, reporting `types` subscribed actor types.
-    pub fn said(self, types: u32) {
+    pub fn succeed(self, types: u32) {
         let request_id = self.request.request_id.clone();
         // Ignore the error, because the publisher may have stopped waiting.
         let _ = self.answer.send(Ok(PublishResponse { request_id, types }));
@@ -75,11 +75,11 @@ impl IncomingSubscription {
     /// Sends a JSON message whose id is also its resume token.
     pub async fn message(&self, channel: &str, id: &str, message: &Value) {
         let body = Some(Body::Payload(json(message)));
-        self.item(Item::Message(said(channel, id, body))).await;
+        self.item(Item::Message(channel_message(channel, id, body))).await;
     }
 
     /// Sends a prebuilt message.
-    pub async fn whole(&self, message: ChannelMessage) {
+    pub async fn send_message(&self, message: ChannelMessage) {
         self.item(Item::Message(message)).await;
     }
 
@@ -102,14 +102,14 @@ impl IncomingSubscription {
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn left(&self) -> Result<(), Failure> {
+    pub async fn wait_for_close(&self) -> Result<(), Failure> {
         let late = |_| Failure("the subscriber did not close its stream".to_owned());
-        timeout(START, self.send.closed()).await.map_err(late)
+        timeout(START_TIMEOUT, self.send.closed()).await.map_err(late)
     }
 }
 
 /// Builds a channel message whose id is also its resume token.
-pub fn said(channel: &str, id: &str, body: Option<Body>) -> ChannelMessage {
+pub fn channel_message(channel: &str, id: &str, body: Option<Body>) -> ChannelMessage {
     ChannelMessage {
         channel: channel.to_owned(),
         id: id.to_owned(),

@@ -13,20 +13,20 @@ use uuid::Uuid;
 use super::{
     Scenario,
     calls::{Client, server_error},
-    channels::{IncomingPublication, PUBLISHED_AT_MS, said},
+    channels::{IncomingPublication, PUBLISHED_AT_MS, channel_message},
     check::{Check, Failure, ensure, json as payload, read_json, same},
     gateway::{Event, Transport},
     program::{Mode, Role},
-    stage::{START, Stage},
+    stage::{START_TIMEOUT, Stage},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["channels":
     "a publication carries its facts" => publication,
-    "a publication is sent again under the same id" => again,
+    "a publication is sent again under the same id" => publish_retry,
     "a publication that cannot be said is an error" => refused,
     "a call for later carries its delay or its date, and tells its schedule" => later,
     "a call that nobody waits for has no time" => send,
-    "a subscription hears messages and what it missed, in order" => heard,
+    "a subscription hears messages and what it missed, in order" => received,
     "whole numbers of a message are heard with all their digits" => digits,
     "a subscription goes on after its newest token" => resumed,
     "a subscription goes on at another node" => moved,
@@ -41,7 +41,7 @@ fn is_v7(id: &str) -> Check {
     same("the version of the request id", version.get_version_num(), 7)
 }
 
-fn said_message(publication: &IncomingPublication) -> Result<Value, Failure> {
+fn published_message(publication: &IncomingPublication) -> Result<Value, Failure> {
     match &publication.request.message {
         Some(Message::Payload(payload)) => read_json("the message", Some(payload)),
         other => Err(Failure(format!("the message is not a payload: {other:?}"))),
@@ -52,12 +52,12 @@ async fn publication(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let fields =
         json!({"channel": "rooms/1", "message": {"text": "ä"}, "metadata": {"traceparent": "00"}});
-    let id = client.tell("publish", fields).await?;
+    let id = client.send_command("publish", fields).await?;
     let publication = client.publication().await?;
     let request = &publication.request;
     ensure(["", "default"].contains(&request.system.as_str()), format!("{:?}", request.system))?;
     same("channel", request.channel.as_str(), "rooms/1")?;
-    same("message", said_message(&publication)?, json!({"text": "ä"}))?;
+    same("message", published_message(&publication)?, json!({"text": "ä"}))?;
     same("metadata", request.metadata.get("traceparent").map(String::as_str), Some("00"))?;
     is_v7(&request.request_id)?;
     let age = Millis::now().0 - request.created_at_ms;
@@ -65,19 +65,19 @@ async fn publication(stage: Stage) -> Check {
     let age = request.age_ms;
     ensure(age.is_some_and(|age| age < 60_000), format!("age_ms is {age:?}"))?;
     let expected = json!({"request_id": request.request_id, "types": 3});
-    publication.said(3);
+    publication.succeed(3);
     same("the result", client.ok(id).await?, expected)?;
     client.no_more_calls().await
 }
 
-async fn again(stage: Stage) -> Check {
+async fn publish_retry(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for key in [json!({}), json!({"idempotency_key": "mine"})] {
         let mut fields = json!({"channel": "c", "message": 1});
         if let (Value::Object(fields), Value::Object(key)) = (&mut fields, &key) {
             fields.extend(key.clone());
         }
-        let id = client.tell("publish", fields).await?;
+        let id = client.send_command("publish", fields).await?;
         let first = client.publication().await?;
         let identity = |publication: &IncomingPublication| {
             (publication.request.request_id.clone(), publication.request.created_at_ms)
@@ -95,7 +95,7 @@ async fn again(stage: Stage) -> Check {
         third.break_connection();
         let fourth = client.publication().await?;
         same("request id and created_at_ms", identity(&fourth), expected)?;
-        fourth.said(0);
+        fourth.succeed(0);
         same("types", client.ok(id).await?["types"].clone(), json!(0))?;
     }
     Ok(())
@@ -103,13 +103,13 @@ async fn again(stage: Stage) -> Check {
 
 async fn refused(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("publish", json!({"channel": "c", "message": null})).await?;
+    let id = client.send_command("publish", json!({"channel": "c", "message": null})).await?;
     let error = server_error("FAN_OUT_TOO_LARGE", 9, Retry::Never);
     client.publication().await?.error(&error);
     let failure = client.failed(id).await?;
     same("reason", failure["reason"].as_str(), Some("FAN_OUT_TOO_LARGE"))?;
     let late = json!({"channel": "c", "message": 1, "timeout_ms": 3_000});
-    let id = client.tell("publish", late).await?;
+    let id = client.send_command("publish", late).await?;
     let unanswered = client.publication().await?;
     let failure = client.failed(id).await?;
     same("reason", failure["reason"].as_str(), Some("DEADLINE_EXCEEDED"))?;
@@ -135,7 +135,7 @@ async fn later(stage: Stage) -> Check {
         for (more, times) in
             [(json!({"delay_ms": 1_500}), (1_500, 0)), (json!({"at_ms": DUE}), (0, DUE))]
         {
-            let id = client.tell("send", call(transport, more)).await?;
+            let id = client.send_command("send", call(transport, more)).await?;
             let call = client.call().await?;
             same("transport", call.transport, transport)?;
             let request = &call.request;
@@ -153,7 +153,8 @@ async fn later(stage: Stage) -> Check {
 async fn send(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
-        let id = client.tell("send", call(transport, json!({"idempotency_key": "x"}))).await?;
+        let id =
+            client.send_command("send", call(transport, json!({"idempotency_key": "x"}))).await?;
         let call = client.call().await?;
         let request = &call.request;
         same("delay and date", (request.delay_ms, request.due_at_ms), (0, 0))?;
@@ -166,29 +167,34 @@ async fn send(stage: Stage) -> Check {
 }
 
 /// Checks that the program's next output line is the given message of subscription `id`.
-async fn hears(client: &mut Client, id: u64, channel: &str, message: &str) -> Check {
+async fn expect_message(client: &mut Client, id: u64, channel: &str, message: &str) -> Check {
     let line = client.outcome(id).await?;
-    let heard = &line["message"];
-    same("channel and id", (&heard["channel"], &heard["id"]), (&json!(channel), &json!(message)))
+    let received = &line["message"];
+    same(
+        "channel and id",
+        (&received["channel"], &received["id"]),
+        (&json!(channel), &json!(message)),
+    )
 }
 
-async fn heard(stage: Stage) -> Check {
+async fn received(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("subscribe", json!({"channels": ["a", "b"]})).await?;
+    let id = client.send_command("subscribe", json!({"channels": ["a", "b"]})).await?;
     let stream = client.subscription().await?;
     same("channels", stream.request.channels.clone(), vec!["a".to_owned(), "b".to_owned()])?;
     same("the token of a new subscription", stream.request.resume_token.as_str(), "")?;
     stream.subscribed("t0").await;
     let source =
         ActorId { system: "default".to_owned(), r#type: "Room".to_owned(), key: "r".to_owned() };
-    let mut message = said("a", "m1", Some(Body::Payload(payload(&json!({"text": "ä"})))));
+    let mut message =
+        channel_message("a", "m1", Some(Body::Payload(payload(&json!({"text": "ä"})))));
     message.source = Some(source);
     message.metadata.insert("who".to_owned(), "me".to_owned());
-    stream.whole(message).await;
+    stream.send_message(message).await;
     stream.message("b", "m2", &json!(2)).await;
     stream.missed(17).await;
     stream.missed(0).await;
-    stream.whole(as_json("a", "m3")).await;
+    stream.send_message(as_json("a", "m3")).await;
     let expected = json!({"id": id, "message": {
         "channel": "a", "id": "m1", "message": {"text": "ä"}, "metadata": {"who": "me"},
         "source": {"system": "default", "type": "Room", "key": "r"},
@@ -213,28 +219,28 @@ fn as_json(channel: &str, id: &str) -> ChannelMessage {
     let list = ListValue { values: vec![value(Kind::NumberValue(1.5)), value(Kind::NullValue(0))] };
     let mut fields = Struct::default();
     fields.fields.insert("n".to_owned(), value(Kind::ListValue(list)));
-    said(channel, id, Some(Body::Json(value(Kind::StructValue(fields)))))
+    channel_message(channel, id, Some(Body::Json(value(Kind::StructValue(fields)))))
 }
 
 async fn digits(stage: Stage) -> Check {
     const WHOLE: &str = "9007199254740993";
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("subscribe", json!({"channels": ["a"]})).await?;
+    let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     let stream = client.subscription().await?;
     ensure(stream.request.as_json_text, "the subscription does not request JSON as text")?;
     stream.subscribed("t0").await;
     let text = format!(r#"{{"cents":{WHOLE},"rate":0.5}}"#);
-    stream.whole(said("a", "m1", Some(Body::JsonText(text)))).await;
-    let heard = client.outcome(id).await?["message"]["message"].clone();
-    let cents = &heard["cents"];
+    stream.send_message(channel_message("a", "m1", Some(Body::JsonText(text)))).await;
+    let received = client.outcome(id).await?["message"]["message"].clone();
+    let cents = &received["cents"];
     let exact = *cents == json!(9_007_199_254_740_993_i64) || *cents == json!(WHOLE);
     ensure(exact, format!("expected {WHOLE}, got {cents}"))?;
-    same("a number that a double holds", heard["rate"].clone(), json!(0.5))
+    same("a number that a double holds", received["rate"].clone(), json!(0.5))
 }
 
 async fn resumed(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("subscribe", json!({"channels": ["a"]})).await?;
+    let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     let stream = client.subscription().await?;
     stream.subscribed("t0").await;
     stream.break_connection().await;
@@ -243,8 +249,8 @@ async fn resumed(stage: Stage) -> Check {
     stream.subscribed("t1").await;
     stream.message("a", "m1", &json!(1)).await;
     stream.message("a", "m2", &json!(2)).await;
-    hears(&mut client, id, "a", "m1").await?;
-    hears(&mut client, id, "a", "m2").await?;
+    expect_message(&mut client, id, "a", "m1").await?;
+    expect_message(&mut client, id, "a", "m2").await?;
     stream.break_connection().await;
     let stream = client.subscription().await?;
     same("channels", stream.request.channels.clone(), vec!["a".to_owned()])?;
@@ -257,7 +263,7 @@ async fn resumed(stage: Stage) -> Check {
     stream.missed(1).await;
     stream.message("a", "m4", &json!(4)).await;
     same("the missed messages", client.outcome(id).await?, json!({"id": id, "missed": 1}))?;
-    hears(&mut client, id, "a", "m4").await
+    expect_message(&mut client, id, "a", "m4").await
 }
 
 async fn moved(stage: Stage) -> Check {
@@ -274,7 +280,7 @@ async fn moved(stage: Stage) -> Check {
         let (at, event) = tokio::select! {
             Some(event) = one.events.recv() => (0, event),
             Some(event) = two.events.recv() => (1, event),
-            () = tokio::time::sleep(START) => return Err(Failure("the client did not subscribe".to_owned())),
+            () = tokio::time::sleep(START_TIMEOUT) => return Err(Failure("the client did not subscribe".to_owned())),
         };
         let Event::Subscription(stream) = event else {
             return Err(Failure(format!("expected a subscription, got {event:?}")));
@@ -293,14 +299,14 @@ async fn moved(stage: Stage) -> Check {
 
 async fn ended(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("subscribe", json!({"channels": ["a"]})).await?;
+    let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     for (reason, retry) in [("NO_LEADER", Retry::Safe), ("SHUTTING_DOWN", Retry::SameId)] {
         client.subscription().await?.error(&server_error(reason, 14, retry)).await;
     }
     let stream = client.subscription().await?;
     stream.subscribed("t0").await;
     stream.message("a", "m1", &json!(1)).await;
-    hears(&mut client, id, "a", "m1").await?;
+    expect_message(&mut client, id, "a", "m1").await?;
     stream.error(&server_error("PERMISSION_DENIED", 7, Retry::Never)).await;
     let failure = client.failed(id).await?;
     same("reason", failure["reason"].as_str(), Some("PERMISSION_DENIED"))?;
@@ -309,15 +315,15 @@ async fn ended(stage: Stage) -> Check {
 
 async fn cancelled(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("subscribe", json!({"channels": ["a"]})).await?;
+    let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     let stream = client.subscription().await?;
     stream.subscribed("t0").await;
     stream.message("a", "m1", &json!(1)).await;
-    hears(&mut client, id, "a", "m1").await?;
+    expect_message(&mut client, id, "a", "m1").await?;
     client.program.commands(&[json!({"op": "cancel", "id": id})]).await?;
     let failure = client.failed(id).await?;
     same("reason", failure["reason"].as_str(), Some("CANCELLED"))?;
-    stream.left().await?;
+    stream.wait_for_close().await?;
     // The client must not reopen a cancelled subscription.
     let again = tokio::time::timeout(Duration::from_millis(300), client.subscription()).await;
     ensure(again.is_err(), "the cancelled subscription was opened again")?;

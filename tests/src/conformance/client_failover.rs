@@ -14,7 +14,7 @@ use super::{
     gateway::{Event, IncomingCall, Transport},
     program::{Mode, Program, Role},
     server::FakeServer,
-    stage::{START, Stage},
+    stage::{START_TIMEOUT, Stage},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover":
@@ -28,7 +28,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover":
 ];
 
 /// How long a client may wait for an unresponsive node. This leaves a third of the default timeout for the retry.
-const SILENCE: Duration = Duration::from_secs(20);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(20);
 
 const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];
 
@@ -60,16 +60,16 @@ impl Failover {
 
     /// Waits for the next call at the given node.
     async fn call_at(&mut self, node: usize) -> Result<IncomingCall, Failure> {
-        self.call_within(node, START).await
+        self.call_within(node, START_TIMEOUT).await
     }
 
     async fn call_within(
         &mut self,
         node: usize,
-        patience: Duration,
+        wait_max: Duration,
     ) -> Result<IncomingCall, Failure> {
         loop {
-            match timeout(patience, self.servers[node].events.recv()).await {
+            match timeout(wait_max, self.servers[node].events.recv()).await {
                 Ok(Some(Event::Call(call))) => return Ok(*call),
                 Ok(Some(Event::Cancelled(_))) => {}
                 _ => return Err(Failure(format!("node {node} received no call in time"))),
@@ -92,7 +92,9 @@ impl Failover {
                 }
             }
         };
-        timeout(START, either).await.map_err(|_| Failure("neither node received a call".to_owned()))
+        timeout(START_TIMEOUT, either)
+            .await
+            .map_err(|_| Failure("neither node received a call".to_owned()))
     }
 
     async fn ok(&mut self, id: u64) -> Result<Value, Failure> {
@@ -104,7 +106,7 @@ impl Failover {
 
     async fn end(mut self) -> Check {
         self.program.no_more_commands();
-        let status = self.program.ended(START).await?;
+        let status = self.program.wait_for_exit(START_TIMEOUT).await?;
         ensure(status.success(), format!("the client program exited with {status}"))
     }
 }
@@ -232,7 +234,7 @@ async fn silent(stage: Stage) -> Check {
     client.servers[node].freeze();
     let mut after = BTreeSet::new();
     for _ in BOTH {
-        let call = client.call_within(1 - node, SILENCE).await?;
+        let call = client.call_within(1 - node, FAILOVER_TIMEOUT).await?;
         after.insert(identity(&call));
         call.reply(&json!("elsewhere")).await;
         let result = client.program.result().await?;

@@ -16,7 +16,7 @@ use super::{
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client limits":
     "an argument that is too large is refused at once, by its size" => too_large,
-    "the node's last word is what the caller hears, though the time is over" alone => last_word,
+    "the node's last word is what the caller hears, though the time is over" alone => error_after_deadline,
     "whole numbers pass with all their digits, there and back" => digits,
 ];
 
@@ -38,7 +38,7 @@ async fn too_large(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn last_word(stage: Stage) -> Check {
+async fn error_after_deadline(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
         // Warm up, because the first call of a program is slow in every runtime.
@@ -47,15 +47,18 @@ async fn last_word(stage: Stage) -> Check {
         client.ok(id).await?;
         // Take the maximum of several calls. A stall lowers the timeout of one call, but a safety margin would lower
         // all of them.
-        let mut said = 0;
+        let mut highest_timeout_ms = 0;
         for _ in 0..5 {
             let id = client.invoke(transport, json!({"timeout_ms": 10_000})).await?;
             let call = client.call().await?;
-            said = said.max(call.request.timeout_ms);
+            highest_timeout_ms = highest_timeout_ms.max(call.request.timeout_ms);
             call.reply(&json!(1)).await;
             client.ok(id).await?;
         }
-        ensure((9_900..=10_000).contains(&said), format!("timeout_ms is {said}, not 10000"))?;
+        ensure(
+            (9_900..=10_000).contains(&highest_timeout_ms),
+            format!("timeout_ms is {highest_timeout_ms}, not 10000"),
+        )?;
         let id = client.invoke(transport, json!({"timeout_ms": 1_000})).await?;
         let call = client.call().await?;
         let left = u64::from(call.request.timeout_ms);

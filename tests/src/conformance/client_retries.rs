@@ -12,11 +12,11 @@ use super::{
     calls::{Client, server_error},
     check::{Check, ensure, same},
     gateway::{IncomingCall, Transport},
-    stage::{START, Stage},
+    stage::{START_TIMEOUT, Stage},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client retries":
-    "RETRY_SAFE and RETRY_SAME_ID are sent again under the same id" => again,
+    "RETRY_SAFE and RETRY_SAME_ID are sent again under the same id" => retried,
     "RETRY_NEVER is not sent again" => never,
     "retry_after_ms is waited for, and the next attempt tells its age" alone => retry_after,
     "retries back off" alone => backs_off,
@@ -35,7 +35,7 @@ fn identity(call: &IncomingCall) -> (String, i64) {
     (call.request.request_id.clone(), call.request.created_at_ms)
 }
 
-async fn again(stage: Stage) -> Check {
+async fn retried(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let reasons = [
         ("MAILBOX_FULL", 8, Retry::Safe),
@@ -158,13 +158,16 @@ async fn deadline(stage: Stage) -> Check {
         same("the command", failure["id"].as_u64(), Some(id))?;
         let reason = failure["error"]["reason"].as_str().unwrap_or_default();
         let honest = ["NO_HOST", "DEADLINE_EXCEEDED"].contains(&reason);
-        ensure(honest, format!("unexpected result of a call whose attempts all failed: {failure}"))?;
+        ensure(
+            honest,
+            format!("unexpected result of a call whose attempts all failed: {failure}"),
+        )?;
         let waited = start.elapsed();
         ensure(waited < Duration::from_secs(5), format!("ended after {waited:?}"))?;
     }
     // The last attempt may arrive after the result was printed, so do not check for extra calls.
     client.program.no_more_commands();
-    let status = client.program.ended(START).await?;
+    let status = client.program.wait_for_exit(START_TIMEOUT).await?;
     ensure(status.success(), format!("the client program exited with {status}"))
 }
 

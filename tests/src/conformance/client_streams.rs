@@ -17,8 +17,8 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client streaming":
-    "messages are handed out as they come, with their metadata" => as_they_come,
-    "a reader that leaves early cancels its call" => leaves,
+    "messages are handed out as they come, with their metadata" => incremental_delivery,
+    "a reader that leaves early cancels its call" => early_cancel,
     "a stream is tried again before its first message, and never after it" => retries,
     "callers read reply metadata, of errors too" => metadata,
 ];
@@ -37,22 +37,22 @@ async fn attempt(client: &mut Client) -> Result<IncomingStream, Failure> {
 }
 
 /// Checks that the next output line of command `id` consists of the given field and value.
-async fn prints(client: &mut Client, id: u64, member: &str, value: Value) -> Check {
-    same("the next line", client.outcome(id).await?, json!({"id": id, member: value}))
+async fn expect_line(client: &mut Client, id: u64, field: &str, value: Value) -> Check {
+    same("the next line", client.outcome(id).await?, json!({"id": id, field: value}))
 }
 
-async fn as_they_come(stage: Stage) -> Check {
+async fn incremental_delivery(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let (id, stream) = open(&mut client, json!({"metadata": {"a": "b"}})).await?;
     same("the action", stream.request.action.as_str(), "add")?;
     same("the metadata", &stream.request.metadata, &entries(&[("a", "b")]))?;
     stream.message(&json!(1), &[("first", "yes")]).await;
-    prints(&mut client, id, "reply_metadata", json!({"first": "yes"})).await?;
-    prints(&mut client, id, "message", json!(1)).await?;
+    expect_line(&mut client, id, "reply_metadata", json!({"first": "yes"})).await?;
+    expect_line(&mut client, id, "message", json!(1)).await?;
     stream.message(&json!(2), &[]).await;
     stream.end(&[("last", "yes")]).await;
-    prints(&mut client, id, "message", json!(2)).await?;
-    prints(&mut client, id, "reply_metadata", json!({"last": "yes"})).await?;
+    expect_line(&mut client, id, "message", json!(2)).await?;
+    expect_line(&mut client, id, "reply_metadata", json!({"last": "yes"})).await?;
     client.ok(id).await?;
 
     let (id, empty) = open(&mut client, json!({"timeout_ms": 90_000})).await?;
@@ -63,22 +63,22 @@ async fn as_they_come(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn leaves(stage: Stage) -> Check {
+async fn early_cancel(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let (id, stream) = open(&mut client, json!({"take": 1})).await?;
     stream.message(&json!(1), &[]).await;
-    prints(&mut client, id, "message", json!(1)).await?;
+    expect_line(&mut client, id, "message", json!(1)).await?;
     client.ok(id).await?;
-    stream.left().await?;
+    stream.wait_for_cancel().await?;
     for messages in 0..=1 {
         let (id, stream) = open(&mut client, json!({})).await?;
         for n in 0..messages {
             stream.message(&json!(n), &[]).await;
-            prints(&mut client, id, "message", json!(n)).await?;
+            expect_line(&mut client, id, "message", json!(n)).await?;
         }
         client.program.commands(&[json!({"op": "cancel", "id": id})]).await?;
         same("reason", client.failed(id).await?["reason"].as_str(), Some("CANCELLED"))?;
-        stream.left().await?;
+        stream.wait_for_cancel().await?;
     }
     client.no_more_calls().await
 }
@@ -99,7 +99,7 @@ async fn retries(stage: Stage) -> Check {
     }
     stream.fail(busy()).await;
     for n in 1..=40 {
-        prints(&mut client, id, "message", json!(n)).await?;
+        expect_line(&mut client, id, "message", json!(n)).await?;
     }
     same("reason", client.failed(id).await?["reason"].as_str(), Some("MAILBOX_FULL"))?;
 
@@ -107,7 +107,7 @@ async fn retries(stage: Stage) -> Check {
     let (id, stream) = open(&mut client, json!({})).await?;
     stream.message(&json!(1), &[]).await;
     drop(stream);
-    prints(&mut client, id, "message", json!(1)).await?;
+    expect_line(&mut client, id, "message", json!(1)).await?;
     same("reason", client.failed(id).await?["reason"].as_str(), Some("CONNECTION_LOST"))?;
     client.no_more_calls().await
 }
@@ -124,7 +124,7 @@ async fn metadata(stage: Stage) -> Check {
         let id = client.invoke(transport, json!({})).await?;
         let response = InvokeResponse { metadata: attached.clone(), ..Default::default() };
         client.call().await?.respond(Ok(response)).await;
-        prints(&mut client, id, "reply_metadata", json!(attached)).await?;
+        expect_line(&mut client, id, "reply_metadata", json!(attached)).await?;
         client.ok(id).await?;
     }
     // Test only the stream transport, because a gRPC status cannot carry reply metadata.

@@ -38,7 +38,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["tools":
     "an actor is checkpointed, deactivated and deleted" => actors,
     "a history is read page by page" => history,
     "a past state is read and restored" => past,
-    "dead letters are listed, retried and dropped" => letters,
+    "dead letters are listed, retried and dropped" => dead_letters,
 ];
 
 fn counter(key: &str) -> ActorId {
@@ -68,7 +68,7 @@ fn spec_of(more: Value) -> Value {
     with(json!({"type": "Counter", "key": "k", "action": "add"}), more)
 }
 
-fn made(schedule: Schedule) -> CreateScheduleResponse {
+fn create_response(schedule: Schedule) -> CreateScheduleResponse {
     CreateScheduleResponse { schedule: Some(schedule), ..CreateScheduleResponse::default() }
 }
 
@@ -96,7 +96,7 @@ fn schedule(name: &str) -> Schedule {
 }
 
 /// Returns the JSON that the program must print for `schedule(name)`.
-fn told(name: &str) -> Value {
+fn expected_json(name: &str) -> Value {
     json!({
         "name": name, "type": "Counter", "key": "k", "action": "add", "argument": {"amount": 2},
         "paused": false, "generation": 3, "next_ms": 1_800_000_000_000_i64, "fired": 7,
@@ -114,7 +114,7 @@ async fn spec(stage: Stage) -> Check {
         "ends_at_ms": 1_900_000_000_002_i64, "max_firings": 12,
     }));
     let fields = json!({"name": "mornings", "spec": spec, "paused": true});
-    let id = client.tell("create_schedule", fields).await?;
+    let id = client.send_command("create_schedule", fields).await?;
     let (request, call) =
         client.control::<CreateScheduleRequest>("SchedulesService/CreateSchedule").await?;
     is_default(&request.system)?;
@@ -135,8 +135,8 @@ async fn spec(stage: Stage) -> Check {
     same("jitter, catch-up, firings", numbers, [1_500, 60_001, 12])?;
     let bounds = (spec.starts_at_ms, spec.ends_at_ms);
     same("start and end", bounds, (1_800_000_000_001, 1_900_000_000_002))?;
-    call.reply(&made(schedule("mornings")));
-    same("the result", client.ok(id).await?, told("mornings"))?;
+    call.reply(&create_response(schedule("mornings")));
+    same("the result", client.ok(id).await?, expected_json("mornings"))?;
     client.no_more_calls().await
 }
 
@@ -151,7 +151,7 @@ async fn when(stage: Stage) -> Check {
     ];
     for (time, expected) in times {
         let fields = json!({"name": "s", "spec": spec_of(time)});
-        let id = client.tell("create_schedule", fields).await?;
+        let id = client.send_command("create_schedule", fields).await?;
         let (request, call) =
             client.control::<CreateScheduleRequest>("SchedulesService/CreateSchedule").await?;
         let spec = request.spec.unwrap_or_default();
@@ -168,7 +168,7 @@ async fn when(stage: Stage) -> Check {
             generation: 1,
             ..Schedule::default()
         };
-        call.reply(&made(answer));
+        call.reply(&create_response(answer));
         let expected = json!({
             "name": "s", "type": "Counter", "key": "k", "action": "add", "argument": null,
             "paused": false, "generation": 1, "next_ms": null, "fired": 0, "missed": 0,
@@ -182,7 +182,7 @@ async fn when(stage: Stage) -> Check {
 async fn nameless(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let spec = spec_of(json!({"every_ms": 1_000}));
-    let id = client.tell("create_schedule", json!({"spec": spec})).await?;
+    let id = client.send_command("create_schedule", json!({"spec": spec})).await?;
     let method = "SchedulesService/CreateSchedule";
     let (first, call) = client.control::<CreateScheduleRequest>(method).await?;
     ensure(!first.name.is_empty(), "the SDK generated no name")?;
@@ -195,8 +195,8 @@ async fn nameless(stage: Stage) -> Check {
     let (third, call) = client.control::<CreateScheduleRequest>(method).await?;
     same("the name of the third attempt", &third.name, &first.name)?;
     same("the request id of the third attempt", &third.request_id, &first.request_id)?;
-    call.reply(&made(schedule(&first.name)));
-    same("the result", client.ok(id).await?, told(&first.name))
+    call.reply(&create_response(schedule(&first.name)));
+    same("the result", client.ok(id).await?, expected_json(&first.name))
 }
 
 async fn managed(stage: Stage) -> Check {
@@ -204,39 +204,39 @@ async fn managed(stage: Stage) -> Check {
     let schedule = || Some(schedule("s"));
     let spec = spec_of(json!({"cron": "@weekly"}));
     let fields = json!({"name": "s", "spec": spec, "if_generation": 2});
-    let id = client.tell("update_schedule", fields).await?;
+    let id = client.send_command("update_schedule", fields).await?;
     let (request, call) =
         client.control::<UpdateScheduleRequest>("SchedulesService/UpdateSchedule").await?;
     same("name, generation", (request.name.as_str(), request.if_generation), ("s", 2))?;
     let when = request.spec.unwrap_or_default().when;
     same("when", when, Some(When::Cron("@weekly".to_owned())))?;
     call.reply(&UpdateScheduleResponse { schedule: schedule() });
-    same("the updated schedule", client.ok(id).await?, told("s"))?;
+    same("the updated schedule", client.ok(id).await?, expected_json("s"))?;
 
-    let id = client.tell("get_schedule", json!({"name": "s"})).await?;
+    let id = client.send_command("get_schedule", json!({"name": "s"})).await?;
     let (request, call) =
         client.control::<GetScheduleRequest>("SchedulesService/GetSchedule").await?;
     same("name", request.name.as_str(), "s")?;
     call.reply(&GetScheduleResponse { schedule: schedule() });
-    same("the schedule", client.ok(id).await?, told("s"))?;
+    same("the schedule", client.ok(id).await?, expected_json("s"))?;
 
-    let id = client.tell("pause_schedule", json!({"name": "s"})).await?;
+    let id = client.send_command("pause_schedule", json!({"name": "s"})).await?;
     let (request, call) =
         client.control::<PauseScheduleRequest>("SchedulesService/PauseSchedule").await?;
     same("name", request.name.as_str(), "s")?;
     let paused = Schedule { paused: true, ..schedule().unwrap_or_default() };
     call.reply(&PauseScheduleResponse { schedule: Some(paused) });
-    let expected = with(told("s"), json!({"paused": true}));
+    let expected = with(expected_json("s"), json!({"paused": true}));
     same("the paused schedule", client.ok(id).await?, expected)?;
 
-    let id = client.tell("resume_schedule", json!({"name": "s"})).await?;
+    let id = client.send_command("resume_schedule", json!({"name": "s"})).await?;
     let (request, call) =
         client.control::<ResumeScheduleRequest>("SchedulesService/ResumeSchedule").await?;
     same("name", request.name.as_str(), "s")?;
     call.reply(&ResumeScheduleResponse { schedule: schedule() });
-    same("the resumed schedule", client.ok(id).await?, told("s"))?;
+    same("the resumed schedule", client.ok(id).await?, expected_json("s"))?;
 
-    let id = client.tell("delete_schedule", json!({"name": "s"})).await?;
+    let id = client.send_command("delete_schedule", json!({"name": "s"})).await?;
     let (request, call) =
         client.control::<DeleteScheduleRequest>("SchedulesService/DeleteSchedule").await?;
     same("name", request.name.as_str(), "s")?;
@@ -249,7 +249,7 @@ async fn managed(stage: Stage) -> Check {
 async fn trigger(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let method = "SchedulesService/TriggerSchedule";
-    let id = client.tell("trigger_schedule", json!({"name": "s"})).await?;
+    let id = client.send_command("trigger_schedule", json!({"name": "s"})).await?;
     let (first, call) = client.control::<TriggerScheduleRequest>(method).await?;
     ensure(!first.request_id.is_empty(), "the SDK generated no request id")?;
     call.break_connection();
@@ -257,13 +257,13 @@ async fn trigger(stage: Stage) -> Check {
     same("name", second.name.as_str(), "s")?;
     same("the request id of the second attempt", &second.request_id, &first.request_id)?;
     call.reply(&TriggerScheduleResponse { schedule: Some(schedule("s")) });
-    same("the result", client.ok(id).await?, told("s"))
+    same("the result", client.ok(id).await?, expected_json("s"))
 }
 
 async fn listed(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let method = "SchedulesService/ListSchedules";
-    let id = client.tell("list_schedules", json!({"prefix": "s"})).await?;
+    let id = client.send_command("list_schedules", json!({"prefix": "s"})).await?;
     let (request, call) = client.control::<ListSchedulesRequest>(method).await?;
     let asked = (request.name_prefix.as_str(), request.page_token.as_str());
     same("prefix and token", asked, ("s", ""))?;
@@ -274,7 +274,7 @@ async fn listed(stage: Stage) -> Check {
     same("prefix and token", asked, ("s", "more"))?;
     let schedules = vec![schedule("s3")];
     call.reply(&ListSchedulesResponse { schedules, next_page_token: String::new() });
-    let all = json!([told("s1"), told("s2"), told("s3")]);
+    let all = json!([expected_json("s1"), expected_json("s2"), expected_json("s3")]);
     same("the list", client.ok(id).await?, all)?;
     client.no_more_calls().await
 }
@@ -283,7 +283,7 @@ async fn preview(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let spec = spec_of(json!({"cron": "0 0 29 2 *", "time_zone": "Asia/Tokyo"}));
     let fields = json!({"spec": spec, "count": 2, "after_ms": 1_700_000_000_000_i64});
-    let id = client.tell("preview_schedule", fields).await?;
+    let id = client.send_command("preview_schedule", fields).await?;
     let (request, call) =
         client.control::<PreviewScheduleRequest>("SchedulesService/PreviewSchedule").await?;
     let asked = (request.count, request.after_ms);
@@ -297,7 +297,7 @@ async fn preview(stage: Stage) -> Check {
 
 async fn refused(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("get_schedule", json!({"name": "none"})).await?;
+    let id = client.send_command("get_schedule", json!({"name": "none"})).await?;
     let (_, call) = client.control::<GetScheduleRequest>("SchedulesService/GetSchedule").await?;
     call.error(&server_error("UNKNOWN_SCHEDULE", 5, Retry::Never));
     let failure = client.failed(id).await?;
@@ -309,21 +309,21 @@ async fn refused(stage: Stage) -> Check {
 async fn actors(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let actor = json!({"type": "Counter", "key": "k/1"});
-    let id = client.tell("checkpoint_actor", actor.clone()).await?;
+    let id = client.send_command("checkpoint_actor", actor.clone()).await?;
     let (request, call) =
         client.control::<CheckpointActorRequest>("ActorsService/CheckpointActor").await?;
     is_counter(request.actor.as_ref(), "k/1")?;
     call.reply(&CheckpointActorResponse { revision: 8 });
     same("the checkpoint", client.ok(id).await?, json!({"revision": 8}))?;
 
-    let id = client.tell("deactivate_actor", actor.clone()).await?;
+    let id = client.send_command("deactivate_actor", actor.clone()).await?;
     let (request, call) =
         client.control::<DeactivateActorRequest>("ActorsService/DeactivateActor").await?;
     is_counter(request.actor.as_ref(), "k/1")?;
     call.reply(&DeactivateActorResponse {});
     same("the deactivation", client.ok(id).await?, Value::Null)?;
 
-    let id = client.tell("delete_actor", actor).await?;
+    let id = client.send_command("delete_actor", actor).await?;
     let (request, call) = client.control::<DeleteActorRequest>("ActorsService/DeleteActor").await?;
     is_counter(request.actor.as_ref(), "k/1")?;
     call.reply(&DeleteActorResponse { revision: 9 });
@@ -341,7 +341,7 @@ fn revision(revision: u64) -> Revision {
 
 async fn history(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
-    let id = client.tell("history", json!({"type": "Counter", "key": "k"})).await?;
+    let id = client.send_command("history", json!({"type": "Counter", "key": "k"})).await?;
     for (below, revisions) in [(0, vec![5, 4]), (4, vec![2]), (2, vec![])] {
         let (request, call) =
             client.control::<ListRevisionsRequest>("ActorsService/ListRevisions").await?;
@@ -350,11 +350,15 @@ async fn history(stage: Stage) -> Check {
         let revisions = revisions.into_iter().map(revision).collect();
         call.reply(&ListRevisionsResponse { revisions });
     }
-    let told = |revision: u64| {
+    let expected_json = |revision: u64| {
         let at = 1_700_000_000_000 + revision;
         json!({"revision": revision, "committed_at_ms": at, "state_bytes": 12})
     };
-    same("the history", client.ok(id).await?, json!([told(5), told(4), told(2)]))?;
+    same(
+        "the history",
+        client.ok(id).await?,
+        json!([expected_json(5), expected_json(4), expected_json(2)]),
+    )?;
     client.no_more_calls().await
 }
 
@@ -364,7 +368,7 @@ async fn past(stage: Stage) -> Check {
     let points = [(json!({"revision": 3}), None), (json!({"time_ms": TIME}), Some(TIME))];
     for (point, time) in points {
         let actor = with(json!({"type": "Counter", "key": "k"}), point);
-        let id = client.tell("state_at", actor.clone()).await?;
+        let id = client.send_command("state_at", actor.clone()).await?;
         let (request, call) =
             client.control::<GetRevisionRequest>("ActorsService/GetRevision").await?;
         is_counter(request.actor.as_ref(), "k")?;
@@ -383,7 +387,7 @@ async fn past(stage: Stage) -> Check {
         });
         same("the state", client.ok(id).await?, expected)?;
 
-        let id = client.tell("restore_actor", actor).await?;
+        let id = client.send_command("restore_actor", actor).await?;
         let (request, call) =
             client.control::<RestoreActorRequest>("ActorsService/RestoreActor").await?;
         is_counter(request.actor.as_ref(), "k")?;
@@ -398,7 +402,7 @@ async fn past(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-fn letter(id: &str) -> DeadLetter {
+fn dead_letter(id: &str) -> DeadLetter {
     DeadLetter {
         id: id.to_owned(),
         source: Some(counter("from")),
@@ -419,7 +423,7 @@ fn letter(id: &str) -> DeadLetter {
     }
 }
 
-fn told_letter(id: &str) -> Value {
+fn dead_letter_json(id: &str) -> Value {
     json!({
         "letter": id, "source": {"system": "default", "type": "Counter", "key": "from"},
         "target": {"system": "default", "type": "Gone", "key": "to"}, "action": "add",
@@ -429,29 +433,32 @@ fn told_letter(id: &str) -> Value {
     })
 }
 
-async fn letters(stage: Stage) -> Check {
+async fn dead_letters(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     let method = "DeadLettersService/ListDeadLetters";
-    let id = client.tell("list_dead_letters", json!({"source_type": "Counter"})).await?;
+    let id = client.send_command("list_dead_letters", json!({"source_type": "Counter"})).await?;
     for (token, next, ids) in [("", "more", ["a", "b"].as_slice()), ("more", "", &["c"])] {
         let (request, call) = client.control::<ListDeadLettersRequest>(method).await?;
         is_default(&request.system)?;
         let asked = (request.source_type.as_str(), request.page_token.as_str());
         same("type and token", asked, ("Counter", token))?;
-        let letters = ids.iter().map(|id| letter(id)).collect();
-        call.reply(&ListDeadLettersResponse { letters, next_page_token: next.to_owned() });
+        let dead_letters = ids.iter().map(|id| dead_letter(id)).collect();
+        call.reply(&ListDeadLettersResponse {
+            letters: dead_letters,
+            next_page_token: next.to_owned(),
+        });
     }
-    let all = json!([told_letter("a"), told_letter("b"), told_letter("c")]);
+    let all = json!([dead_letter_json("a"), dead_letter_json("b"), dead_letter_json("c")]);
     same("the dead letters", client.ok(id).await?, all)?;
 
-    let id = client.tell("retry_dead_letter", json!({"letter": "a"})).await?;
+    let id = client.send_command("retry_dead_letter", json!({"letter": "a"})).await?;
     let (request, call) =
         client.control::<RetryDeadLetterRequest>("DeadLettersService/RetryDeadLetter").await?;
     same("id", request.id.as_str(), "a")?;
     call.reply(&RetryDeadLetterResponse {});
     same("the result", client.ok(id).await?, Value::Null)?;
 
-    let id = client.tell("drop_dead_letter", json!({"letter": "b"})).await?;
+    let id = client.send_command("drop_dead_letter", json!({"letter": "b"})).await?;
     let (request, call) =
         client.control::<DropDeadLetterRequest>("DeadLettersService/DropDeadLetter").await?;
     same("id", request.id.as_str(), "b")?;

@@ -9,11 +9,11 @@ use callboard_proto::{
 use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
-    lifecycle::{EXIT, let_finish, start_waiting, wait_for_drain},
+    lifecycle::{EXIT_TIMEOUT, let_finish, start_waiting, wait_for_drain},
     program::{Mode, Program, Role},
     server::FakeServer,
     session::{End, Session},
-    stage::{START, Stage},
+    stage::{START_TIMEOUT, Stage},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["cluster":
@@ -54,9 +54,9 @@ impl Cluster {
         let mut sessions = Vec::new();
         let mut hello = None;
         for (id, server) in (1..).zip(&mut servers) {
-            let mut session = server.session(START).await?;
-            let (said, _) = session.handshake_as(id, nodes.clone()).await?;
-            hello.get_or_insert(said);
+            let mut session = server.session(START_TIMEOUT).await?;
+            let (received_hello, _) = session.handshake_as(id, nodes.clone()).await?;
+            hello.get_or_insert(received_hello);
             sessions.push(session);
         }
         let hello = hello.ok_or_else(|| Failure("a cluster needs a node".to_owned()))?;
@@ -66,7 +66,7 @@ impl Cluster {
     /// Checks that every session runs turns.
     async fn works(&mut self, turn_id: u64) -> Check {
         for session in &mut self.sessions {
-            session.works(turn_id).await?;
+            session.check_works(turn_id).await?;
         }
         Ok(())
     }
@@ -74,12 +74,12 @@ impl Cluster {
     /// Waits for the next session to a node, and completes its handshake.
     async fn session_of(&mut self, index: usize) -> Result<(Session, Hello), Failure> {
         let nodes = addresses(&self.servers);
-        let mut session = self.servers[index].session(START).await?;
+        let mut session = self.servers[index].session(START_TIMEOUT).await?;
         let (hello, _) = session.handshake_as(index as u64 + 1, nodes).await?;
         Ok((session, hello))
     }
 
-    async fn tell(&self, index: usize, version: u64, nodes: Vec<NodeAddress>) {
+    async fn send_topology(&self, index: usize, version: u64, nodes: Vec<NodeAddress>) {
         let topology = Topology { nodes, view_version: version };
         self.sessions[index].send([node_frame::Frame::Topology(topology)]).await;
     }
@@ -110,15 +110,15 @@ async fn every_node(stage: Stage) -> Check {
     let mut offered = None;
     let mut sessions = Vec::new();
     for (id, server) in (1..).zip(&mut servers) {
-        let mut session = server.session(START).await?;
+        let mut session = server.session(START_TIMEOUT).await?;
         let (hello, register) = session.handshake_as(id, nodes.clone()).await?;
         let first = offered.get_or_insert((hello.instance_id.clone(), register.types.clone()));
         same("instance_id and types", (hello.instance_id, register.types), first.clone())?;
-        session.works(1).await?;
+        session.check_works(1).await?;
         sessions.push(session);
     }
     for (session, server) in sessions.iter_mut().zip(&servers) {
-        session.works(2).await?;
+        session.check_works(2).await?;
         ensure(!server.has_session(), "a node got a second session")?;
     }
     Ok(())
@@ -131,17 +131,17 @@ async fn every_address(stage: Stage) -> Check {
     let _program = stage.program_at(Role::Host, Mode::Default, &list.join(","))?;
     let mut sessions = Vec::new();
     for (id, server) in (2..).zip(&mut servers[1..]) {
-        let mut session = server.session(START).await?;
+        let mut session = server.session(START_TIMEOUT).await?;
         session.handshake_as(id, Vec::new()).await?;
-        session.works(1).await?;
+        session.check_works(1).await?;
         sessions.push(session);
     }
     servers[0].restart().await?;
-    let mut late = servers[0].session(START).await?;
+    let mut late = servers[0].session(START_TIMEOUT).await?;
     late.handshake_as(1, Vec::new()).await?;
-    late.works(1).await?;
+    late.check_works(1).await?;
     for session in &mut sessions {
-        session.works(2).await?;
+        session.check_works(2).await?;
     }
     Ok(())
 }
@@ -151,7 +151,7 @@ async fn comes_back(stage: Stage) -> Check {
     for round in 1..=2 {
         start_waiting(&mut cluster.sessions[0], "held", 10 * round).await?;
         cluster.servers[1].kill();
-        cluster.sessions[0].works(10 * round + 1).await?;
+        cluster.sessions[0].check_works(10 * round + 1).await?;
         cluster.servers[1].restart().await?;
         let (session, hello) = cluster.session_of(1).await?;
         same("instance_id", &hello.instance_id, &cluster.hello.instance_id)?;
@@ -166,7 +166,7 @@ async fn comes_back(stage: Stage) -> Check {
 async fn joins(stage: Stage) -> Check {
     let mut cluster = Cluster::start(&stage, 2).await?;
     cluster.servers.push(stage.server().await?);
-    cluster.tell(1, 4, addresses(&cluster.servers)).await;
+    cluster.send_topology(1, 4, addresses(&cluster.servers)).await;
     let (session, hello) = cluster.session_of(2).await?;
     same("instance_id", &hello.instance_id, &cluster.hello.instance_id)?;
     cluster.sessions.push(session);
@@ -178,12 +178,12 @@ async fn removed(stage: Stage) -> Check {
     start_waiting(&mut cluster.sessions[1], "k", 1).await?;
     let mut nodes = addresses(&cluster.servers);
     nodes.remove(1);
-    cluster.tell(0, 5, nodes).await;
+    cluster.send_topology(0, 5, nodes).await;
     let mut leaving = cluster.sessions.remove(1);
     wait_for_drain(&mut leaving).await?;
     leaving.send([node_frame::Frame::Drained(Drained {})]).await;
     let_finish(&mut leaving, 1).await?;
-    same("the end of the session", leaving.ended().await?, End::HalfClosed)?;
+    same("the end of the session", leaving.wait_for_end().await?, End::HalfClosed)?;
     leaving.half_close();
     cluster.works(2).await?;
     ensure(!cluster.servers[1].has_session(), "the removed node got another session")
@@ -192,9 +192,9 @@ async fn removed(stage: Stage) -> Check {
 async fn older_topology(stage: Stage) -> Check {
     let mut cluster = Cluster::start(&stage, 2).await?;
     let nodes = addresses(&cluster.servers);
-    cluster.tell(0, 9, nodes.clone()).await;
+    cluster.send_topology(0, 9, nodes.clone()).await;
     cluster.works(1).await?;
-    cluster.tell(1, 8, nodes[..1].to_vec()).await;
+    cluster.send_topology(1, 8, nodes[..1].to_vec()).await;
     // A Pong on the same session proves that the host has processed the Topology frame.
     cluster.sessions[1].ping().await?;
     cluster.works(2).await?;
@@ -235,10 +235,10 @@ async fn drain_all(stage: Stage) -> Check {
         session.ping().await?;
         ensure(cluster.program.is_running()?, "the program exited while a turn was running")?;
         let_finish(session, 1).await?;
-        same("the end of the session", session.ended().await?, End::HalfClosed)?;
+        same("the end of the session", session.wait_for_end().await?, End::HalfClosed)?;
         session.half_close();
     }
-    let status = cluster.program.ended(EXIT).await?;
+    let status = cluster.program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
@@ -247,20 +247,20 @@ async fn two_names(stage: Stage) -> Check {
     let address = server.address();
     let both = format!("{address},localhost:{}", address.port());
     let mut program = stage.program_at(Role::Host, Mode::Default, &both)?;
-    let mut kept = server.session(START).await?;
+    let mut kept = server.session(START_TIMEOUT).await?;
     kept.handshake_as(1, Vec::new()).await?;
-    let mut second = server.session(START).await?;
+    let mut second = server.session(START_TIMEOUT).await?;
     second.hello().await?;
     second.welcome_as(1, Vec::new()).await;
-    second.ended().await?;
+    second.wait_for_end().await?;
     ensure(second.left_over().is_empty(), "the second session registered types too")?;
-    kept.works(1).await?;
+    kept.check_works(1).await?;
     program.signal("TERM").await?;
     wait_for_drain(&mut kept).await?;
     kept.send([node_frame::Frame::Drained(Drained {})]).await;
-    kept.ended().await?;
+    kept.wait_for_end().await?;
     kept.half_close();
-    let status = program.ended(EXIT).await?;
+    let status = program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
@@ -270,7 +270,7 @@ async fn unreachable(stage: Stage) -> Check {
     gone.kill();
     let first = server.address().to_string();
     let mut program = stage.program_at(Role::Host, Mode::Default, &first)?;
-    let mut session = server.session(START).await?;
+    let mut session = server.session(START_TIMEOUT).await?;
     let node = |node_id, address: &str| NodeAddress { node_id, address: address.to_owned() };
     let nodes = vec![
         node(1, &first),
@@ -281,14 +281,14 @@ async fn unreachable(stage: Stage) -> Check {
     ];
     session.handshake_as(1, nodes).await?;
     for id in 1..=20 {
-        session.works(id).await?;
+        session.check_works(id).await?;
     }
     program.signal("TERM").await?;
     wait_for_drain(&mut session).await?;
     session.send([node_frame::Frame::Drained(Drained {})]).await;
-    same("the end of the session", session.ended().await?, End::HalfClosed)?;
+    same("the end of the session", session.wait_for_end().await?, End::HalfClosed)?;
     session.half_close();
-    let status = program.ended(EXIT).await?;
+    let status = program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
@@ -297,25 +297,25 @@ async fn credits(stage: Stage) -> Check {
     let first = servers[0].address().to_string();
     let _program = stage.program_at(Role::Host, Mode::Default, &first)?;
     let nodes = addresses(&servers);
-    let mut one = servers[0].session(START).await?;
+    let mut one = servers[0].session(START_TIMEOUT).await?;
     let (hello, _) = one.handshake_as(1, nodes.clone()).await?;
-    let mut two = servers[1].session(START).await?;
+    let mut two = servers[1].session(START_TIMEOUT).await?;
     let (second, _) = two.handshake_as(2, nodes).await?;
     let share = credit(&mut one).await?;
     let total = hello.credits;
     let sum = share + second.credits;
     ensure(sum <= total && share > 0, format!("{share} + {} of {total}", second.credits))?;
-    two.works(1).await?;
+    two.check_works(1).await?;
     servers[1].kill();
     same("the credits of the only session", credit(&mut one).await?, total)?;
-    one.works(1).await
+    one.check_works(1).await
 }
 
 async fn independent(stage: Stage) -> Check {
     let mut cluster = Cluster::start(&stage, 2).await?;
     // An isolated node may still wait for a turn of an actor that another node has taken over.
     start_waiting(&mut cluster.sessions[0], "works-2", 1).await?;
-    cluster.sessions[1].works(2).await?;
+    cluster.sessions[1].check_works(2).await?;
     let_finish(&mut cluster.sessions[0], 1).await
 }
 
@@ -325,11 +325,11 @@ async fn sidecar(stage: Stage) -> Check {
     let _program = stage.program_at(Role::Host, Mode::Sidecar, &first)?;
     let nodes = addresses(&servers);
     for id in 1..=3 {
-        let mut session = servers[0].session(START).await?;
+        let mut session = servers[0].session(START_TIMEOUT).await?;
         session.handshake_as(1, nodes.clone()).await?;
         let topology = Topology { nodes: nodes.clone(), view_version: 10 + id };
         session.send([node_frame::Frame::Topology(topology)]).await;
-        session.works(id).await?;
+        session.check_works(id).await?;
         session.half_close();
     }
     ensure(!servers[1].has_session(), "a sidecar host opened a session to another node")

@@ -40,7 +40,7 @@ async fn ping_while_busy(stage: Stage) -> Check {
     const SLOWEST: Duration = Duration::from_millis(3_000);
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    session.works(1).await?;
+    session.check_works(1).await?;
     let start = Instant::now();
     session.run(run("k", None, [turn(2, "block", &json!({"ms": BUSY_MS}))])).await;
     let mut slowest = Duration::ZERO;
@@ -102,10 +102,10 @@ async fn cancel_queued(stage: Stage) -> Check {
 async fn cancel_late(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    let result = session.play("k", None, turn(1, "add", &json!({"amount": 1}))).await?;
+    let result = session.run_turn("k", None, turn(1, "add", &json!({"amount": 1}))).await?;
     same("the reply", reply(&result)?, json!({"total": 1}))?;
     session.send([cancel_turn(1)]).await;
-    session.works(2).await?;
+    session.check_works(2).await?;
     session.ping().await?;
     while session.has_result(1) {
         let again = session.result(1).await?;
@@ -118,7 +118,7 @@ async fn cancel_unknown(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     session.send([cancel_turn(77), cancel_turn(0), cancel_turn(u64::MAX)]).await;
-    session.works(1).await?;
+    session.check_works(1).await?;
     ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
 
@@ -143,7 +143,7 @@ async fn concurrent(stage: Stage) -> Check {
         session.call().await?;
     }
     // While twenty turns wait for their calls, the host must still serve another actor.
-    session.works(21).await?;
+    session.check_works(21).await?;
     for id in (1..=20).rev() {
         answer_call(session, id, 0).await;
         let result = session.result(id).await?;
@@ -159,7 +159,7 @@ async fn sequential(stage: Stage) -> Check {
     session.call().await?;
     let second = run("k", Some(&json!({"total": 10})), [turn(2, "add", &json!({"amount": 1}))]);
     session.run(second).await;
-    session.works(3).await?;
+    session.check_works(3).await?;
     session.ping().await?;
     ensure(!session.has_result(2), "the second run of the actor overtook the first")?;
     answer_call(session, 1, 0).await;
@@ -178,7 +178,7 @@ async fn duplicate(stage: Stage) -> Check {
     session.result(1).await?;
     session.run(waiting).await;
     let next = turn(2, "add", &json!({"amount": 1}));
-    let result = session.play("k", Some(&json!({"total": 1})), next).await?;
+    let result = session.run_turn("k", Some(&json!({"total": 1})), next).await?;
     same("the turn after the duplicates", reply(&result)?, json!({"total": 2}))?;
     session.ping().await?;
     ensure(session.left_over().is_empty(), format!("duplicate results: {:?}", session.left_over()))

@@ -84,11 +84,11 @@ pub struct IncomingCall {
     pub at: Instant,
     /// The request.
     pub request: InvokeRequest,
-    answer: Answer,
+    answer: Responder,
 }
 
 #[derive(Debug)]
-enum Answer {
+enum Responder {
     Stream { stream_id: u64, send: mpsc::Sender<Result<InvokeStreamResponse, Status>> },
     Unary(oneshot::Sender<Result<InvokeResponse, Status>>),
 }
@@ -145,15 +145,15 @@ impl IncomingCall {
         let status = Status::unavailable("the connection broke");
         match self.answer {
             // Ignore send errors, which mean that the client has already disconnected.
-            Answer::Stream { send, .. } => drop(send.send(Err(status)).await),
-            Answer::Unary(send) => drop(send.send(Err(status))),
+            Responder::Stream { send, .. } => drop(send.send(Err(status)).await),
+            Responder::Unary(send) => drop(send.send(Err(status))),
         }
     }
 
     /// Responds with the given outcome.
     pub async fn respond(self, outcome: Result<InvokeResponse, CallError>) {
         match self.answer {
-            Answer::Stream { stream_id, send } => {
+            Responder::Stream { stream_id, send } => {
                 let outcome = Some(match outcome {
                     Ok(response) => stream_reply::Outcome::Response(response),
                     Err(error) => stream_reply::Outcome::Error(error),
@@ -162,7 +162,7 @@ impl IncomingCall {
                 // Ignore the error, because the caller may have stopped waiting.
                 let _ = send.send(Ok(InvokeStreamResponse { replies })).await;
             }
-            Answer::Unary(send) => {
+            Responder::Unary(send) => {
                 let _ = send.send(outcome.map_err(|error| status(&error)));
             }
         }
@@ -208,7 +208,7 @@ impl FakeGateway {
             for call in batch.calls {
                 let id = self.calls.fetch_add(1, Ordering::Relaxed);
                 ids.insert(call.stream_id, id);
-                let answer = Answer::Stream { stream_id: call.stream_id, send: send.clone() };
+                let answer = Responder::Stream { stream_id: call.stream_id, send: send.clone() };
                 let request = call.call.unwrap_or_default();
                 let call = IncomingCall {
                     id,
@@ -230,17 +230,17 @@ impl FakeGateway {
     }
 }
 
-fn over() -> Status {
+fn scenario_finished() -> Status {
     Status::unavailable("the scenario is over")
 }
 
 /// A guard that reports a cancellation if a unary call is dropped before it has a response.
-struct HangUp {
+struct CancelGuard {
     id: u64,
     events: Option<mpsc::Sender<Event>>,
 }
 
-impl Drop for HangUp {
+impl Drop for CancelGuard {
     fn drop(&mut self) {
         if let Some(events) = self.events.take() {
             let _ = events.try_send(Event::Cancelled(self.id));
@@ -260,8 +260,8 @@ impl GatewayService for FakeGateway {
         let request = request.into_inner();
         let publication = IncomingPublication { at: Instant::now(), request, answer };
         let event = Event::Publication(Box::new(publication));
-        self.events.send(event).await.map_err(|_| over())?;
-        receive.await.unwrap_or_else(|_| Err(over())).map(Response::new)
+        self.events.send(event).await.map_err(|_| scenario_finished())?;
+        receive.await.unwrap_or_else(|_| Err(scenario_finished())).map(Response::new)
     }
 
     async fn subscribe(
@@ -271,7 +271,7 @@ impl GatewayService for FakeGateway {
         let (send, receive) = mpsc::channel(REPLIES_MAX);
         let subscription = IncomingSubscription { request: request.into_inner(), send };
         let event = Event::Subscription(Box::new(subscription));
-        self.events.send(event).await.map_err(|_| over())?;
+        self.events.send(event).await.map_err(|_| scenario_finished())?;
         Ok(Response::new(ReceiverStream::new(receive)))
     }
 
@@ -284,7 +284,7 @@ impl GatewayService for FakeGateway {
         let (send, receive) = mpsc::channel(REPLIES_MAX);
         let stream =
             IncomingStream { request: request.into_inner().call.unwrap_or_default(), send };
-        self.events.send(Event::Stream(Box::new(stream))).await.map_err(|_| over())?;
+        self.events.send(Event::Stream(Box::new(stream))).await.map_err(|_| scenario_finished())?;
         Ok(Response::new(ReceiverStream::new(receive)))
     }
 
@@ -296,7 +296,7 @@ impl GatewayService for FakeGateway {
         request: Request<InvokeRequest>,
     ) -> Result<Response<InvokeResponse>, Status> {
         let id = self.calls.fetch_add(1, Ordering::Relaxed);
-        let mut hang_up = HangUp { id, events: Some(self.events.clone()) };
+        let mut cancel_guard = CancelGuard { id, events: Some(self.events.clone()) };
         let (send, receive) = oneshot::channel();
         let call = IncomingCall {
             id,
@@ -304,11 +304,11 @@ impl GatewayService for FakeGateway {
             transport: Transport::Unary,
             at: Instant::now(),
             request: request.into_inner(),
-            answer: Answer::Unary(send),
+            answer: Responder::Unary(send),
         };
-        self.events.send(Event::Call(Box::new(call))).await.map_err(|_| over())?;
-        let outcome = receive.await.unwrap_or_else(|_| Err(over()));
-        hang_up.events = None;
+        self.events.send(Event::Call(Box::new(call))).await.map_err(|_| scenario_finished())?;
+        let outcome = receive.await.unwrap_or_else(|_| Err(scenario_finished()));
+        cancel_guard.events = None;
         outcome.map(Response::new)
     }
 

@@ -21,7 +21,7 @@ use super::{
 };
 
 /// The time within which a rejected program must exit.
-const REFUSED: Duration = Duration::from_secs(10);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The actor types that a host program registers.
 const TYPES: [&str; 5] =
@@ -76,7 +76,7 @@ async fn hello(stage: Stage) -> Check {
     session.welcome().await;
     let register = session.register().await?;
     session.registered(register.register_id, None).await;
-    session.works(1).await?;
+    session.check_works(1).await?;
     ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
 
@@ -125,10 +125,10 @@ async fn protocol_refused(stage: Stage) -> Check {
     };
     host.session.send_message(Err(gateway::status(&error))).await;
     host.session.half_close();
-    let status = host.program.ended(REFUSED).await?;
+    let status = host.program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(!status.success(), "the program exited with code 0 although it was rejected")?;
-    stage.log().says("PROTOCOL_VERSION").await?;
-    stage.log().says("upgrade the SDK").await
+    stage.log().wait_for("PROTOCOL_VERSION").await?;
+    stage.log().wait_for("upgrade the SDK").await
 }
 
 async fn types_refused(stage: Stage) -> Check {
@@ -144,10 +144,10 @@ async fn types_refused(stage: Stage) -> Check {
         ..CallError::default()
     };
     host.session.registered(register.register_id, Some(error)).await;
-    let status = host.program.ended(REFUSED).await?;
+    let status = host.program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(!status.success(), "the program exited with code 0 although its types were rejected")?;
-    stage.log().says("INCOMPATIBLE_TYPE").await?;
-    stage.log().says("registered as NAMED").await
+    stage.log().wait_for("INCOMPATIBLE_TYPE").await?;
+    stage.log().wait_for("registered as NAMED").await
 }
 
 async fn unknown_frames(stage: Stage) -> Check {
@@ -161,7 +161,7 @@ async fn unknown_frames(stage: Stage) -> Check {
     let nodes = vec![NodeAddress { node_id: 1, address: host.server.address().to_string() }];
     let topology = Topology { nodes, view_version: 4 };
     session.send([node_frame::Frame::Topology(topology)]).await;
-    session.works(1).await?;
+    session.check_works(1).await?;
     session.ping().await
 }
 
@@ -175,7 +175,7 @@ async fn slow_welcome(stage: Stage) -> Check {
     let register = host.session.register().await?;
     host.session.registered(register.register_id, None).await;
     let read = turn(1, "read", &json!({}));
-    let result = host.session.play("k", Some(&json!({"total": 3})), read).await?;
+    let result = host.session.run_turn("k", Some(&json!({"total": 3})), read).await?;
     same("the reply", reply(&result)?, json!({"total": 3}))?;
     let again = run("k", Some(&json!({"total": 4})), [turn(2, "read", &json!({}))]);
     host.session.run(again).await;

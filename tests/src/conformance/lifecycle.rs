@@ -17,11 +17,11 @@ use super::{
     check::{Check, Failure, ensure, json as payload, same},
     server::Outgoing,
     session::{End, Session, error, reply, run, turn},
-    stage::{START, Stage},
+    stage::{START_TIMEOUT, Stage},
 };
 
 /// The time within which a signalled program must exit after its work is done.
-pub(super) const EXIT: Duration = Duration::from_secs(10);
+pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["lifecycle":
     "a broken stream is opened again with the same instance id" => broken_stream,
@@ -70,17 +70,17 @@ async fn broken_stream(stage: Stage) -> Check {
     let (hello, register) = host.session.handshake().await?;
     for id in 1..=3 {
         host.session.send_message(Err(Status::unavailable("the node fell over"))).await;
-        let mut session = host.server.session(START).await?;
+        let mut session = host.server.session(START_TIMEOUT).await?;
         let (again, registered) = session.handshake().await?;
         same("instance_id", &again.instance_id, &hello.instance_id)?;
         same("the types", &registered.types, &register.types)?;
-        session.works(id).await?;
+        session.check_works(id).await?;
         host.session = session;
     }
     // The host must also reconnect after a stream that ends without an error.
     host.session.half_close();
     same("instance_id", host.reconnected().await?, hello.instance_id)?;
-    host.session.works(9).await
+    host.session.check_works(9).await
 }
 
 async fn crashed_server(stage: Stage) -> Check {
@@ -89,7 +89,7 @@ async fn crashed_server(stage: Stage) -> Check {
     for id in 1..=2 {
         host.server.restart().await?;
         same("instance_id", host.reconnected().await?, hello.instance_id.clone())?;
-        host.session.works(id).await?;
+        host.session.check_works(id).await?;
     }
     Ok(())
 }
@@ -103,7 +103,7 @@ async fn turns_of_broken_session(stage: Stage) -> Check {
     // Use the same actors with different states, as if another host had run them, and both old and new turn ids.
     for (id, key) in [(1, "k"), (2, "waiting"), (3, "k"), (4, "waiting")] {
         let add = turn(id, "add", &json!({"amount": 1}));
-        let result = host.session.play(key, Some(&json!({"total": id})), add).await?;
+        let result = host.session.run_turn(key, Some(&json!({"total": id})), add).await?;
         same("the reply", reply(&result)?, json!({"total": id + 1}))?;
     }
     let left = host.session.left_over();
@@ -118,9 +118,9 @@ async fn late_server(stage: Stage) -> Check {
     tokio::time::sleep(Duration::from_secs(2)).await;
     ensure(program.is_running()?, "the program exited because no server was available")?;
     server.restart().await?;
-    let mut session = server.session(START).await?;
+    let mut session = server.session(START_TIMEOUT).await?;
     session.handshake().await?;
-    session.works(1).await
+    session.check_works(1).await
 }
 
 async fn draining(stage: Stage) -> Check {
@@ -130,13 +130,13 @@ async fn draining(stage: Stage) -> Check {
     let leaving = node_frame::Frame::Draining(Draining { grace_ms: 5_000 });
     host.session.send([leaving]).await;
     let_finish(&mut host.session, 1).await?;
-    let mut next = host.server.session(START).await?;
+    let mut next = host.server.session(START_TIMEOUT).await?;
     let (again, _) = next.handshake().await?;
     same("instance_id", again.instance_id, hello.instance_id)?;
-    next.works(2).await?;
+    next.check_works(2).await?;
     host.session.half_close();
-    host.session.ended().await?;
-    next.works(3).await
+    host.session.wait_for_end().await?;
+    next.check_works(3).await
 }
 
 async fn drain(stage: Stage) -> Check {
@@ -145,14 +145,14 @@ async fn drain(stage: Stage) -> Check {
     host.program.signal("TERM").await?;
     wait_for_drain(&mut host.session).await?;
     // Simulate a turn that the node sent before it received Drain.
-    host.session.works(2).await?;
+    host.session.check_works(2).await?;
     host.session.send([node_frame::Frame::Drained(Default::default())]).await;
     host.session.ping().await?;
     ensure(host.program.is_running()?, "the program exited while a turn was running")?;
     let_finish(&mut host.session, 1).await?;
-    same("the end of the session", host.session.ended().await?, End::HalfClosed)?;
+    same("the end of the session", host.session.wait_for_end().await?, End::HalfClosed)?;
     host.session.half_close();
-    let status = host.program.ended(EXIT).await?;
+    let status = host.program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
@@ -165,9 +165,9 @@ async fn drain_idle(stage: Stage) -> Check {
     host.session.ping().await?;
     ensure(host.program.is_running()?, "the program did not wait for Drained")?;
     host.session.send([node_frame::Frame::Drained(Default::default())]).await;
-    same("the end of the session", host.session.ended().await?, End::HalfClosed)?;
+    same("the end of the session", host.session.wait_for_end().await?, End::HalfClosed)?;
     host.session.half_close();
-    let status = host.program.ended(EXIT).await?;
+    let status = host.program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
@@ -177,7 +177,7 @@ async fn second_signal(stage: Stage) -> Check {
     host.program.signal("TERM").await?;
     wait_for_drain(&mut host.session).await?;
     host.program.signal("TERM").await?;
-    host.program.ended(EXIT).await.map(drop)
+    host.program.wait_for_exit(EXIT_TIMEOUT).await.map(drop)
 }
 
 async fn signal_without_server(stage: Stage) -> Check {
@@ -185,7 +185,7 @@ async fn signal_without_server(stage: Stage) -> Check {
     host.server.kill();
     drop(host.session);
     host.program.signal("TERM").await?;
-    host.program.ended(EXIT).await.map(drop)
+    host.program.wait_for_exit(EXIT_TIMEOUT).await.map(drop)
 }
 
 async fn nonsense(stage: Stage) -> Check {
@@ -202,10 +202,10 @@ async fn nonsense(stage: Stage) -> Check {
     for (id, frame) in (1..).zip(frames) {
         host.session.send([frame.clone()]).await;
         // A host may treat the frame as a protocol violation and reconnect.
-        if host.session.works(id).await.is_err() {
+        if host.session.check_works(id).await.is_err() {
             let back = host.reconnected().await;
             back.map_err(|failure| Failure(format!("after {frame:?}: {failure}")))?;
-            host.session.works(100 + id).await?;
+            host.session.check_works(100 + id).await?;
         }
         ensure(host.program.is_running()?, format!("{frame:?} made the program exit"))?;
     }
@@ -229,7 +229,7 @@ async fn bad_state(stage: Stage) -> Check {
         let failure = error(&result)?;
         same("code", failure.code, 13)?;
     }
-    session.works(3).await
+    session.check_works(3).await
 }
 
 async fn garbage(stage: Stage) -> Check {
@@ -244,5 +244,5 @@ async fn garbage(stage: Stage) -> Check {
         .await
         .map_err(|failure| Failure(format!("after an undecodable message: {failure}")))?;
     same("instance_id", again, hello.instance_id)?;
-    host.session.works(1).await
+    host.session.check_works(1).await
 }

@@ -141,7 +141,7 @@ async fn cancelled(stage: Stage) -> Check {
     super::check::ensure(is_cancelled(&result), format!("the outcome: {:?}", result.outcome))?;
     let outcome = turn_call_result::Outcome::Reply(payload(&json!(1)));
     answer(session, 1, 0, outcome).await;
-    session.works(2).await
+    session.check_works(2).await
 }
 
 async fn stray(stage: Stage) -> Check {
@@ -157,5 +157,5 @@ async fn stray(stage: Stage) -> Check {
     answer(session, 1, 0, outcome.clone()).await;
     same("the reply", reply(&session.result(1).await?)?, json!({"reply": "right"}))?;
     answer(session, 1, 0, outcome).await;
-    session.works(3).await
+    session.check_works(3).await
 }

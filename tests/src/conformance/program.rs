@@ -20,20 +20,20 @@ use super::check::{Check, Failure};
 /// The host version that is passed to every host program in its environment.
 pub const HOST_VERSION: &str = "v-conformance";
 /// The timeout for a result line from a client program.
-const RESULT_PATIENCE: Duration = Duration::from_secs(60);
+const RESULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many lines of the program's standard error a failure shows.
 const LOG_LINES: usize = 12;
 /// How long to keep reading standard error after the program has exited.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const STDERR_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for an expected line on standard error.
-const LOG_PATIENCE: Duration = Duration::from_secs(60);
+const LOG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The captured standard error of a program.
 #[derive(Debug, Clone, Default)]
-pub struct Log(Arc<Printed>);
+pub struct Log(Arc<LogBuffer>);
 
 #[derive(Debug, Default)]
-struct Printed {
+struct LogBuffer {
     lines: Mutex<Vec<String>>,
     more: Notify,
 }
@@ -48,16 +48,16 @@ impl Log {
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn says(&self, text: &str) -> Check {
-        self.says_all(&[text]).await
+    pub async fn wait_for(&self, text: &str) -> Check {
+        self.wait_for_all(&[text]).await
     }
 
     /// Waits until one line contains all of `texts`.
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn says_all(&self, texts: &[&str]) -> Check {
-        let said = async {
+    pub async fn wait_for_all(&self, texts: &[&str]) -> Check {
+        let found = async {
             loop {
                 let more = self.0.more.notified();
                 tokio::pin!(more);
@@ -70,7 +70,7 @@ impl Log {
             }
         };
         let failure = || Failure(format!("no line on standard error contains {texts:?}"));
-        timeout(LOG_PATIENCE, said).await.map_err(|_| failure())
+        timeout(LOG_TIMEOUT, found).await.map_err(|_| failure())
     }
 
     fn contains(&self, texts: &[&str]) -> bool {
@@ -184,14 +184,14 @@ impl Program {
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn ended(&mut self, patience: Duration) -> Result<ExitStatus, Failure> {
-        let Ok(status) = timeout(patience, self.child.wait()).await else {
-            return Err(Failure(format!("the program did not exit within {patience:?}")));
+    pub async fn wait_for_exit(&mut self, wait_max: Duration) -> Result<ExitStatus, Failure> {
+        let Ok(status) = timeout(wait_max, self.child.wait()).await else {
+            return Err(Failure(format!("the program did not exit within {wait_max:?}")));
         };
         if let Some(stderr) = self.stderr.take() {
             // The last lines often explain the exit. Limit the wait, because a child of the program may keep the pipe
             // open.
-            let _ = timeout(LAST_WORDS, stderr).await;
+            let _ = timeout(STDERR_DRAIN_TIMEOUT, stderr).await;
         }
         status.map_err(|error| Failure::of("waiting for the program", error))
     }
@@ -227,11 +227,11 @@ impl Program {
     /// # Errors
     /// Fails on timeout, or if the line is not JSON.
     pub async fn result(&mut self) -> Result<Value, Failure> {
-        match timeout(RESULT_PATIENCE, self.lines.recv()).await {
+        match timeout(RESULT_TIMEOUT, self.lines.recv()).await {
             Ok(Some(line)) => serde_json::from_str(&line)
                 .map_err(|error| Failure::of(&format!("not a result: {line}"), error)),
             Ok(None) => Err(Failure("the client program closed its output".to_owned())),
-            Err(_) => Err(Failure(format!("no result within {RESULT_PATIENCE:?}"))),
+            Err(_) => Err(Failure(format!("no result within {RESULT_TIMEOUT:?}"))),
         }
     }
 }

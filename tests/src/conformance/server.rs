@@ -109,10 +109,10 @@ impl FakeServer {
     ///
     /// # Errors
     /// Fails if no host connects in time.
-    pub async fn session(&mut self, patience: Duration) -> Result<Session, Failure> {
-        match timeout(patience, self.sessions.recv()).await {
+    pub async fn session(&mut self, wait_max: Duration) -> Result<Session, Failure> {
+        match timeout(wait_max, self.sessions.recv()).await {
             Ok(Some(session)) => Ok(session),
-            _ => Err(Failure(format!("no host connected within {patience:?}"))),
+            _ => Err(Failure(format!("no host connected within {wait_max:?}"))),
         }
     }
 

@@ -26,7 +26,7 @@ use super::{
 };
 
 /// The timeout for an expected frame.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// The epoch of all runs.
 pub const EPOCH: u64 = 7;
 const READ_ONLY: [&str; 8] =
@@ -81,7 +81,7 @@ impl Session {
         what: &str,
         mut pick: impl FnMut(&host_frame::Frame) -> Option<T>,
     ) -> Result<T, Failure> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + FRAME_TIMEOUT;
         let mut seen = 0;
         loop {
             while seen < self.waiting.len() {
@@ -92,9 +92,9 @@ impl Session {
                 seen += 1;
             }
             if !self.receive(deadline).await? {
-                let end = self.end.map_or("timed out".to_owned(), |end| {
-                    format!("the stream ended ({end:?})")
-                });
+                let end = self
+                    .end
+                    .map_or("timed out".to_owned(), |end| format!("the stream ended ({end:?})"));
                 return Err(Failure(format!("{what}: {end}; queued frames: {:?}", self.waiting)));
             }
         }
@@ -134,8 +134,8 @@ impl Session {
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn ended(&mut self) -> Result<End, Failure> {
-        let deadline = Instant::now() + PATIENCE;
+    pub async fn wait_for_end(&mut self) -> Result<End, Failure> {
+        let deadline = Instant::now() + FRAME_TIMEOUT;
         while self.receive(deadline).await? {}
         self.end.ok_or_else(|| Failure("the host did not end its session in time".to_owned()))
     }
@@ -311,7 +311,7 @@ impl Session {
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn play(
+    pub async fn run_turn(
         &mut self,
         key: &str,
         state: Option<&Value>,
@@ -326,10 +326,10 @@ impl Session {
     ///
     /// # Errors
     /// Fails unless the reply is 42.
-    pub async fn works(&mut self, turn_id: u64) -> Check {
+    pub async fn check_works(&mut self, turn_id: u64) -> Check {
         let state = serde_json::json!({"total": 41});
         let add = turn(turn_id, "add", &serde_json::json!({"amount": 1}));
-        let result = self.play(&format!("works-{turn_id}"), Some(&state), add).await?;
+        let result = self.run_turn(&format!("works-{turn_id}"), Some(&state), add).await?;
         same("the total", reply(&result)?, serde_json::json!({"total": 42}))
     }
 }

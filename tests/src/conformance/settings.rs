@@ -16,7 +16,7 @@ use super::{
 const POOL: &str = "ConformancePool";
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["settings":
-    "Register tells timers, channels and history" => told,
+    "Register tells timers, channels and history" => registered_settings,
     "Register tells the pool" => pool,
     "a timer's turn is a turn like any other" => timer,
     "a message of a channel is an argument like any other" => channel,
@@ -38,7 +38,7 @@ async fn registered(stage: &Stage) -> Result<Register, Failure> {
     Ok(register)
 }
 
-async fn told(stage: Stage) -> Check {
+async fn registered_settings(stage: Stage) -> Check {
     let register = registered(&stage).await?;
     let definition = definition(&register, "Conformance")?;
     let timers: Vec<(&str, u64)> =
@@ -78,7 +78,7 @@ async fn timer(stage: Stage) -> Check {
     let mut tick = turn(1, "tick", &json!({}));
     tick.payload = None;
     tick.metadata.insert("callboard-timer".to_owned(), "tick".to_owned());
-    let result = host.session.play("k", Some(&json!({"total": 1})), tick).await?;
+    let result = host.session.run_turn("k", Some(&json!({"total": 1})), tick).await?;
     same("the reply", reply(&result)?, json!({"timer": "tick"}))?;
     same("the state", state(&result)?, Some(json!({"total": 2})))
 }

@@ -14,12 +14,12 @@ use super::{
 };
 
 /// The future of a running scenario.
-pub type Playing = Pin<Box<dyn Future<Output = Check> + Send>>;
+pub type ScenarioFuture = Pin<Box<dyn Future<Output = Check> + Send>>;
 
 /// The timeout of the first start, when the command may have to build the program.
-const FIRST_START: Duration = Duration::from_secs(300);
+const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout of any later start or reconnect.
-pub const START: Duration = Duration::from_secs(60);
+pub const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The fixture of one scenario: the command under test and its log.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl Stage {
     pub async fn host(&self) -> Result<Host, Failure> {
         let mut server = self.server().await?;
         let program = self.program(Role::Host, &server)?;
-        let session = server.session(START).await?;
+        let session = server.session(START_TIMEOUT).await?;
         Ok(Host { server, program, session })
     }
 
@@ -110,7 +110,7 @@ impl Host {
     /// # Errors
     /// Fails if the host does not reconnect.
     pub async fn reconnected(&mut self) -> Result<String, Failure> {
-        self.session = self.server.session(START).await?;
+        self.session = self.server.session(START_TIMEOUT).await?;
         let (hello, _) = self.session.handshake().await?;
         Ok(hello.instance_id)
     }
@@ -124,9 +124,9 @@ pub async fn warm_up(command: &[String]) -> Check {
     let stage = Stage::new(command)?;
     let mut server = stage.server().await?;
     let mut program = stage.program(Role::Host, &server)?;
-    let ended = program.ended(FIRST_START);
+    let ended = program.wait_for_exit(FIRST_START_TIMEOUT);
     let failure = tokio::select! {
-        session = server.session(FIRST_START) => match session?.hello().await {
+        session = server.session(FIRST_START_TIMEOUT) => match session?.hello().await {
             Ok(_) => return Ok(()),
             Err(failure) => failure,
         },

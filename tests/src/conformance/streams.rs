@@ -31,7 +31,7 @@ const WIDE: u32 = 1 << 20;
 const MESSAGE_COST: u32 = 64;
 
 /// Builds a run with one turn, for an actor that no other turn uses.
-fn one(turn_id: u64, action: &str, argument: &Value, window_bytes: u32) -> TurnRun {
+fn single_turn_run(turn_id: u64, action: &str, argument: &Value, window_bytes: u32) -> TurnRun {
     let mut run = run(&format!("k{turn_id}"), None, [turn(turn_id, action, argument)]);
     TYPE.clone_into(&mut run.actor.get_or_insert_default().r#type);
     run.turns[0].window_bytes = window_bytes;
@@ -56,8 +56,8 @@ async fn grant(session: &Session, turn_id: u64, bytes: u32) {
 }
 
 /// Checks that the host sends no unexpected frame while it runs a turn of another actor.
-async fn silent(session: &mut Session, other_turn: u64) -> Check {
-    session.works(other_turn).await?;
+async fn expect_no_frames(session: &mut Session, other_turn: u64) -> Check {
+    session.check_works(other_turn).await?;
     session.ping().await?;
     ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
@@ -69,7 +69,7 @@ async fn in_order(stage: Stage) -> Check {
     for action in &settings::definition(&register, TYPE)?.actions {
         same(&format!("{} streams", action.name), action.streaming, action.name == "count")?;
     }
-    session.run(one(1, "count", &json!({"to": 3}), WIDE)).await;
+    session.run(single_turn_run(1, "count", &json!({"to": 3}), WIDE)).await;
     let first = message(session, 1, 1).await?;
     same("the first metadata", first.reply_metadata, entries(&[("first", "yes")]))?;
     for n in 2..=3 {
@@ -80,11 +80,11 @@ async fn in_order(stage: Stage) -> Check {
     same("the outcome", result.outcome, Some(turn_result::Outcome::Reply(Default::default())))?;
     same("the last metadata", result.reply_metadata, entries(&[("last", "yes")]))?;
 
-    session.run(one(2, "count", &json!({"to": 5}), 0)).await;
+    session.run(single_turn_run(2, "count", &json!({"to": 5}), 0)).await;
     let unread = session.result(2).await?;
     same("the state of a turn without a reader", state(&unread)?, Some(json!({"total": 5})))?;
     same("its metadata", unread.reply_metadata, entries(&[("first", "yes"), ("last", "yes")]))?;
-    silent(session, 3).await
+    expect_no_frames(session, 3).await
 }
 
 async fn window(stage: Stage) -> Check {
@@ -92,54 +92,56 @@ async fn window(stage: Stage) -> Check {
     const EACH: u32 = 3 + MESSAGE_COST;
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    session.run(one(1, "count", &json!({"to": 3}), EACH + 1)).await;
+    session.run(single_turn_run(1, "count", &json!({"to": 3}), EACH + 1)).await;
     message(session, 1, 1).await?;
     message(session, 1, 2).await?;
-    silent(session, 2).await?;
+    expect_no_frames(session, 2).await?;
     grant(session, 1, EACH - 1).await;
-    silent(session, 3).await?;
+    expect_no_frames(session, 3).await?;
     grant(session, 1, 1).await;
     message(session, 1, 3).await?;
     same("the state", state(&session.result(1).await?)?, Some(json!({"total": 3})))?;
     grant(session, 1, WIDE).await;
-    silent(session, 4).await
+    expect_no_frames(session, 4).await
 }
 
 async fn cancelled(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     for (turn_id, window_bytes) in [(1, 1), (2, 0)] {
-        session.run(one(turn_id, "count", &json!({"to": 1_u64 << 50}), window_bytes)).await;
-        stage.log().says(&format!("count of k{turn_id} begins")).await?;
+        session
+            .run(single_turn_run(turn_id, "count", &json!({"to": 1_u64 << 50}), window_bytes))
+            .await;
+        stage.log().wait_for(&format!("count of k{turn_id} begins")).await?;
         if window_bytes > 0 {
             message(session, turn_id, 1).await?;
         }
         session.send([node_frame::Frame::Cancel(CancelTurn { turn_id })]).await;
         let result = session.result(turn_id).await?;
         ensure(is_cancelled(&result) && result.state.is_none(), format!("{result:?}"))?;
-        stage.log().says(&format!("count of k{turn_id} cleans up")).await?;
+        stage.log().wait_for(&format!("count of k{turn_id} cleans up")).await?;
     }
-    silent(session, 3).await
+    expect_no_frames(session, 3).await
 }
 
 async fn failing(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    session.run(one(1, "count", &json!({"to": 1, "fail": true}), WIDE)).await;
+    session.run(single_turn_run(1, "count", &json!({"to": 1, "fail": true}), WIDE)).await;
     message(session, 1, 1).await?;
     let result = session.result(1).await?;
     same("the reason", error(&result)?.reason.as_str(), "ON_PURPOSE")?;
     same("the metadata", result.reply_metadata, entries(&[("last", "yes")]))?;
-    session.run(one(2, "count", &json!({"to": 1, "pad": WIDE}), WIDE)).await;
+    session.run(single_turn_run(2, "count", &json!({"to": 1, "pad": WIDE}), WIDE)).await;
     same("the reason", error(&session.result(2).await?)?.reason.as_str(), "PAYLOAD_TOO_LARGE")?;
-    silent(session, 3).await
+    expect_no_frames(session, 3).await
 }
 
 async fn held_back(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    session.works(2).await?;
-    let mut run = one(1, "count", &json!({"to": 2}), 1);
+    session.check_works(2).await?;
+    let mut run = single_turn_run(1, "count", &json!({"to": 2}), 1);
     run.turns[0].timeout_ms = 3_000;
     session.run(run).await;
     message(session, 1, 1).await?;
@@ -153,7 +155,7 @@ async fn held_back(stage: Stage) -> Check {
 async fn metadata(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     for (turn_id, fail) in [(1, false), (2, true)] {
-        host.session.run(one(turn_id, "attach", &json!({"fail": fail}), 0)).await;
+        host.session.run(single_turn_run(turn_id, "attach", &json!({"fail": fail}), 0)).await;
         let result = host.session.result(turn_id).await?;
         same("whether the turn failed", error(&result).is_ok(), fail)?;
         same("the metadata", result.reply_metadata, entries(&[("last", "yes")]))?;

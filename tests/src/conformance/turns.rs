@@ -22,7 +22,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["turns":
     "an unexpected exception is INTERNAL without its stack and leaves the state" => crash,
     "an unknown action or type is refused turn by turn" => unknown,
     "an undecodable argument is refused and the action does not run" => bad_argument,
-    "a reading turn leaves the state whatever it does" => reading,
+    "a reading turn leaves the state whatever it does" => read_only,
     "what a reading action does to its state is dropped, and the log says so" => dropped,
     "no value is a payload without content type" => no_value,
     "a missing argument is taken as no value" => missing_argument,
@@ -35,10 +35,10 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["turns":
 async fn initial(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    let result = session.play("k", None, turn(1, "add", &json!({"amount": 5}))).await?;
+    let result = session.run_turn("k", None, turn(1, "add", &json!({"amount": 5}))).await?;
     same("the reply", reply(&result)?, json!({"total": 5}))?;
     same("the state", state(&result)?, Some(json!({"total": 5})))?;
-    let result = session.play("other", None, turn(2, "read", &json!({}))).await?;
+    let result = session.run_turn("other", None, turn(2, "read", &json!({}))).await?;
     same("the reply of another actor", reply(&result)?, json!({"total": 0}))
 }
 
@@ -112,7 +112,7 @@ async fn crash(stage: Stage) -> Check {
         ensure(!message.contains(mark), format!("the message shows a stack: {message:?}"))?;
     }
     same("after the crash", reply(&session.result(2).await?)?, json!({"total": 11}))?;
-    stage.log().says("boom").await
+    stage.log().wait_for("boom").await
 }
 
 async fn unknown(stage: Stage) -> Check {
@@ -175,7 +175,7 @@ async fn bad_argument(stage: Stage) -> Check {
     same("the state afterwards", reply(&session.result(5).await?)?, json!({"total": 1}))
 }
 
-async fn reading(stage: Stage) -> Check {
+async fn read_only(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     let turns = [
@@ -209,13 +209,13 @@ async fn dropped(stage: Stage) -> Check {
         reply(&host.session.result(2).await?)?,
         json!({"count": 1, "any": [7]}),
     )?;
-    stage.log().says_all(&[TYPED, "meddled", "meddle", "state.any"]).await
+    stage.log().wait_for_all(&[TYPED, "meddled", "meddle", "state.any"]).await
 }
 
 async fn no_value(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    let result = session.play("k", None, turn(1, "none", &json!({}))).await?;
+    let result = session.run_turn("k", None, turn(1, "none", &json!({}))).await?;
     match result.outcome {
         Some(turn_result::Outcome::Reply(payload)) => {
             same("content_type of no value", payload.content_type.as_str(), "")?;
@@ -316,7 +316,7 @@ async fn keys(stage: Stage) -> Check {
     let session = &mut host.session;
     let long = "k".repeat(512);
     for (id, key) in (1..).zip(["é", "e\u{301}", "a/b?c=d", " ", "__proto__", "日本", &long]) {
-        let result = session.play(key, None, turn(id, "context", &json!({}))).await?;
+        let result = session.run_turn(key, None, turn(id, "context", &json!({}))).await?;
         same("the key", reply(&result)?["key"].as_str(), Some(key))?;
     }
     Ok(())

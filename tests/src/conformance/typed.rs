@@ -21,7 +21,7 @@ const CONTENT_TYPE: &str = "application/json; version=2";
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["state":
     "the first turn that may write stores the initial state, though it changes nothing" => initial,
     "a turn that changes nothing writes nothing, in whatever form the state came" => unchanged,
-    "members that a program does not know are carried, at any depth" => unknown_members,
+    "members that a program does not know are carried, at any depth" => unknown_fields,
     "what a program does not know stays with its element when a list grows shorter" => shorter_list,
 ];
 
@@ -52,7 +52,7 @@ pub(super) fn typed(
 ///
 /// # Errors
 /// Fails on timeout.
-pub(super) async fn play_typed(
+pub(super) async fn run_typed_turn(
     session: &mut Session,
     state: Option<Payload>,
     turn: Turn,
@@ -78,7 +78,7 @@ pub(super) fn typed_state(result: &TurnResult) -> Result<Option<Value>, Failure>
 /// Removes null fields recursively, because an SDK may either write or omit them.
 pub(super) fn without_nulls(value: Value) -> Value {
     match value {
-        Value::Object(members) => members
+        Value::Object(fields) => fields
             .into_iter()
             .filter(|(_, value)| !value.is_null())
             .map(|(name, value)| (name, without_nulls(value)))
@@ -91,14 +91,14 @@ pub(super) fn without_nulls(value: Value) -> Value {
 async fn initial(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
-    let read = session.play("a", None, turn(1, "read", &json!({}))).await?;
+    let read = session.run_turn("a", None, turn(1, "read", &json!({}))).await?;
     same("the state of a read-only turn", state(&read)?, None)?;
     let turns = [turn(2, "none", &json!({})), turn(3, "none", &json!({}))];
     session.run(run("b", None, turns)).await;
     let first = session.result(2).await?;
     same("the state of the first turn", state(&first)?, Some(json!({"total": 0})))?;
     same("the state of the second turn", state(&session.result(3).await?)?, None)?;
-    let result = play_typed(session, None, turn(4, "edit", &json!({}))).await?;
+    let result = run_typed_turn(session, None, turn(4, "edit", &json!({}))).await?;
     let expected = json!({"count": 0, "home": {"city": ""}, "lines": []});
     same("the initial state of the typed actor", typed_state(&result)?, Some(expected))
 }
@@ -117,7 +117,7 @@ async fn unchanged(stage: Stage) -> Check {
     );
     for (id, state) in [(1, text.as_str()), (2, r#"{"count":1,"home":{"city":""},"lines":[]}"#)] {
         let result =
-            play_typed(session, Some(stored(2, state)), turn(id, "edit", &json!({}))).await?;
+            run_typed_turn(session, Some(stored(2, state)), turn(id, "edit", &json!({}))).await?;
         same("the reply", without_nulls(reply(&result)?), json!({"count": 1}))?;
         let wrote = result.state.as_ref().map(|state| String::from_utf8_lossy(&state.data));
         same("the state of a turn that changed nothing", wrote, None)?;
@@ -125,7 +125,7 @@ async fn unchanged(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn unknown_members(stage: Stage) -> Check {
+async fn unknown_fields(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     let mut expected = json!({
@@ -153,7 +153,7 @@ async fn unknown_members(stage: Stage) -> Check {
     expected["any"] = json!(1);
     same("after adding a field", typed_state(&session.result(3).await?)?, Some(expected))?;
     let total = json!({"total": 1, "new": {"a": 1}});
-    let result = session.play("k", Some(&total), turn(4, "add", &json!({"amount": 1}))).await?;
+    let result = session.run_turn("k", Some(&total), turn(4, "add", &json!({"amount": 1}))).await?;
     same("in the small type", state(&result)?, Some(json!({"total": 2, "new": {"a": 1}})))
 }
 
@@ -163,7 +163,8 @@ async fn shorter_list(stage: Stage) -> Check {
         json!([{"name": "first", "price": 5}, {"name": "second", "price": 6}, {"name": "third"}]);
     let before = json!({"count": 1, "home": {"city": ""}, "lines": lines});
     let edit = turn(1, "edit", &json!({"drop_line": true}));
-    let result = play_typed(&mut host.session, Some(stored(2, &before.to_string())), edit).await?;
+    let result =
+        run_typed_turn(&mut host.session, Some(stored(2, &before.to_string())), edit).await?;
     let after = typed_state(&result)?.unwrap_or_default();
     same("the lines", &after["lines"], &json!([{"name": "second", "price": 6}, {"name": "third"}]))
 }

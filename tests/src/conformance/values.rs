@@ -11,7 +11,7 @@ use super::{
     check::{Check, Failure, ensure, same},
     session::{error, reply, run, turn},
     stage::Stage,
-    typed::{play_typed, stored, typed, typed_state, without_nulls},
+    typed::{run_typed_turn, stored, typed, typed_state, without_nulls},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["values":
@@ -71,7 +71,7 @@ fn same_usual(what: &str, written: Value, whole: &str) -> Check {
         marks.sort_by_key(ToString::to_string);
     }
     // Check the number in the raw text, because the suite's JSON parser may round it to a double.
-    let price = written.as_object_mut().and_then(|members| members.remove("price"));
+    let price = written.as_object_mut().and_then(|fields| fields.remove("price"));
     let exact = price == Some(json!(PRICE))
         || (price.is_some_and(|p| p.is_number()) && whole.contains(PRICE));
     ensure(exact, format!("{what}: the price is not {PRICE} in {whole}"))?;
@@ -84,7 +84,7 @@ fn same_usual(what: &str, written: Value, whole: &str) -> Check {
 
 async fn written(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
-    let result = play_typed(&mut host.session, None, turn(1, "usual", &json!({}))).await?;
+    let result = run_typed_turn(&mut host.session, None, turn(1, "usual", &json!({}))).await?;
     same_usual("the reply", reply(&result)?, &reply_text(&result)?)?;
     let state = typed_state(&result)?.unwrap_or_default();
     same_usual("the state", state["usual"].clone(), &text(result.state.as_ref()))
@@ -98,9 +98,13 @@ async fn read(stage: Stage) -> Check {
         let state = format!(r#"{{"count":1,"home":{{"city":""}},"lines":[],"usual":{usual}}}"#);
         let mut differ = turn(id, "differ", &json!({}));
         differ.payload = Some(stored(0, &usual));
-        let result = play_typed(session, Some(stored(2, &state)), differ).await?;
+        let result = run_typed_turn(session, Some(stored(2, &state)), differ).await?;
         let expected = json!({"argument": [], "state": []});
-        same(&format!("the differing fields, with the decimal {price}"), reply(&result)?, expected)?;
+        same(
+            &format!("the differing fields, with the decimal {price}"),
+            reply(&result)?,
+            expected,
+        )?;
     }
     Ok(())
 }
@@ -119,7 +123,7 @@ async fn digits(stage: Stage) -> Check {
     let numbers = NUMBERS.join(",");
     let mut edit = turn(1, "edit", &json!({}));
     edit.payload = Some(stored(0, &format!(r#"{{"any":{{"numbers":[{numbers}]}}}}"#)));
-    let result = play_typed(session, None, edit).await?;
+    let result = run_typed_turn(session, None, edit).await?;
     has_digits("the reply", &reply_text(&result)?)?;
     has_digits("the state", &text(result.state.as_ref()))?;
     let known = format!(r#"{{"count":1,"home":{{"city":""}},"lines":[],"any":[{numbers}]}}"#);
@@ -129,7 +133,7 @@ async fn digits(stage: Stage) -> Check {
     has_digits("the reply of a read-only turn", &reply_text(&session.result(2).await?)?)?;
     has_digits("the preserved state", &text(session.result(3).await?.state.as_ref()))?;
     let edit = turn(4, "edit", &json!({"add": 1}));
-    let result = play_typed(session, Some(stored(2, &unknown)), edit).await?;
+    let result = run_typed_turn(session, Some(stored(2, &unknown)), edit).await?;
     has_digits("an unknown field", &text(result.state.as_ref()))
 }
 
@@ -160,11 +164,11 @@ async fn refused(stage: Stage) -> Check {
     ];
     for (id, (place, value, path)) in (1..).zip(spoils) {
         let spoil = turn(id, "spoil", &json!({"where": place, "value": value}));
-        let result = play_typed(session, None, spoil).await?;
+        let result = run_typed_turn(session, None, spoil).await?;
         let failure = error(&result)?;
         let named = failure.message.contains(path);
         ensure(named, format!("{value} in the {place}: no {path} in {failure:?}"))?;
     }
-    let result = play_typed(session, None, turn(9, "edit", &json!({"add": 1}))).await?;
+    let result = run_typed_turn(session, None, turn(9, "edit", &json!({"add": 1}))).await?;
     same("the next turn", without_nulls(reply(&result)?), json!({"count": 1}))
 }

@@ -13,14 +13,14 @@ use super::{
     session::{Session, actor, error, reply, run, state, turn},
     settings::definition,
     stage::Stage,
-    typed::{TYPED, play_typed, stored, typed, typed_state, without_nulls},
+    typed::{TYPED, run_typed_turn, stored, typed, typed_state, without_nulls},
 };
 
 /// The type whose state changed from JSON to protobuf.
 const MOVED: &str = "ConformanceMoved";
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["versions":
-    "Register tells the state's version, retries, time limits and how long outcomes are kept" => told,
+    "Register tells the state's version, retries, time limits and how long outcomes are kept" => registration,
     "a state of an older version is migrated before the action sees it" => migrated,
     "a migrated state is written only by a turn that changes something" => migrated_unchanged,
     "a state that was JSON becomes a protobuf message" => moved,
@@ -29,7 +29,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["versions":
     "parameters of a content type change nothing" => parameters,
 ];
 
-async fn told(stage: Stage) -> Check {
+async fn registration(stage: Stage) -> Check {
     let mut host = stage.host().await?;
     let (_, register) = host.session.handshake().await?;
     let typed = definition(&register, TYPED)?;
@@ -60,7 +60,7 @@ async fn migrated(stage: Stage) -> Check {
     for (version, member) in [(0, "total"), (1, "sum")] {
         let old = format!(r#"{{"{member}":41,"lines":[{{"name":"a","kept":1}}],"kept":2}}"#);
         let edit = turn(1 + u64::from(version), "edit", &json!({"add": 1}));
-        let result = play_typed(session, Some(stored(version, &old)), edit).await?;
+        let result = run_typed_turn(session, Some(stored(version, &old)), edit).await?;
         same("the reply", without_nulls(reply(&result)?), json!({"count": 42}))?;
         let lines = json!([{"name": "a", "kept": 1}]);
         let expected = json!({"count": 42, "home": {"city": ""}, "lines": lines, "kept": 2});
@@ -93,8 +93,8 @@ async fn moved(stage: Stage) -> Check {
     let mut host = stage.host().await?;
     let (_, register) = host.session.handshake().await?;
     let definition = definition(&register, MOVED)?;
-    let told = (definition.state_type.as_str(), definition.state_version);
-    same("state_type and state_version", told, ("google.protobuf.Int64Value", 1))?;
+    let registration = (definition.state_type.as_str(), definition.state_version);
+    same("state_type and state_version", registration, ("google.protobuf.Int64Value", 1))?;
     let mut state = stored(0, r#"{"total":41}"#);
     for (id, total) in [(1, 42), (2, 43)] {
         let turns =
@@ -142,7 +142,7 @@ async fn unreadable(stage: Stage) -> Check {
         edit.attempt = 4711;
         session.run(typed(&key, Some(state), [edit])).await;
         is_unreadable(what, &session.result(id).await?)?;
-        stage.log().says_all(&[TYPED, &key, "edit", "4711"]).await?;
+        stage.log().wait_for_all(&[TYPED, &key, "edit", "4711"]).await?;
     }
     // A type without a state version must reject a versioned state.
     let mut later = run("k", None, [turn(9, "add", &json!({"amount": 1}))]);
@@ -152,14 +152,14 @@ async fn unreadable(stage: Stage) -> Check {
 }
 
 /// Runs a `$check` turn as a node would send it.
-async fn checked(
+async fn run_check(
     session: &mut Session,
     id: u64,
     state: Payload,
 ) -> Result<TurnResult, super::check::Failure> {
     let mut check = turn(id, "$check", &json!({}));
     check.payload = None;
-    play_typed(session, Some(state), check).await
+    run_typed_turn(session, Some(state), check).await
 }
 
 async fn check(stage: Stage) -> Check {
@@ -168,13 +168,13 @@ async fn check(stage: Stage) -> Check {
     let good =
         [stored(2, r#"{"count":1,"home":{"city":""},"lines":[]}"#), stored(0, r#"{"total":1}"#)];
     for (id, state) in (1..).zip(good) {
-        let result = checked(session, id, state).await?;
+        let result = run_check(session, id, state).await?;
         let nothing = matches!(&result.outcome, Some(turn_result::Outcome::Reply(r)) if r.content_type.is_empty());
         ensure(nothing, format!("a valid state should return no value: {:?}", result.outcome))?;
         same("the written state", result.state, None)?;
     }
     for (id, (what, state)) in (10..).zip(bad_states()) {
-        is_unreadable(what, &checked(session, id, state).await?)?;
+        is_unreadable(what, &run_check(session, id, state).await?)?;
     }
     Ok(())
 }

@@ -19,11 +19,11 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["workflow":
     "effects and broadcasts may have no value" => no_value,
     "nothing set going is no workflow" => nothing,
     "a failed turn sets nothing going, and its neighbours their own" => failed,
-    "a reading turn sets nothing going" => reading,
+    "a reading turn sets nothing going" => read_only,
     "a pipe hands its value to the next actor" => pipe,
     "a forward names the next actor and has no value" => forward,
-    "effects and broadcasts go beside a pipe and a forward" => beside,
-    "checkpoint and deactivation are asked for" => asked,
+    "effects and broadcasts go beside a pipe and a forward" => effects_with_next_call,
+    "checkpoint and deactivation are asked for" => checkpoint_and_deactivate,
     "the trace goes on with what a turn sets going, other metadata does not" => trace,
     "a thousand effects of one turn keep their order" => thousand,
 ];
@@ -83,7 +83,7 @@ async fn order(stage: Stage) -> Check {
                       {"channel": "alerts", "message": "two", "metadata": {"m": "2"}}],
     });
     let turn = turn(1, "workflow", &argument);
-    let result = host.session.play("k", Some(&json!({"total": 4})), turn).await?;
+    let result = host.session.run_turn("k", Some(&json!({"total": 4})), turn).await?;
     same("the reply", reply(&result)?, json!({"total": 5}))?;
     same("the state", state(&result)?, Some(json!({"total": 5})))?;
     let workflow = workflow(&result)?;
@@ -113,7 +113,7 @@ async fn times(stage: Stage) -> Check {
         with(effect("a", 1), json!({"delay_ms": 5_250})),
         with(effect("a", 2), json!({"at_ms": DUE})),
     ]});
-    let result = host.session.play("k", None, turn(1, "workflow", &argument)).await?;
+    let result = host.session.run_turn("k", None, turn(1, "workflow", &argument)).await?;
     let sent = &workflow(&result)?.effects;
     let times: Vec<(u64, i64)> = sent.iter().map(|e| (e.delay_ms, e.due_at_ms)).collect();
     same("delays and due times", times, vec![(5_250, 0), (0, DUE)])
@@ -122,7 +122,7 @@ async fn times(stage: Stage) -> Check {
 async fn no_value(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let argument = json!({"tell": [{"type": "Other", "key": "a", "action": "add"}]});
-    let result = host.session.play("k", None, turn(1, "workflow", &argument)).await?;
+    let result = host.session.run_turn("k", None, turn(1, "workflow", &argument)).await?;
     let workflow = workflow(&result)?;
     same("how many effects", workflow.effects.len(), 1)?;
     let payload = workflow.effects[0].payload.clone().unwrap_or_default();
@@ -168,10 +168,10 @@ async fn failed(stage: Stage) -> Check {
     same("the workflow of a failed turn", result.workflow, None)
 }
 
-async fn reading(stage: Stage) -> Check {
+async fn read_only(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let read = turn(1, "tell_read", &json!({}));
-    let result = host.session.play("k", Some(&json!({"total": 7})), read).await?;
+    let result = host.session.run_turn("k", Some(&json!({"total": 7})), read).await?;
     same("the reply", reply(&result)?, json!({"total": 7}))?;
     same("the workflow of a read-only turn", result.workflow, None)
 }
@@ -181,7 +181,7 @@ async fn pipe(stage: Stage) -> Check {
     let pipe =
         json!({"type": "Other", "key": "o/1", "action": "grow", "argument": {"size": [1, 2]}});
     let turn = turn(1, "workflow", &json!({"pipe": pipe}));
-    let result = host.session.play("k", Some(&json!({"total": 1})), turn).await?;
+    let result = host.session.run_turn("k", Some(&json!({"total": 1})), turn).await?;
     same("the next actor's argument", reply(&result)?, json!({"size": [1, 2]}))?;
     same("the state", state(&result)?, Some(json!({"total": 2})))?;
     let workflow = workflow(&result)?;
@@ -196,7 +196,7 @@ async fn forward(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let forward = json!({"type": "Other", "key": "o/1", "action": "grow"});
     let turn = turn(1, "workflow", &json!({"forward": forward}));
-    let result = host.session.play("k", None, turn).await?;
+    let result = host.session.run_turn("k", None, turn).await?;
     same("the outcome", &result.outcome, &Some(turn_result::Outcome::Reply(Payload::default())))?;
     same("the state", state(&result)?, Some(json!({"total": 1})))?;
     match &workflow(&result)?.next {
@@ -205,7 +205,7 @@ async fn forward(stage: Stage) -> Check {
     }
 }
 
-async fn beside(stage: Stage) -> Check {
+async fn effects_with_next_call(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     let next = json!({"type": "Other", "key": "n", "action": "grow"});
@@ -229,7 +229,7 @@ async fn beside(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn asked(stage: Stage) -> Check {
+async fn checkpoint_and_deactivate(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let session = &mut host.session;
     let turns = [
@@ -256,7 +256,7 @@ async fn trace(stage: Stage) -> Check {
     for (name, value) in [("traceparent", "00-ab"), ("tracestate", "x=1"), ("other", "no")] {
         turn.metadata.insert(name.to_owned(), value.to_owned());
     }
-    let result = host.session.play("k", None, turn).await?;
+    let result = host.session.run_turn("k", None, turn).await?;
     let workflow = workflow(&result)?;
     same("how many effects", workflow.effects.len(), 2)?;
     let trace = [("traceparent", "00-ab"), ("tracestate", "x=1")];
@@ -273,7 +273,7 @@ async fn thousand(stage: Stage) -> Check {
     let mut host = stage.ready().await?;
     let effects: Vec<Value> = (0..1_000).map(|n| effect("a", n)).collect();
     let turn = turn(1, "workflow", &json!({"tell": effects}));
-    let result = host.session.play("k", None, turn).await?;
+    let result = host.session.run_turn("k", None, turn).await?;
     let workflow = workflow(&result)?;
     same("how many effects", workflow.effects.len(), 1_000)?;
     for (n, effect) in (0..).zip(&workflow.effects) {

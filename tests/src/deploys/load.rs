@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use super::{
     TYPE,
-    book::{Book, Fate, amount},
+    call_log::{CallLog, CallStatus, amount},
 };
 use crate::{
     link::Link,
@@ -51,7 +51,7 @@ pub enum Kind {
     /// Like `Accepted`, but the call runs after a delay.
     Delayed,
     /// Makes one actor send a one-way call to another, after a random delay.
-    Told,
+    OneWay,
     /// Calls the action that version 2 does not have.
     Removed,
 }
@@ -59,7 +59,7 @@ pub enum Kind {
 impl Kind {
     /// All kinds.
     pub const ALL: [Kind; 5] =
-        [Kind::Awaited, Kind::Accepted, Kind::Delayed, Kind::Told, Kind::Removed];
+        [Kind::Awaited, Kind::Accepted, Kind::Delayed, Kind::OneWay, Kind::Removed];
 }
 
 /// The state that all clients of a test share.
@@ -67,7 +67,7 @@ pub struct Shared {
     /// The connection to the node.
     pub link: Link,
     /// The log of all calls.
-    pub book: Book,
+    pub call_log: CallLog,
     /// Set to stop the clients from making new calls.
     pub stopping: AtomicBool,
     /// The number of replies from each host version.
@@ -85,7 +85,7 @@ impl Shared {
     pub fn new(link: Link, actors: u32) -> Self {
         Self {
             link,
-            book: Book::default(),
+            call_log: CallLog::default(),
             stopping: AtomicBool::new(false),
             replies: Default::default(),
             accepted: AtomicU64::new(0),
@@ -101,11 +101,11 @@ impl Shared {
 
     /// Calls each actor once and waits for the replies. Every actor needs a state before version 3 starts, or that
     /// version would create one.
-    pub async fn first_wave(self: &Arc<Self>) {
+    pub async fn create_actors(self: &Arc<Self>) {
         use futures::StreamExt as _;
         let calls = (0..self.actors).map(|actor| async move {
-            let number = self.book.open(&[actor]);
-            self.settle(number, 1, request(Kind::Awaited, number, actor, 0, 0)).await;
+            let number = self.call_log.open(&[actor]);
+            self.send_with_retries(number, 1, request(Kind::Awaited, number, actor, 0, 0)).await;
         });
         futures::stream::iter(calls).buffer_unordered(WAVE).collect::<()>().await;
     }
@@ -117,27 +117,27 @@ impl Shared {
             let actor = random.random_range(0..self.actors);
             let other = random.random_range(0..self.actors);
             let delay_ms = random.random_range(0..DELAY_MAX_MS);
-            let actors = if kind == Kind::Told { vec![actor, other] } else { vec![actor] };
-            let number = self.book.open(&actors);
+            let actors = if kind == Kind::OneWay { vec![actor, other] } else { vec![actor] };
+            let number = self.call_log.open(&actors);
             let call = request(kind, number, actor, other, delay_ms);
-            self.settle(number, actors.len(), call).await;
+            self.send_with_retries(number, actors.len(), call).await;
             tokio::time::sleep(PACE).await;
         }
     }
 
     /// Retries a call until it gets a final reply, and records the result.
-    async fn settle(&self, number: u64, count: usize, call: InvokeRequest) {
-        let end = tokio::time::Instant::now() + crate::PATIENCE;
+    async fn send_with_retries(&self, number: u64, count: usize, call: InvokeRequest) {
+        let end = tokio::time::Instant::now() + crate::TIMEOUT;
         while tokio::time::Instant::now() < end {
             match self.link.stream(call.clone()).await {
                 Ok(response) => {
                     self.count(&response);
-                    return self.book.close(number, count, &Fate::Promised);
+                    return self.call_log.close(number, count, &CallStatus::Acknowledged);
                 }
                 Err(error) => {
                     if self.is_final(&error) {
-                        let fate = Fate::Refused(error.reason().to_owned());
-                        return self.book.close(number, count, &fate);
+                        let status = CallStatus::Refused(error.reason().to_owned());
+                        return self.call_log.close(number, count, &status);
                     }
                 }
             }
@@ -174,12 +174,12 @@ pub fn id(actor: u32) -> ActorId {
 
 fn request(kind: Kind, number: u64, actor: u32, other: u32, delay_ms: u64) -> InvokeRequest {
     let action = match kind {
-        Kind::Told => "tell",
+        Kind::OneWay => "tell",
         Kind::Removed => "gift",
         Kind::Awaited | Kind::Accepted | Kind::Delayed => "add",
     };
     let mut argument = json!({"n": number, "amount": amount(number)});
-    if kind == Kind::Told {
+    if kind == Kind::OneWay {
         let next = number + 1;
         argument["tell"] = json!({
             "key": id(other).key, "delay_ms": delay_ms, "n": next, "amount": amount(next),

@@ -35,7 +35,7 @@ pub fn call(actor_type: &str, key: &str, action: &str, argument: &str) -> Invoke
         actor: Some(actor(actor_type, key)),
         action: action.to_owned(),
         argument: Some(Argument::Payload(json(argument))),
-        request_id: callboard_data_plane::call::draw_id(callboard_types::Millis(created_at_ms)),
+        request_id: callboard_data_plane::call::generate_id(callboard_types::Millis(created_at_ms)),
         created_at_ms,
         timeout_ms: 10_000,
         metadata: HashMap::new(),
@@ -91,7 +91,8 @@ impl Caller {
     fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         if let Some(token) = &self.token {
-            let value = format!("Bearer {token}").parse().expect("the token is a valid header value");
+            let value =
+                format!("Bearer {token}").parse().expect("the token is a valid header value");
             request.metadata_mut().insert("authorization", value);
         }
         request
@@ -110,14 +111,14 @@ impl Caller {
     ///
     /// # Errors
     /// Fails if the gateway rejects the call.
-    pub async fn read(&self, call: InvokeRequest) -> Result<Reading, CallError> {
+    pub async fn read(&self, call: InvokeRequest) -> Result<ActionStream, CallError> {
         let answer = self
             .client
             .clone()
             .stream_action(self.request(StreamActionRequest { call: Some(call) }))
             .await;
         answer
-            .map(|items| Reading(items.into_inner()))
+            .map(|items| ActionStream(items.into_inner()))
             .map_err(|status| status::from_status(&status))
     }
 
@@ -146,9 +147,9 @@ impl Caller {
 
 /// The response stream of a streaming action. Dropping it cancels the call.
 #[derive(Debug)]
-pub struct Reading(Streaming<StreamActionResponse>);
+pub struct ActionStream(Streaming<StreamActionResponse>);
 
-impl Reading {
+impl ActionStream {
     async fn item(&mut self) -> Result<Item, CallError> {
         let next = self.0.message().await.map_err(|status| status::from_status(&status))?;
         Ok(next.and_then(|next| next.item).expect("a stream finishes with an end item or an error"))

@@ -20,7 +20,7 @@ use super::{
 
 /// Returns the definition of a type with this module's actions.
 #[must_use]
-pub fn talker(name: &str, durability: Durability) -> Definition {
+pub fn workflow_type(name: &str, durability: Durability) -> Definition {
     definition(name, durability, &["note", "tell", "pipe", "forward", "read?"])
 }
 
@@ -86,6 +86,6 @@ pub fn act(turn: &Turn, state: Option<String>) -> (String, Option<String>, Optio
 }
 
 /// Runs every turn with [`act`] until the session ends.
-pub fn talk(host: ScriptedHost) {
+pub fn serve_workflows(host: ScriptedHost) {
     host.serve(act);
 }

@@ -185,7 +185,7 @@ impl ScriptedHost {
     }
 
     /// Requests a permanent drain.
-    pub async fn leave(&self) {
+    pub async fn drain_permanently(&self) {
         self.send(vec![host_frame::Frame::Drain(Drain { permanent: true })]).await;
     }
 

@@ -21,12 +21,12 @@ use super::schedules::ScriptedSchedules;
 /// back.
 #[derive(Debug, Default)]
 pub struct Script {
-    agreed: Mutex<Agreed>,
+    metadata: Mutex<Metadata>,
     schedules: Arc<ScriptedSchedules>,
 }
 
 #[derive(Debug, Default)]
-struct Agreed {
+struct Metadata {
     version: u64,
     nodes: Vec<NodeView>,
     types: BTreeMap<String, TypeView>,
@@ -36,12 +36,12 @@ struct Agreed {
     held: HashSet<NodeId>,
     /// The nodes' reports about their hosted types, in order.
     hosting: Vec<(NodeId, String, Hosting)>,
-    heard: Arc<Notify>,
+    hosting_changed: Arc<Notify>,
 }
 
 impl Script {
-    fn agreed(&self) -> MutexGuard<'_, Agreed> {
-        self.agreed.lock().expect("the lock is not poisoned")
+    fn metadata(&self) -> MutexGuard<'_, Metadata> {
+        self.metadata.lock().expect("the lock is not poisoned")
     }
 
     pub(super) fn schedules(&self) -> &Arc<ScriptedSchedules> {
@@ -49,29 +49,29 @@ impl Script {
     }
 
     pub(super) fn add_node(&self, node: NodeView) {
-        let mut agreed = self.agreed();
-        agreed.views.insert(node.id, watch::Sender::new(Arc::default()));
-        agreed.leases.insert(node.id, Lease::unlimited());
-        agreed.nodes.push(node);
-        agreed.publish();
+        let mut metadata = self.metadata();
+        metadata.views.insert(node.id, watch::Sender::new(Arc::default()));
+        metadata.leases.insert(node.id, Lease::unlimited());
+        metadata.nodes.push(node);
+        metadata.publish();
     }
 
     /// Returns the owner of a shard.
     #[must_use]
     pub fn owner(&self, actor_type: &str, shard: u32) -> ShardOwner {
-        self.agreed().types[actor_type].shards[shard as usize]
+        self.metadata().types[actor_type].shards[shard as usize]
     }
 
     /// Assigns a shard to a node (or to none) in a new epoch, without waiting for the owner to release it.
     pub fn give(&self, actor_type: &str, shard: u32, to: u64) {
-        self.agreed().change(actor_type, shard, |owner| {
+        self.metadata().change(actor_type, shard, |owner| {
             *owner = ShardOwner::new(NodeId(to), owner.epoch.next());
         });
     }
 
     /// Starts moving a shard. The move completes when the owner releases the shard.
     pub fn begin_move(&self, actor_type: &str, shard: u32, to: u64) {
-        self.agreed().change(actor_type, shard, |owner| {
+        self.metadata().change(actor_type, shard, |owner| {
             if owner.node != NodeId(to) {
                 owner.moving_to = NodeId(to);
             }
@@ -86,18 +86,18 @@ impl Script {
 
     /// Sets a node's state in the cluster view.
     pub fn set_state(&self, node: u64, state: NodeState) {
-        let mut agreed = self.agreed();
-        agreed.nodes.iter_mut().filter(|n| n.id == NodeId(node)).for_each(|n| n.state = state);
-        agreed.publish();
+        let mut metadata = self.metadata();
+        metadata.nodes.iter_mut().filter(|n| n.id == NodeId(node)).for_each(|n| n.state = state);
+        metadata.publish();
     }
 
     /// Waits until a node has reported this hosting status for a type.
     pub async fn hosting(&self, node: u64, actor_type: &str, hosting: Hosting) {
-        let heard = Arc::clone(&self.agreed().heard);
+        let hosting_changed = Arc::clone(&self.metadata().hosting_changed);
         loop {
-            let more = heard.notified();
-            let said = (NodeId(node), actor_type.to_owned(), hosting);
-            if self.agreed().hosting.contains(&said) {
+            let more = hosting_changed.notified();
+            let report = (NodeId(node), actor_type.to_owned(), hosting);
+            if self.metadata().hosting.contains(&report) {
                 return;
             }
             more.await;
@@ -106,17 +106,17 @@ impl Script {
 
     /// Stops or resumes view updates to a node.
     pub fn hold(&self, node: u64, held: bool) {
-        let mut agreed = self.agreed();
+        let mut metadata = self.metadata();
         if held {
-            agreed.held.insert(NodeId(node));
+            metadata.held.insert(NodeId(node));
         } else {
-            agreed.held.remove(&NodeId(node));
-            agreed.send();
+            metadata.held.remove(&NodeId(node));
+            metadata.send();
         }
     }
 }
 
-impl Agreed {
+impl Metadata {
     fn change(&mut self, actor_type: &str, shard: u32, change: impl FnOnce(&mut ShardOwner)) {
         let view = self.types.get_mut(actor_type).expect("the type is registered");
         let mut shards = view.shards.to_vec();
@@ -203,10 +203,10 @@ pub(super) struct ScriptedDirectory {
 
 impl ScriptedDirectory {
     pub(super) fn new(node: NodeId, script: &Arc<Script>) -> Self {
-        let agreed = script.agreed();
-        let view = agreed.views[&node].subscribe();
-        let lease = agreed.leases[&node].clone();
-        drop(agreed);
+        let metadata = script.metadata();
+        let view = metadata.views[&node].subscribe();
+        let lease = metadata.leases[&node].clone();
+        drop(metadata);
         Self { node, view, lease, script: Arc::clone(script) }
     }
 }
@@ -226,9 +226,9 @@ impl Directory for ScriptedDirectory {
     }
 
     fn released(&self, shards: Vec<(ShardId, Epoch)>) {
-        let mut agreed = self.script.agreed();
+        let mut metadata = self.script.metadata();
         for (shard, epoch) in shards {
-            agreed.change(&shard.actor_type, shard.number, |owner| {
+            metadata.change(&shard.actor_type, shard.number, |owner| {
                 if owner.epoch == epoch && owner.is_moving() {
                     *owner = ShardOwner::new(owner.moving_to, epoch.next());
                 }
@@ -237,9 +237,9 @@ impl Directory for ScriptedDirectory {
     }
 
     fn epoch_too_low(&self, stored: Vec<(ShardId, Epoch)>) {
-        let mut agreed = self.script.agreed();
+        let mut metadata = self.script.metadata();
         for (shard, stored) in stored {
-            agreed.change(&shard.actor_type, shard.number, |owner| {
+            metadata.change(&shard.actor_type, shard.number, |owner| {
                 owner.epoch = owner.epoch.max(stored.next());
             });
         }
@@ -251,16 +251,16 @@ impl Directory for ScriptedDirectory {
         types: Vec<TypeDefinition>,
         descriptor_set: Bytes,
     ) -> Result<u64, CallError> {
-        let mut agreed = self.script.agreed();
+        let mut metadata = self.script.metadata();
         for definition in types {
-            agreed.register(definition, &descriptor_set);
+            metadata.register(definition, &descriptor_set);
         }
-        Ok(agreed.version)
+        Ok(metadata.version)
     }
 
     async fn set_hosted(&self, types: Vec<(String, String)>, hosting: Hosting) {
-        let mut agreed = self.script.agreed();
-        agreed.hosting.extend(types.into_iter().map(|(_, name)| (self.node, name, hosting)));
-        agreed.heard.notify_waiters();
+        let mut metadata = self.script.metadata();
+        metadata.hosting.extend(types.into_iter().map(|(_, name)| (self.node, name, hosting)));
+        metadata.hosting_changed.notify_waiters();
     }
 }

@@ -10,23 +10,24 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_data_plane::ports::Schedules;
 use callboard_types::{
-    ActorId, CallError, DueCursor, ErrorKind, LATER_ENTRY, Millis, Occurrence, OccurrenceEnd,
+    ActorId, CallError, DELAYED_CALL_ID_ENTRY, DueCursor, ErrorKind, Millis, Occurrence,
+    OccurrenceResult,
 };
 use tokio::sync::watch;
 
 /// The due occurrences, and the results that the nodes reported for them.
 #[derive(Debug)]
 pub struct ScriptedSchedules {
-    agreed: Mutex<Agreed>,
+    state: Mutex<State>,
     changes: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
-struct Agreed {
+struct State {
     due: BTreeMap<DueCursor, Occurrence>,
     /// Each schedule's key in `due`.
     at: BTreeMap<u64, DueCursor>,
-    ends: Vec<OccurrenceEnd>,
+    ends: Vec<OccurrenceResult>,
     once: BTreeSet<String>,
     /// True to reject results, as if the cluster had no leader.
     leaderless: bool,
@@ -34,7 +35,7 @@ struct Agreed {
 
 impl Default for ScriptedSchedules {
     fn default() -> Self {
-        Self { agreed: Mutex::default(), changes: watch::Sender::new(0) }
+        Self { state: Mutex::default(), changes: watch::Sender::new(0) }
     }
 }
 
@@ -59,7 +60,7 @@ pub fn occurrence(
     }
 }
 
-impl Agreed {
+impl State {
     fn add(&mut self, one: Occurrence) {
         self.at.insert(one.at.schedule, one.at);
         self.due.insert(one.at, one);
@@ -67,8 +68,8 @@ impl Agreed {
 }
 
 impl ScriptedSchedules {
-    fn agreed(&self) -> MutexGuard<'_, Agreed> {
-        self.agreed.lock().expect("the lock is not poisoned")
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("the lock is not poisoned")
     }
 
     fn changed(&self) {
@@ -77,23 +78,23 @@ impl ScriptedSchedules {
 
     /// Adds occurrences, as if they had been committed.
     pub fn add(&self, occurrences: impl IntoIterator<Item = Occurrence>) {
-        let mut agreed = self.agreed();
-        occurrences.into_iter().for_each(|one| agreed.add(one));
-        drop(agreed);
+        let mut state = self.state();
+        occurrences.into_iter().for_each(|one| state.add(one));
+        drop(state);
         self.changed();
     }
 
     /// Simulates the loss or return of the leader. Without a leader, results are rejected.
     pub fn set_leaderless(&self, leaderless: bool) {
-        self.agreed().leaderless = leaderless;
+        self.state().leaderless = leaderless;
     }
 
     /// Waits until at least `count` firings have completed, and returns their results.
-    pub async fn ends(&self, count: usize) -> Vec<OccurrenceEnd> {
+    pub async fn ends(&self, count: usize) -> Vec<OccurrenceResult> {
         let mut changes = self.changes.subscribe();
         loop {
             changes.borrow_and_update();
-            let ends = self.agreed().ends.clone();
+            let ends = self.state().ends.clone();
             if ends.len() >= count {
                 return ends;
             }
@@ -109,35 +110,35 @@ impl Schedules for ScriptedSchedules {
     }
 
     fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence> {
-        let agreed = self.agreed();
-        let above = agreed.due.range((Bound::Excluded(after), Bound::Unbounded));
+        let state = self.state();
+        let above = state.due.range((Bound::Excluded(after), Bound::Unbounded));
         let due = above.take_while(|(at, _)| at.due <= until).take(limit);
         due.map(|(_, one)| one.clone()).collect()
     }
 
     fn next_due(&self, after: Millis) -> Option<Millis> {
         let above = DueCursor { due: after, schedule: u64::MAX };
-        let agreed = self.agreed();
-        let next = agreed.due.range((Bound::Excluded(above), Bound::Unbounded)).next();
+        let state = self.state();
+        let next = state.due.range((Bound::Excluded(above), Bound::Unbounded)).next();
         next.map(|(at, _)| at.due)
     }
 
-    async fn ended(&self, ends: Vec<OccurrenceEnd>) -> Result<(), CallError> {
-        let mut agreed = self.agreed();
-        if agreed.leaderless {
+    async fn ended(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
+        let mut state = self.state();
+        if state.leaderless {
             let error = CallError::new(ErrorKind::NotOwner, "there is no leader");
             return Err(error);
         }
         for end in ends {
-            let Some(at) = agreed.at.get(&end.schedule).copied() else { continue };
-            let one = &agreed.due[&at];
+            let Some(at) = state.at.get(&end.schedule).copied() else { continue };
+            let one = &state.due[&at];
             if (one.generation, one.number) == (end.generation, end.number) {
-                agreed.due.remove(&at);
-                agreed.at.remove(&end.schedule);
-                agreed.ends.push(end);
+                state.due.remove(&at);
+                state.at.remove(&end.schedule);
+                state.ends.push(end);
             }
         }
-        drop(agreed);
+        drop(state);
         self.changed();
         Ok(())
     }
@@ -148,16 +149,16 @@ impl Schedules for ScriptedSchedules {
         mut call: Occurrence,
         _delay_ms: u64,
     ) -> Result<String, CallError> {
-        call.metadata.push((LATER_ENTRY.to_owned(), request_id.clone()));
+        call.metadata.push((DELAYED_CALL_ID_ENTRY.to_owned(), request_id.clone()));
         let name = format!("once-{request_id}");
-        let mut agreed = self.agreed();
-        if agreed.once.insert(request_id) {
-            let schedule = 1_000_000 + agreed.once.len() as u64;
+        let mut state = self.state();
+        if state.once.insert(request_id) {
+            let schedule = 1_000_000 + state.once.len() as u64;
             let at = DueCursor { schedule, ..call.at };
             let name = name.as_str().into();
-            agreed.add(Occurrence { at, name, generation: 1, number: 1, ..call });
+            state.add(Occurrence { at, name, generation: 1, number: 1, ..call });
         }
-        drop(agreed);
+        drop(state);
         self.changed();
         Ok(name)
     }

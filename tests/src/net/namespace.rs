@@ -102,7 +102,7 @@ impl Namespace {
     }
 
     /// Like [`Namespace::confine`], but also runs the command as a non-root user.
-    pub fn confine_plain(&self, command: &mut Command) {
+    pub fn confine_unprivileged(&self, command: &mut Command) {
         let namespace = Arc::clone(&self.0);
         confine(command, move || {
             set_namespace(namespace.as_raw_fd())?;
@@ -192,9 +192,8 @@ fn ip(namespace: Option<&Namespace>, lines: &[String]) -> Result<(), Error> {
         namespace.confine(&mut command);
     }
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command
-        .spawn()
-        .map_err(Error::io("running ip (install the package iproute2)"))?;
+    let mut child =
+        command.spawn().map_err(Error::io("running ip (install the package iproute2)"))?;
     let mut input = child.stdin.take().ok_or_else(|| Error::Failed("ip has no input".into()))?;
     let written = input.write_all(lines.join("\n").as_bytes());
     drop(input);

@@ -30,14 +30,14 @@ pub enum Frame {
         to: Port,
     },
     /// An ARP request. Contains the reply to send back.
-    Answer(Vec<u8>),
+    ArpReply(Vec<u8>),
     /// A frame that this network does not carry.
     Other,
 }
 
 /// Classifies a frame.
 #[must_use]
-pub fn look(frame: &[u8]) -> Frame {
+pub fn classify(frame: &[u8]) -> Frame {
     match field(frame, HARDWARE_HEADER + 12) {
         Some(TYPE_IPV4) => {
             let from = field(frame, ETHERNET + 12).and_then(port);
@@ -48,7 +48,7 @@ pub fn look(frame: &[u8]) -> Frame {
             }
         }
         Some(TYPE_ARP) if field(frame, ETHERNET + 6) == Some(ARP_REQUEST) => {
-            address_answer(frame).map_or(Frame::Other, Frame::Answer)
+            arp_reply(frame).map_or(Frame::Other, Frame::ArpReply)
         }
         _ => Frame::Other,
     }
@@ -60,7 +60,7 @@ fn field<const N: usize>(frame: &[u8], at: usize) -> Option<[u8; N]> {
 
 /// Builds the reply to an ARP request. A request for the sender's own address is a duplicate address check, and gets no
 /// reply.
-fn address_answer(frame: &[u8]) -> Option<Vec<u8>> {
+fn arp_reply(frame: &[u8]) -> Option<Vec<u8>> {
     let asker: [u8; 6] = field(frame, ETHERNET + 8)?;
     let asker_ip: [u8; 4] = field(frame, ETHERNET + 14)?;
     let wanted: [u8; 4] = field(frame, ETHERNET + 24)?;
@@ -162,23 +162,23 @@ mod tests {
 
     #[test]
     fn a_frame_is_known_by_its_addresses() {
-        assert_eq!(look(&segment(ACK, b"x")), Frame::From { from: 1, to: 2 });
-        assert_eq!(look(&[0; 30]), Frame::Other);
-        assert_eq!(look(&[]), Frame::Other);
+        assert_eq!(classify(&segment(ACK, b"x")), Frame::From { from: 1, to: 2 });
+        assert_eq!(classify(&[0; 30]), Frame::Other);
+        assert_eq!(classify(&[]), Frame::Other);
         let mut foreign = segment(ACK, b"x");
         foreign[ETHERNET + 16] = 192;
-        assert_eq!(look(&foreign), Frame::Other);
+        assert_eq!(classify(&foreign), Frame::Other);
     }
 
     #[test]
-    fn who_asks_for_an_address_is_told_it() {
+    fn an_arp_request_gets_a_reply() {
         let mut ask = ethernet([0xff; 6], hardware(1), TYPE_ARP);
         ask.extend_from_slice(&[0, 1, 8, 0, 6, 4, 0, 1]);
         ask.extend_from_slice(&hardware(1));
         ask.extend_from_slice(&[10, 203, 0, 1]);
         ask.extend_from_slice(&[0; 6]);
         ask.extend_from_slice(&[10, 203, 0, 7]);
-        let Frame::Answer(answer) = look(&ask) else { panic!("expected an ARP reply") };
+        let Frame::ArpReply(answer) = classify(&ask) else { panic!("expected an ARP reply") };
         assert_eq!(answer[HARDWARE_HEADER..HARDWARE_HEADER + 6], hardware(1));
         assert_eq!(answer[ETHERNET + 6..ETHERNET + 8], ARP_REPLY);
         assert_eq!(answer[ETHERNET + 8..ETHERNET + 14], hardware(7));
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_reset_fits_the_segment_that_it_answers() {
         let answer = reset(&segment(ACK, b"hello")).expect("a segment gets a reset");
-        assert_eq!(look(&answer), Frame::From { from: 2, to: 1 });
+        assert_eq!(classify(&answer), Frame::From { from: 2, to: 1 });
         let ip = &answer[ETHERNET..];
         assert_eq!(checksum(&[&ip[..IPV4]]), [0, 0]);
         let tcp = &ip[IPV4..];

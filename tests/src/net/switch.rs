@@ -186,7 +186,7 @@ fn set(
 
 /// A delayed frame.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Late {
+struct DelayedFrame {
     due: Instant,
     number: u64,
     to: Port,
@@ -197,7 +197,7 @@ struct Worker<'a> {
     cables: Vec<Cable>,
     shared: &'a Shared,
     random: StdRng,
-    late: BinaryHeap<Reverse<Late>>,
+    late: BinaryHeap<Reverse<DelayedFrame>>,
     numbers: u64,
 }
 
@@ -219,7 +219,7 @@ impl<'a> Worker<'a> {
                     self.take(index, &buffer[..length]);
                 }
             }
-            self.send_late();
+            self.send_delayed();
         }
     }
 
@@ -252,10 +252,10 @@ impl<'a> Worker<'a> {
     }
 
     fn take(&mut self, cable: usize, frame: &[u8]) {
-        let (from, to) = match packet::look(frame) {
+        let (from, to) = match packet::classify(frame) {
             Frame::From { from, to } if from == self.cables[cable].port => (from, to),
             Frame::From { .. } | Frame::Other => return,
-            Frame::Answer(answer) => return self.send(self.cables[cable].port, &answer),
+            Frame::ArpReply(answer) => return self.send(self.cables[cable].port, &answer),
         };
         let path = self.shared.rules.lock().unwrap_or_else(PoisonError::into_inner).path(from, to);
         let counters = &self.shared.counters;
@@ -275,7 +275,7 @@ impl<'a> Worker<'a> {
                     + self.random.random_range(0..=u64::from(path.jitter) * 1_000);
                 let due = super::now() + Duration::from_micros(delay);
                 self.numbers += 1;
-                let late = Late { due, number: self.numbers, to, frame: frame.to_vec() };
+                let late = DelayedFrame { due, number: self.numbers, to, frame: frame.to_vec() };
                 self.late.push(Reverse(late));
             }
         } else {
@@ -284,7 +284,7 @@ impl<'a> Worker<'a> {
         }
     }
 
-    fn send_late(&mut self) {
+    fn send_delayed(&mut self) {
         let now = super::now();
         while self.late.peek().is_some_and(|Reverse(next)| next.due <= now) {
             if let Some(Reverse(late)) = self.late.pop() {

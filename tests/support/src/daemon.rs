@@ -51,17 +51,17 @@ impl Daemon {
 
     /// Kills the server and its child processes with SIGKILL.
     pub fn crash(&self) {
-        self.order("crash", &[]);
+        self.run_command("crash", &[]);
     }
 
     /// Stops the server and keeps its data.
     pub fn halt(&self) {
-        self.order("halt", &[]);
+        self.run_command("halt", &[]);
     }
 
     /// Restarts the server with the same port and data.
-    pub fn again(&self) {
-        self.order("again", &[]);
+    pub fn restart(&self) {
+        self.run_command("again", &[]);
     }
 
     /// Returns the name and URL for a new database, without creating it.
@@ -72,7 +72,7 @@ impl Daemon {
         (name, url)
     }
 
-    pub(crate) fn order(&self, what: &str, more: &[&str]) -> String {
+    pub(crate) fn run_command(&self, what: &str, more: &[&str]) -> String {
         output(script(self.script).args([what, &self.folder]).args(more))
     }
 }

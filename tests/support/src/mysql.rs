@@ -64,7 +64,7 @@ impl Mysql {
 
     /// Runs statements as the administrator, and returns their output without headers.
     pub fn sql(&self, statements: &str) -> String {
-        self.order("sql", &[statements])
+        self.run_command("sql", &[statements])
     }
 }
 

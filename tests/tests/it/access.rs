@@ -41,7 +41,7 @@ use crate::{
 pub(crate) const ADMIN: &str = "the key of this test's operator";
 
 /// Starts a node that requires authentication and has `ADMIN` as its admin key.
-pub(crate) async fn asking() -> LocalNode {
+pub(crate) async fn node_with_auth() -> LocalNode {
     LocalNode::start_with(|config| {
         config.access.required = true;
         config.access.admin_key = callboard_server::config::Secret(ADMIN.into());
@@ -69,7 +69,7 @@ pub(crate) async fn key_for(node: &LocalNode, role: Role) -> String {
 }
 
 /// Calls `method` with a plausible request and returns the status of the first response.
-async fn ask(
+async fn call_method(
     channel: Channel,
     method: &MethodDescriptor,
     token: Option<&str>,
@@ -87,16 +87,16 @@ async fn ask(
     answers.message().await.map(drop)
 }
 
-pub(crate) fn needs(method: &MethodDescriptor) -> Permission {
+pub(crate) fn required_permission(method: &MethodDescriptor) -> Permission {
     let pool = method.parent_pool();
     let option = pool.get_extension_by_name("callboard.options.v1.permission").expect("an option");
-    let said = method.options().get_extension(&option).as_enum_number().unwrap_or_default();
-    Permission::try_from(said).expect("a permission")
+    let number = method.options().get_extension(&option).as_enum_number().unwrap_or_default();
+    Permission::try_from(number).expect("a permission")
 }
 
 /// Returns whether `role` grants the permission. This duplicates the server's table on purpose, because a test that
 /// used that table could not detect mistakes in it.
-fn may(role: Role, needed: Permission) -> bool {
+fn role_grants(role: Role, needed: Permission) -> bool {
     use Permission as P;
     match role {
         // These roles are subsets of the caller role. The `end_users` tests cover them.
@@ -110,8 +110,8 @@ fn may(role: Role, needed: Permission) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_method_lets_in_whoever_has_the_role_and_nobody_else() {
-    let node = asking().await;
+async fn every_method_admits_only_roles_with_its_permission() {
+    let node = node_with_auth().await;
     let roles = [Role::Caller, Role::Host, Role::Viewer, Role::Operator, Role::Admin];
     let mut keys = BTreeMap::new();
     for role in roles {
@@ -125,22 +125,25 @@ async fn every_method_lets_in_whoever_has_the_role_and_nobody_else() {
     let mut tried = 0;
     // For each method, authorized roles are tried last, because their requests may change the cluster.
     for method in methods() {
-        let needed = needs(&method);
+        let needed = required_permission(&method);
         let name = method.full_name();
         assert_ne!(needed, Permission::Unspecified, "{name}");
         if needed == Permission::None {
             continue;
         }
         for token in [None, Some("cb_nobody"), Some("")] {
-            let error = ask(channel.clone(), &method, token).await.expect_err(name);
+            let error = call_method(channel.clone(), &method, token).await.expect_err(name);
             assert_eq!(denied(&error), Some(ErrorKind::Unauthenticated), "{name}: {error}");
         }
-        for role in roles.into_iter().filter(|role| !may(*role, needed)) {
-            let error = ask(channel.clone(), &method, Some(&keys[&role])).await.expect_err(name);
+        for role in roles.into_iter().filter(|role| !role_grants(*role, needed)) {
+            let error =
+                call_method(channel.clone(), &method, Some(&keys[&role])).await.expect_err(name);
             assert_eq!(denied(&error), Some(ErrorKind::PermissionDenied), "{name}: {error}");
         }
-        for role in roles.into_iter().filter(|role| may(*role, needed) && *role != Role::Admin) {
-            let answer = ask(channel.clone(), &method, Some(&keys[&role])).await;
+        for role in
+            roles.into_iter().filter(|role| role_grants(*role, needed) && *role != Role::Admin)
+        {
+            let answer = call_method(channel.clone(), &method, Some(&keys[&role])).await;
             let kind = answer.as_ref().err().and_then(denied);
             assert_eq!(kind, None, "{role:?} may use {name}: {answer:?}");
         }
@@ -150,8 +153,8 @@ async fn every_method_lets_in_whoever_has_the_role_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thousands_of_wrong_keys_open_nothing_and_keep_nobody_else_out() {
-    let node = asking().await;
+async fn thousands_of_wrong_keys_are_rejected_without_blocking_valid_keys() {
+    let node = node_with_auth().await;
     let guess = async |guess: u32| {
         let mut systems = SystemsServiceClient::new(node.channel().await);
         for number in 0..100 {
@@ -172,8 +175,8 @@ async fn thousands_of_wrong_keys_open_nothing_and_keep_nobody_else_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn actors_hear_who_called_and_no_caller_can_pretend_to_be_another() {
-    let node = asking().await;
+async fn actors_receive_the_principal_and_callers_cannot_forge_it() {
+    let node = node_with_auth().await;
     let (caller, host) = (key_for(&node, Role::Caller).await, key_for(&node, Role::Host).await);
     let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
@@ -190,8 +193,8 @@ async fn actors_hear_who_called_and_no_caller_can_pretend_to_be_another() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_turn_calls_is_done_for_its_caller_and_stays_in_the_systems_of_its_host() {
-    let node = asking().await;
+async fn nested_calls_keep_the_principal_and_are_limited_to_the_hosts_systems() {
+    let node = node_with_auth().await;
     let (caller, host) = (key_for(&node, Role::Caller).await, key_for(&node, Role::Host).await);
     let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
@@ -222,8 +225,8 @@ async fn what_a_turn_calls_is_done_for_its_caller_and_stays_in_the_systems_of_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_schedule_calls_in_the_name_of_whoever_made_it() {
-    let node = asking().await;
+async fn a_schedule_calls_as_the_principal_that_created_it() {
+    let node = node_with_auth().await;
     let (caller, host) = (key_for(&node, Role::Caller).await, key_for(&node, Role::Host).await);
     let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
@@ -238,8 +241,8 @@ async fn a_schedule_calls_in_the_name_of_whoever_made_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rule_that_denies_ends_what_is_open() {
-    let node = asking().await;
+async fn a_deny_rule_closes_an_open_host_session() {
+    let node = node_with_auth().await;
     let host = key_for(&node, Role::Host).await;
     let mut session = ScriptedHost::connect_as(node.channel().await, &host).await.expect("welcome");
     let counter_type = definition("Counter", Durability::Durable, &["add"]);
@@ -258,7 +261,7 @@ async fn a_rule_that_denies_ends_what_is_open() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revoked_key_ends_the_session_of_its_host_at_once() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let key = key_for(&node, Role::Host).await;
     let mut session = ScriptedHost::connect_as(node.channel().await, &key).await.expect("welcome");
     let mut keys = AccessServiceClient::new(node.channel().await);

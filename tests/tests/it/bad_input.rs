@@ -37,7 +37,7 @@ async fn total(caller: &Caller, key: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn unknown_names_are_told_apart() {
+async fn each_kind_of_unknown_name_has_its_own_error() {
     let (_node, caller) = node_with_counter().await;
     let mut elsewhere = call("Counter", "a", "add", "1");
     elsewhere.actor =
@@ -135,7 +135,7 @@ async fn a_state_over_the_limit_discards_its_turn() {
 }
 
 #[tokio::test]
-async fn a_deadline_that_is_over_at_once_is_told_as_such() {
+async fn a_very_short_timeout_returns_deadline_exceeded() {
     let (_node, caller) = node_with_counter().await;
     let node = LocalNode::start().await;
     let slow = definition("Slow", Durability::Durable, &["wait"]);
@@ -225,7 +225,7 @@ async fn a_stream_with_more_calls_in_flight_than_allowed_gets_refusals_and_goes_
 }
 
 #[tokio::test]
-async fn a_mailbox_that_is_full_refuses_and_keeps_what_it_has() {
+async fn a_full_mailbox_rejects_new_calls_and_keeps_queued_calls() {
     let node = LocalNode::start().await;
     let mut narrow = definition("Slow", Durability::Durable, &["wait"]);
     narrow.mailbox_limit = 3;

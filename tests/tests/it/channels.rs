@@ -2,8 +2,8 @@
 //! type's delivery mode.
 
 mod actors;
-mod listeners;
 mod refusals;
+mod subscribers;
 mod tools;
 
 use std::{
@@ -22,7 +22,7 @@ use callboard_proto::{
     types::v1::{ChannelSubscription, Deliver, Durability, Kind},
 };
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         Caller, Definition, LocalNode,
         caller::{actor, call, json, now_ms},
@@ -34,15 +34,15 @@ use callboard_transport::status::from_status;
 use callboard_types::{CallError, Tick};
 
 /// Returns the definition of a counter type that adds each number published to `news`.
-pub(super) fn hearer(name: &str, durability: Durability, deliver: Deliver) -> Definition {
+pub(super) fn subscriber_type(name: &str, durability: Durability, deliver: Deliver) -> Definition {
     let subscription = ChannelSubscription {
         channel: "news".to_owned(),
         action: "add".to_owned(),
         deliver: deliver.into(),
     };
-    let mut heard = definition(name, durability, &["add", "total?"]);
-    heard.subscriptions = vec![subscription];
-    heard
+    let mut subscriber = definition(name, durability, &["add", "total?"]);
+    subscriber.subscriptions = vec![subscription];
+    subscriber
 }
 
 /// Connects a host of the type to every node. Returns each host's count of completed turns.
@@ -77,7 +77,7 @@ pub(super) async fn publish(
 }
 
 /// Creates the actors by committing a total of 0 for each key.
-async fn found(mesh: &Mesh, name: &str, keys: &[String]) {
+async fn create_actors(mesh: &Mesh, name: &str, keys: &[String]) {
     let mut stream = mesh.caller(1).await.stream().await;
     for batch in keys.chunks(500) {
         let calls = batch.iter().zip(0..);
@@ -110,7 +110,7 @@ async fn totals(mesh: &Mesh, name: &str, keys: &[String], expected: i64) {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, all).await.expect("every actor gets the message");
+    tokio::time::timeout(TIMEOUT, all).await.expect("every actor gets the message");
 }
 
 fn keys(count: usize) -> Vec<String> {
@@ -118,11 +118,11 @@ fn keys(count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn every_actor_with_a_state_gets_each_message_once_on_whichever_node_it_lives() {
+async fn every_stored_actor_gets_each_message_once_on_any_node() {
     let mesh = Mesh::start(3).await;
-    hosts(&mesh, 3, &hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    hosts(&mesh, 3, &subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     let keys = keys(300);
-    found(&mesh, "Counter", &keys).await;
+    create_actors(&mesh, "Counter", &keys).await;
     for (node, amount) in [(1, "1"), (2, "10"), (3, "100")] {
         assert_eq!(publish(&mesh, node, news(amount)).await.expect("said").types, 1);
     }
@@ -132,26 +132,27 @@ async fn every_actor_with_a_state_gets_each_message_once_on_whichever_node_it_li
 }
 
 #[tokio::test]
-async fn a_repetition_says_nothing_twice() {
+async fn a_retried_publish_is_delivered_once() {
     let mesh = Mesh::start(2).await;
-    hosts(&mesh, 2, &hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    hosts(&mesh, 2, &subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     let keys = keys(20);
-    found(&mesh, "Counter", &keys).await;
+    create_actors(&mesh, "Counter", &keys).await;
     let message = news("1");
     for node in [1, 2, 1, 2] {
-        let said = publish(&mesh, node, message.clone()).await.expect("said");
-        assert_eq!(said.request_id, message.request_id);
+        let published = publish(&mesh, node, message.clone()).await.expect("said");
+        assert_eq!(published.request_id, message.request_id);
     }
     publish(&mesh, 1, news("10")).await.expect("said");
     totals(&mesh, "Counter", &keys, 11).await;
 }
 
 #[tokio::test]
-async fn an_owner_that_loses_its_shards_in_the_middle_costs_no_message_and_doubles_none() {
+async fn losing_shards_during_a_broadcast_loses_and_duplicates_no_message() {
     let mesh = Mesh::start(3).await;
-    let answered = hosts(&mesh, 3, &hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    let answered =
+        hosts(&mesh, 3, &subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     let keys = keys(1_500);
-    found(&mesh, "Counter", &keys).await;
+    create_actors(&mesh, "Counter", &keys).await;
     let before = answered[1].load(Ordering::Acquire);
     publish(&mesh, 1, news("1")).await.expect("said");
     publish(&mesh, 1, news("10")).await.expect("said");
@@ -165,10 +166,10 @@ async fn an_owner_that_loses_its_shards_in_the_middle_costs_no_message_and_doubl
 }
 
 #[tokio::test]
-async fn a_node_that_is_killed_in_the_middle_goes_on_when_it_is_back() {
+async fn a_broadcast_resumes_after_the_node_is_killed() {
     let mut node = LocalNode::start().await;
-    let heard = hearer("Counter", Durability::Durable, Deliver::Every);
-    let mut host = node.host(heard.clone()).await;
+    let subscriber = subscriber_type("Counter", Durability::Durable, Deliver::Every);
+    let mut host = node.host(subscriber.clone()).await;
     let keys = keys(40);
     let add = |key: &String| call("Counter", key, "add", "0");
     for key in &keys {
@@ -187,7 +188,7 @@ async fn a_node_that_is_killed_in_the_middle_goes_on_when_it_is_back() {
         host.reply(&turn, "1", Some("1")).await;
     }
     node.stop_hard().await;
-    node.host(heard).await.answer_all(counter);
+    node.host(subscriber).await.answer_all(counter);
     let caller = node.caller().await;
     let all = async {
         for key in &keys {
@@ -196,7 +197,7 @@ async fn a_node_that_is_killed_in_the_middle_goes_on_when_it_is_back() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, all).await.expect("every actor gets the message");
+    tokio::time::timeout(TIMEOUT, all).await.expect("every actor gets the message");
     let mut client = GatewayServiceClient::new(node.channel().await);
     client.publish(news("10")).await.expect("said");
     let all = async {
@@ -206,15 +207,16 @@ async fn a_node_that_is_killed_in_the_middle_goes_on_when_it_is_back() {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, all).await.expect("the first one came once");
+    tokio::time::timeout(TIMEOUT, all).await.expect("the first one came once");
 }
 
 #[tokio::test]
-async fn a_planned_move_in_the_middle_costs_nothing_either() {
+async fn a_shard_move_during_a_broadcast_loses_and_duplicates_no_message() {
     let mesh = Mesh::start(2).await;
-    let answered = hosts(&mesh, 2, &hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    let answered =
+        hosts(&mesh, 2, &subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     let keys = keys(1_000);
-    found(&mesh, "Counter", &keys).await;
+    create_actors(&mesh, "Counter", &keys).await;
     let before = answered[1].load(Ordering::Acquire);
     publish(&mesh, 1, news("1")).await.expect("said");
     while answered[1].load(Ordering::Acquire) < before + 50 {
@@ -229,7 +231,7 @@ async fn a_planned_move_in_the_middle_costs_nothing_either() {
 #[tokio::test]
 async fn the_actor_of_a_named_type_gets_a_message_before_it_has_a_state() {
     let mesh = Mesh::start(2).await;
-    let mut named = hearer("Journal", Durability::Durable, Deliver::Unspecified);
+    let mut named = subscriber_type("Journal", Durability::Durable, Deliver::Unspecified);
     named.kind = Kind::Named.into();
     hosts(&mesh, 2, &named).await;
     publish(&mesh, 2, news("7")).await.expect("said");
@@ -239,9 +241,9 @@ async fn the_actor_of_a_named_type_gets_a_message_before_it_has_a_state() {
 #[tokio::test]
 async fn a_type_that_asks_for_active_actors_wakes_no_others() {
     let mesh = Mesh::start(2).await;
-    hosts(&mesh, 2, &hearer("Screen", Durability::Volatile, Deliver::Active)).await;
+    hosts(&mesh, 2, &subscriber_type("Screen", Durability::Volatile, Deliver::Active)).await;
     let keys = keys(40);
-    found(&mesh, "Screen", &keys[..20]).await;
+    create_actors(&mesh, "Screen", &keys[..20]).await;
     let message = news("1");
     publish(&mesh, 1, message.clone()).await.expect("said");
     publish(&mesh, 2, message).await.expect("said");
@@ -254,9 +256,9 @@ async fn a_type_that_asks_for_active_actors_wakes_no_others() {
 }
 
 #[tokio::test]
-async fn what_the_publisher_attached_and_the_channel_reach_the_turn() {
+async fn the_turn_receives_the_publishers_metadata_and_the_channel() {
     let mesh = Mesh::start(2).await;
-    let mut named = hearer("Journal", Durability::Durable, Deliver::Every);
+    let mut named = subscriber_type("Journal", Durability::Durable, Deliver::Every);
     named.kind = Kind::Named.into();
     let mut host = mesh.host(1, named).await;
     let mut message = news("7");
@@ -270,9 +272,10 @@ async fn what_the_publisher_attached_and_the_channel_reach_the_turn() {
 }
 
 #[tokio::test]
-async fn an_actor_whose_code_fails_counts_as_having_the_message_and_holds_up_nobody() {
+async fn a_failed_turn_counts_as_delivered_and_does_not_block_later_messages() {
     let mesh = Mesh::start(1).await;
-    let mut host = mesh.host(1, hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    let mut host =
+        mesh.host(1, subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     let keys = ["a".to_owned(), "b".to_owned()];
     for key in &keys {
         let caller = mesh.caller(1).await;
@@ -299,9 +302,9 @@ async fn an_actor_whose_code_fails_counts_as_having_the_message_and_holds_up_nob
 #[tokio::test]
 async fn ten_thousand_subscribers_get_each_message_once() {
     let mesh = Mesh::start(2).await;
-    hosts(&mesh, 2, &hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    hosts(&mesh, 2, &subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     let keys = keys(10_000);
-    found(&mesh, "Counter", &keys).await;
+    create_actors(&mesh, "Counter", &keys).await;
     for node in [1, 2] {
         publish(&mesh, node, news("1")).await.expect("said");
     }
@@ -311,9 +314,9 @@ async fn ten_thousand_subscribers_get_each_message_once() {
 #[tokio::test]
 async fn a_node_gets_one_copy_for_all_its_shards() {
     let mesh = Mesh::start(2).await;
-    hosts(&mesh, 2, &hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    hosts(&mesh, 2, &subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     let key = mesh.key_on("Counter", 2, 0);
-    found(&mesh, "Counter", std::slice::from_ref(&key)).await;
+    create_actors(&mesh, "Counter", std::slice::from_ref(&key)).await;
     // Open the connection and claim every shard first. Otherwise an attempt could time out on a busy machine, and its
     // retry would send a second copy.
     publish(&mesh, 1, news("0")).await.expect("said");

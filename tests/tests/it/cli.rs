@@ -77,7 +77,7 @@ fn a_call_with_the_same_key_is_applied_once() {
 }
 
 #[test]
-fn an_accepted_call_runs_although_nobody_waits() {
+fn an_async_call_runs_without_a_waiting_caller() {
     let stage = Stage::new();
     let accepted = stage.json(&["invoke", "Counter/u1", "add", "-d", "{}", "--async"]);
     assert_eq!((&accepted["accepted"], &accepted["durable"]), (&json!(true), &json!(true)));
@@ -97,7 +97,7 @@ fn an_error_of_the_actor_is_exit_code_8_with_the_actors_own_reason() {
 }
 
 #[test]
-fn what_does_not_exist_is_exit_code_3() {
+fn not_found_is_exit_code_3() {
     let stage = Stage::new();
     let unknown: [(&[&str], &str); 4] = [
         (&["invoke", "Nobody/u1", "add"], "UNKNOWN_TYPE"),
@@ -112,7 +112,7 @@ fn what_does_not_exist_is_exit_code_3() {
 }
 
 #[test]
-fn lists_show_what_is_there() {
+fn list_commands_show_actors_types_systems_and_hosts() {
     let stage = Stage::new();
     for key in ["a", "b/c", "d"] {
         stage.json(&["invoke", &format!("Counter/{key}"), "add", "-d", "{}"]);

@@ -18,12 +18,12 @@ const EXPLAIN: [&str; 6] = ["access", "explain", "key:web", "invoke", "Bank/1", 
 fn a_key_is_shown_once_and_holds_over_restarts_until_it_is_revoked() {
     let mut shell = Shell::start();
     let create = ["keys", "create", "web", "--role", "caller", "--on", "Bank", "--expires", "90d"];
-    let (exit, secret, said) = shell.run(&[&create[..], &["-o", "name"]].concat());
-    assert_eq!(exit, Some(0), "{said}");
+    let (exit, secret, stderr) = shell.run(&[&create[..], &["-o", "name"]].concat());
+    assert_eq!(exit, Some(0), "{stderr}");
     let secret = secret.strip_suffix('\n').expect("one line");
     assert!(secret.starts_with("cb_") && !secret.contains(char::is_whitespace), "{secret}");
-    assert!(said.contains("once") && !said.contains(secret), "{said}");
-    shell.says(&["access", "deny", "key:*", "caller", "Bank/vip-*", "--action", "withdraw"]);
+    assert!(stderr.contains("once") && !stderr.contains(secret), "{stderr}");
+    shell.stderr_of(&["access", "deny", "key:*", "caller", "Bank/vip-*", "--action", "withdraw"]);
 
     let look = |shell: &Shell| {
         [&["keys", "list"][..], &["access", "rules"], &EXPLAIN].map(|command| shell.json(command))
@@ -41,7 +41,7 @@ fn a_key_is_shown_once_and_holds_over_restarts_until_it_is_revoked() {
 
     let vip = shell.json(&["access", "explain", "key:web", "invoke", "Bank/vip-1", "withdraw"]);
     assert_eq!((&vip["allowed"], &vip["rule"]["effect"]), (&json!(false), &json!("deny")));
-    shell.says(&["keys", "revoke", "web"]);
+    shell.stderr_of(&["keys", "revoke", "web"]);
     let decision = shell.json(&EXPLAIN);
     assert_eq!((&decision["allowed"], &decision["rule"]), (&json!(false), &Value::Null));
     assert_eq!(shell.json(&["keys", "list"])["items"], json!([]));
@@ -50,14 +50,14 @@ fn a_key_is_shown_once_and_holds_over_restarts_until_it_is_revoked() {
 
 /// Runs a `callboard` command line through `sh`.
 #[track_caller]
-fn typed(node: &Node, command: &str) {
+fn run_in_shell(node: &Node, command: &str) {
     let line = format!("{} {command}", node::callboard().display());
     let mut shell = Command::new("sh");
     node::succeeds(shell.args(["-c", &line]).env("CALLBOARD_SERVER", node.address()));
 }
 
 #[test]
-fn what_a_refusal_advises_helps_and_what_the_list_shows_takes_it_back() {
+fn the_suggested_rule_grants_access_and_can_be_removed_by_its_listed_name() {
     let node = Node::start();
     let principal = Principal { name: format!("{KEY}web"), ..Principal::default() };
     let web = Caller::Known(Arc::new(principal));
@@ -75,13 +75,13 @@ fn what_a_refusal_advises_helps_and_what_the_list_shows_takes_it_back() {
     for (target, permission) in targets {
         let refusal = Access::default().check(&web, permission, &target).expect_err("no rule");
         let (_, advice) = refusal.message.split_once(": callboard ").expect("it has a command");
-        typed(&node, advice);
+        run_in_shell(&node, advice);
         let made = rules();
         assert_eq!(made.len(), 1, "{made:?}");
         let output = node.callboard(&["access", "rules", "-o", "jsonl"]);
         let rule: Value = serde_json::from_slice(&output.stdout).expect("one rule");
         assert_allows(&rule, &web, permission, &target);
-        typed(&node, &format!("access remove {}", made[0]));
+        run_in_shell(&node, &format!("access remove {}", made[0]));
         assert_eq!(rules(), [""; 0]);
     }
 }
@@ -99,7 +99,7 @@ fn assert_allows(rule: &Value, caller: &Caller, permission: Permission, target: 
 }
 
 #[test]
-fn a_node_that_asks_nobody_says_so() {
+fn a_node_without_authentication_reports_no_principal() {
     let shell = Shell::start();
     assert_eq!(shell.json(&["access", "whoami"])["principal"], "");
     assert_eq!(shell.run(&["access", "explain", "key:*", "view"]).0, Some(1));
@@ -109,10 +109,10 @@ fn a_node_that_asks_nobody_says_so() {
 }
 
 #[test]
-fn whoever_ends_the_last_admin_is_warned() {
+fn removing_the_last_admin_prints_a_warning() {
     let shell = Shell::start();
     let warns =
-        |line: &str| shell.says(&line.split(' ').collect::<Vec<_>>()).contains("last admin");
+        |line: &str| shell.stderr_of(&line.split(' ').collect::<Vec<_>>()).contains("last admin");
     for name in ["ann", "bob"] {
         shell.json(&["keys", "create", name, "--role", "admin", "--everywhere"]);
     }
@@ -127,13 +127,13 @@ fn whoever_ends_the_last_admin_is_warned() {
 }
 
 #[test]
-fn a_rule_about_a_misspelt_name_does_not_pass_in_silence() {
+fn a_rule_with_a_misspelt_name_gets_a_warning_or_an_error() {
     let shell = Shell::start();
     shell.json(&["keys", "create", "web", "--role", "caller"]);
     let allow = |who| ["access", "allow", who, "viewer"];
-    assert!(shell.says(&allow("key:wbe")).contains("warning: there is no API key \"wbe\""));
+    assert!(shell.stderr_of(&allow("key:wbe")).contains("warning: there is no API key \"wbe\""));
     for who in ["key:web", "key:app-*", "jwt:ann"] {
-        assert!(!shell.says(&allow(who)).contains("warning"), "{who}");
+        assert!(!shell.stderr_of(&allow(who)).contains("warning"), "{who}");
     }
     assert_eq!(shell.fails(&allow("kye:web")).1, "INVALID_ARGUMENT");
 }
@@ -143,7 +143,7 @@ fn denying_an_action_or_key_of_every_type_warns_that_it_denies_channels_too() {
     let shell = Shell::start();
     let warns = |line: &str| {
         let words: Vec<_> = ["access"].into_iter().chain(line.split(' ')).collect();
-        shell.says(&words).contains("also denies every channel")
+        shell.stderr_of(&words).contains("also denies every channel")
     };
     assert!(warns("deny jwt:* caller --action refund"));
     assert!(warns("deny jwt:* caller */vip-*"));
@@ -159,7 +159,7 @@ async fn explain_names_an_internal_action_and_a_placeholder_without_a_usable_val
     let mut order = definition("Order", Durability::Durable, &["close", "pay"]);
     order.actions[0].internal = true;
     let _host = shell.host(order).await;
-    shell.says(&["access", "allow", "jwt:*", "caller", "Order/{claim:org}-*"]);
+    shell.stderr_of(&["access", "allow", "jwt:*", "caller", "Order/{claim:org}-*"]);
     let explain = |action, claims: &[&str]| {
         let question = ["access", "explain", "jwt:ann", "invoke", "Order/eu-7-1", action];
         let answer = shell.json(&[&question[..], claims].concat());

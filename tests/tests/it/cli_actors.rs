@@ -55,7 +55,7 @@ async fn the_past_of_an_actor_is_listed_printed_and_restored() {
     let (exit, _, usage) = shell.run(&state_at);
     assert!(exit == Some(2) && usage.contains("--revision"), "{usage}");
 
-    let restored = shell.says(&["actors", "restore", "Counter/u1", "--revision", "3"]);
+    let restored = shell.stderr_of(&["actors", "restore", "Counter/u1", "--revision", "3"]);
     assert!(restored.contains("to the state of revision 3; its new revision is 6"), "{restored}");
     assert_eq!(shell.json(&["state", "get", "Counter/u1"])["state"], 3);
     let forgotten = shell.fails(&["actors", "restore", "Counter/u1", "--revision", "1"]);
@@ -63,30 +63,30 @@ async fn the_past_of_an_actor_is_listed_printed_and_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn actors_are_saved_sent_out_of_memory_and_deleted() {
+async fn actors_are_checkpointed_deactivated_and_deleted() {
     let shell = Shell::start();
     counters(&shell).await;
     let active = |actor: &str| shell.json(&["actors", "get", actor])["active"].clone();
 
     shell.json(&["invoke", "Draft/d1", "add", "-d", "5"]);
-    let saved = shell.says(&["actors", "checkpoint", "Draft/d1"]);
+    let saved = shell.stderr_of(&["actors", "checkpoint", "Draft/d1"]);
     assert!(saved.contains("saved Draft/d1 at revision 1"), "{saved}");
     assert_eq!(active("Draft/d1"), true);
     shell.json(&["invoke", "Draft/d1", "add", "-d", "1"]);
     for _ in 0..2 {
-        shell.says(&["actors", "deactivate", "Draft/d1"]);
+        shell.stderr_of(&["actors", "deactivate", "Draft/d1"]);
         assert_eq!(active("Draft/d1"), false);
     }
     assert_eq!(shell.json(&["invoke", "Draft/d1", "total"])["reply"], 6, "it was saved first");
 
     shell.json(&["invoke", "Counter/u1", "add", "-d", "7"]);
-    let deleted = shell.says(&["actors", "delete", "Counter/u1"]);
+    let deleted = shell.stderr_of(&["actors", "delete", "Counter/u1"]);
     assert!(deleted.contains("deleted Counter/u1 at revision 2"), "{deleted}");
     assert_eq!(shell.fails(&["state", "get", "Counter/u1"]).1, "NO_STATE");
     assert_eq!(shell.json(&["actors", "history", "Counter/u1"])["items"], json!([]));
     let (_, names, _) = shell.run(&["actors", "list", "Counter", "-o", "name"]);
     assert_eq!(names, "");
-    shell.says(&["actors", "delete", "Counter/u1"]);
+    shell.stderr_of(&["actors", "delete", "Counter/u1"]);
     let fresh = shell.json(&["invoke", "Counter/u1", "add", "-d", "1"]);
     assert_eq!((&fresh["reply"], &fresh["revision"]), (&json!(1), &json!(3)));
 

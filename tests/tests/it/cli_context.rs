@@ -32,7 +32,7 @@ impl Home {
 }
 
 #[test]
-fn a_context_stands_for_address_and_key_until_a_node_is_named() {
+fn a_context_supplies_address_and_key_unless_a_server_is_given() {
     const TOKEN: &str = "a-key-that-nobody-may-see";
     let home = Home(tempfile::tempdir().expect("a folder"));
     let (first, second) = (Node::start(), Node::start());
@@ -52,15 +52,19 @@ fn a_context_stands_for_address_and_key_until_a_node_is_named() {
     let reached = |arguments: &[&str], environment: &[(&str, &str)]| {
         let output = home.run(&[&["-v", "health"], arguments].concat(), environment);
         assert!(output.status.success(), "{output:?}");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        [&first, &second].map(|node| said.contains(node.address()))
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        [&first, &second].map(|node| stderr.contains(node.address()))
     };
     assert_eq!(reached(&[], &[]), [true, false], "the first context becomes current");
     assert_eq!(reached(&["--context", "second"], &[]), [false, true]);
     assert_eq!(reached(&[], &[("CALLBOARD_CONTEXT", "second")]), [false, true]);
     assert_eq!(reached(&["--server", second.address()], &[]), [false, true]);
     let exported = [("CALLBOARD_SERVER", first.address())];
-    assert_eq!(reached(&["--context", "second"], &exported), [false, true], "the flag takes precedence");
+    assert_eq!(
+        reached(&["--context", "second"], &exported),
+        [false, true],
+        "the flag takes precedence"
+    );
     assert!(home.run(&["context", "use", "second"], &[]).status.success());
     assert_eq!(reached(&[], &[]), [false, true]);
 
@@ -76,9 +80,9 @@ fn a_context_stands_for_address_and_key_until_a_node_is_named() {
     // The error for a malformed file must not contain its tokens.
     std::fs::write(&file, format!("current = \"first\"\ntoken = {TOKEN}\n")).expect("written");
     let broken = home.run(&["health"], &[]);
-    let said = String::from_utf8_lossy(&broken.stderr);
-    assert!(broken.status.code() == Some(2) && said.contains("contexts.toml"), "{said}");
-    assert!(!said.contains(TOKEN), "{said}");
+    let stderr = String::from_utf8_lossy(&broken.stderr);
+    assert!(broken.status.code() == Some(2) && stderr.contains("contexts.toml"), "{stderr}");
+    assert!(!stderr.contains(TOKEN), "{stderr}");
     home.run(&["health", "--server", first.address()], &[]);
 }
 

@@ -50,7 +50,7 @@ fn stderr(output: &Output) -> String {
 }
 
 #[test]
-fn a_running_node_logs_more_for_a_while_and_then_as_its_settings_say() {
+fn the_log_filter_can_be_changed_temporarily_and_reset() {
     let folder = folder();
     let (process, address) = start(&folder);
     let log = |more: &[&str]| {
@@ -64,7 +64,10 @@ fn a_running_node_logs_more_for_a_while_and_then_as_its_settings_say() {
     let more = "warn,callboard_server=debug";
     assert_eq!(log(&[more]).0, more);
     assert_eq!(log(&[]).0, more);
-    assert!(log(&["callboard=loud"]).1.contains("callboard=loud"), "the error names the invalid filter");
+    assert!(
+        log(&["callboard=loud"]).1.contains("callboard=loud"),
+        "the error names the invalid filter"
+    );
     assert_eq!(log(&["--reset"]).0, settings);
     assert_eq!(log(&[more, "--for", "100ms"]).0, more);
     while log(&[]).0 != settings {}
@@ -74,7 +77,7 @@ fn a_running_node_logs_more_for_a_while_and_then_as_its_settings_say() {
 }
 
 #[test]
-fn sigterm_ends_a_node_in_order_and_its_data_stay() {
+fn sigterm_stops_a_node_cleanly_and_keeps_its_data() {
     let folder = folder();
     for total in 1..=2 {
         let (process, address) = start(&folder);
@@ -91,7 +94,7 @@ fn sigterm_ends_a_node_in_order_and_its_data_stay() {
 }
 
 #[test]
-fn a_command_beside_the_node_finds_it_and_its_exit_code_is_the_answer() {
+fn a_child_command_finds_the_node_and_its_exit_code_is_returned() {
     let folder = folder();
     let binary = node::callboard();
     let script = format!("{} health -o name >&2 && exit 7", binary.display());
@@ -102,7 +105,7 @@ fn a_command_beside_the_node_finds_it_and_its_exit_code_is_the_answer() {
 }
 
 #[test]
-fn a_command_beside_the_node_is_asked_to_end_before_the_node_does() {
+fn a_child_command_is_terminated_before_the_node_stops() {
     let folder = folder();
     // The script checks that the node still serves after the script receives SIGTERM.
     let script = format!(
@@ -143,7 +146,7 @@ fn a_port_that_is_taken_is_named() {
 }
 
 #[test]
-fn a_node_does_not_listen_beyond_loopback_unless_told_that_it_is_insecure() {
+fn listening_beyond_loopback_requires_the_insecure_flag() {
     let output = callboard(&["serve", "--listen", "0.0.0.0:0"]).output().expect("the binary runs");
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     assert!(stderr(&output).contains("--insecure"), "{}", stderr(&output));
@@ -178,7 +181,7 @@ fn a_service_takes_its_settings_from_a_file_the_environment_and_flags() {
 }
 
 #[test]
-fn a_service_outlives_sighup_and_says_why_it_sends_no_telemetry() {
+fn a_service_survives_sighup_and_reports_an_invalid_otlp_endpoint() {
     let folder = folder();
     let mut serve =
         callboard(&["-o", "jsonl", "serve", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);

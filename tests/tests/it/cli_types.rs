@@ -57,14 +57,14 @@ async fn states_that_a_next_version_cannot_read_are_listed_before_it_is_deployed
                 }
             }
         }
-        let (exit, names, said) = checking.await.expect("it ends");
-        assert_eq!(names.lines().collect::<Vec<_>>(), expected, "{said}");
-        assert_eq!(exit, Some(i32::from(!expected.is_empty())), "{said}");
+        let (exit, names, stderr) = checking.await.expect("it ends");
+        assert_eq!(names.lines().collect::<Vec<_>>(), expected, "{stderr}");
+        assert_eq!(exit, Some(i32::from(!expected.is_empty())), "{stderr}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_type_that_nobody_uses_is_removed_and_its_name_is_free() {
+async fn an_unused_type_is_removed_and_its_name_can_be_reused() {
     let shell = Arc::new(Shell::start());
     let mut host = shell.host(counters()).await;
     let remove = ["types", "remove", "Counter"];
@@ -80,12 +80,12 @@ async fn a_type_that_nobody_uses_is_removed_and_its_name_is_free() {
     host.session.finish();
     while host.next().await.is_some() {}
     assert_eq!(shell.fails(&remove), refused, "the type has a stored actor");
-    shell.says(&["actors", "delete", "Counter/a"]);
+    shell.stderr_of(&["actors", "delete", "Counter/a"]);
     let named = Definition { kind: Kind::Named.into(), ..counters() };
     let mut other = ScriptedHost::connect(shell.channel().await, 10).await;
     other.register("default", vec![named.clone()]).await.expect_err("the kind is fixed");
-    let said = shell.says(&remove);
-    assert!(said.contains("its name can be reused"), "{said}");
+    let stderr = shell.stderr_of(&remove);
+    assert!(stderr.contains("its name can be reused"), "{stderr}");
     assert_eq!(shell.fails(&["types", "describe", "Counter"]).1, "UNKNOWN_TYPE");
     other.register("default", vec![named]).await.expect("the name is free");
     other.answer_all(counter);

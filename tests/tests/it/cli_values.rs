@@ -61,7 +61,7 @@ async fn a_number_is_sent_kept_and_shown_with_all_its_digits() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_call_to_be_made_later_that_nobody_can_take_is_a_dead_letter() {
+async fn a_delayed_call_to_an_unknown_action_becomes_a_dead_letter() {
     let shell = Arc::new(Shell::start());
     boxes(&shell).await;
     let gone = ["schedule", "create", "reminder", "Box/b", "remind", "--in", "50ms", "-d", "7.50"];
@@ -84,8 +84,8 @@ async fn a_call_to_be_made_later_that_nobody_can_take_is_a_dead_letter() {
     };
     let turn = able.turn().await;
     able.reply(&turn, "", None).await;
-    let (exit, _, said) = retrying.await.expect("it ends");
-    assert_eq!(exit, Some(0), "{said}");
+    let (exit, _, stderr) = retrying.await.expect("it ends");
+    assert_eq!(exit, Some(0), "{stderr}");
     let argument = turn.payload.expect("given").data;
     assert_eq!((turn.action.as_str(), &argument[..]), ("remind", &b"7.50"[..]));
     assert_eq!(shell.json(&["dead-letters", "list"])["items"], Value::Array(Vec::new()));

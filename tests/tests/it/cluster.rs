@@ -23,7 +23,7 @@ use traffic::{Client, Hosts, Traffic};
 
 /// The time limit for a cluster to recover, sized for a debug build on a busy machine. `make bench` measures the real
 /// recovery time.
-const WHOLE_AGAIN: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_node_takes_a_call_to_any_actor_and_each_owns_a_share() {
@@ -33,12 +33,15 @@ async fn any_node_takes_a_call_to_any_actor_and_each_owns_a_share() {
     for key in 0..12 {
         let key = format!("c{key}");
         for (round, client) in clients.iter().enumerate() {
-            let reply = client.insist(call("Counter", &key, "add", "5")).await.expect("served");
+            let reply = client
+                .invoke_with_retries(call("Counter", &key, "add", "5"))
+                .await
+                .expect("served");
             assert_eq!(text(&reply), (5 * (round + 1)).to_string(), "{key} by node {round}");
         }
     }
     fleet
-        .until(WHOLE_AGAIN, "every node owns shards", |status| {
+        .until(RECOVERY_TIMEOUT, "every node owns shards", |status| {
             fleet::nodes(status).iter().all(|node| node["shardsOwned"].as_u64() > Some(0))
         })
         .await;
@@ -62,16 +65,16 @@ async fn a_node_that_is_killed_under_load_costs_no_acknowledged_add_and_no_call(
     let leader = fleet.leader().await;
     for victim in [(leader + 1) % 3, leader] {
         fleet.kill(victim);
-        traffic.until_served_by_everybody().await;
+        traffic.until_every_caller_is_served().await;
         fleet
-            .until(WHOLE_AGAIN, "the dead node owns nothing", |status| {
+            .until(RECOVERY_TIMEOUT, "the dead node owns nothing", |status| {
                 let nodes = fleet::nodes(status);
                 nodes.iter().any(|node| node["state"] == "down" && node["shardsOwned"] == 0)
             })
             .await;
         fleet.start_again(victim).await;
         fleet
-            .until(WHOLE_AGAIN, "all nodes are up", |status| {
+            .until(RECOVERY_TIMEOUT, "all nodes are up", |status| {
                 fleet::nodes(status).iter().all(|node| node["state"] == "up")
             })
             .await;
@@ -88,18 +91,18 @@ async fn a_drained_node_owns_nothing_and_fails_no_call_and_takes_its_share_again
     traffic.until_served(100).await;
     callboard(&fleet.gateways()[0], &["cluster", "rebalance"]);
     fleet
-        .until(WHOLE_AGAIN, "node 2 owns a share", |status| {
+        .until(RECOVERY_TIMEOUT, "node 2 owns a share", |status| {
             fleet::node(status, 2)["shardsOwned"].as_u64() > Some(15)
         })
         .await;
     callboard(&fleet.gateways()[0], &["cluster", "drain", "2", "--wait"]);
     let status = fleet::status(&fleet.gateways()[0]).expect("a node answers");
     assert_eq!(fleet::node(&status, 2)["shardsOwned"], 0, "{status}");
-    traffic.until_served_by_everybody().await;
+    traffic.until_every_caller_is_served().await;
     callboard(&fleet.gateways()[2], &["cluster", "undrain", "2"]);
     callboard(&fleet.gateways()[2], &["cluster", "rebalance"]);
     fleet
-        .until(WHOLE_AGAIN, "node 2 owns a share again", |status| {
+        .until(RECOVERY_TIMEOUT, "node 2 owns a share again", |status| {
             fleet::node(status, 2)["shardsOwned"].as_u64() > Some(15)
         })
         .await;
@@ -120,11 +123,11 @@ async fn a_rolling_restart_of_all_nodes_with_a_new_secret_fails_no_call() {
         fleet.terminate(node);
         fleet.start_again(node).await;
         fleet
-            .until(WHOLE_AGAIN, "all nodes are up", |status| {
+            .until(RECOVERY_TIMEOUT, "all nodes are up", |status| {
                 fleet::nodes(status).iter().all(|node| node["state"] == "up")
             })
             .await;
-        traffic.until_served_by_everybody().await;
+        traffic.until_every_caller_is_served().await;
     }
     let report = traffic.end().await;
     report.check();
@@ -141,12 +144,12 @@ async fn all_nodes_killed_at_once_come_back_with_every_acknowledged_add() {
         fleet.kill(node);
     }
     fleet.start_all_again().await;
-    traffic.until_served_by_everybody().await;
+    traffic.until_every_caller_is_served().await;
     traffic.end().await.check();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_watch_tells_of_nodes_that_go_and_come_back() {
+async fn a_watch_reports_nodes_that_go_down_and_come_up() {
     let mut fleet = Fleet::start(3).await;
     let mut watch = fleet::Watch::start(&fleet.gateways()[0]);
     let (first, _) = (watch.next("Cluster"), ());
@@ -160,7 +163,7 @@ async fn a_watch_tells_of_nodes_that_go_and_come_back() {
 
 /// Cluster commands on a standalone node must either work or report a clear error.
 #[test]
-fn a_node_that_is_alone_shows_itself_as_a_cluster_of_one() {
+fn a_standalone_node_reports_a_cluster_of_one() {
     let node = crate::node::Node::start();
     let output = node.callboard(&["-o", "json", "cluster", "status"]);
     let status: Value = serde_json::from_slice(&output.stdout).expect("a document");

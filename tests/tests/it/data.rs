@@ -17,7 +17,7 @@ use std::{
 use callboard_proto::types::v1::Durability;
 use callboard_server::config::Secret;
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{LocalNode, host::definition},
     mysql::Mysql,
     postgres::Postgres,
@@ -80,11 +80,14 @@ impl Operator {
         serde_json::from_str(&self.ok(&format!("-o json {line}")).await).expect("a document")
     }
 
-    async fn fails(&self, line: &str, code: i32, says: &[&str]) {
+    async fn fails(&self, line: &str, code: i32, expected: &[&str]) {
         let output = self.run(line).await;
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{line}: {said}");
-        assert!(says.iter().all(|part| said.contains(part)), "{line}: {said} lacks {says:?}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{line}: {stderr}");
+        assert!(
+            expected.iter().all(|part| stderr.contains(part)),
+            "{line}: {stderr} lacks {expected:?}"
+        );
     }
 
     pub(crate) async fn import(&self, lines: &str) {
@@ -132,11 +135,13 @@ async fn stores() -> Vec<String> {
     made.await.expect("databases")
 }
 
-async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
+async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     let looking = async {
-        while !is_so().await {
+        while !condition().await {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, looking).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"));
+    tokio::time::timeout(TIMEOUT, looking)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting until {what}"));
 }

@@ -13,11 +13,11 @@ use callboard_proto::{
     types::v1::Durability,
 };
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         Caller, Definition, LocalNode,
         caller::{call, text},
-        flow::{talk, talker},
+        flow::{serve_workflows, workflow_type},
         host::{counter, definition},
     },
 };
@@ -30,11 +30,11 @@ use crate::shell::Shell;
 
 /// A test client for the dead letter service.
 #[derive(Clone)]
-pub(crate) struct Letters(DeadLettersServiceClient<Channel>);
+pub(crate) struct DeadLetterClient(DeadLettersServiceClient<Channel>);
 
 // === impl Letters ===
 
-impl Letters {
+impl DeadLetterClient {
     pub(crate) fn at(channel: Channel) -> Self {
         Self(DeadLettersServiceClient::new(channel))
     }
@@ -50,7 +50,7 @@ impl Letters {
 
     /// Waits until there are exactly `count` dead letters, and returns them sorted by action.
     pub(crate) async fn until(&self, count: usize) -> Vec<DeadLetter> {
-        let waited = tokio::time::timeout(PATIENCE, async {
+        let waited = tokio::time::timeout(TIMEOUT, async {
             loop {
                 let mut letters = self.list().await;
                 if letters.len() == count {
@@ -69,7 +69,7 @@ impl Letters {
         answer.map(drop).map_err(|status| from_status(&status))
     }
 
-    async fn forget(&self, id: &str) -> Result<(), CallError> {
+    async fn drop_dead_letter(&self, id: &str) -> Result<(), CallError> {
         let request = DropDeadLetterRequest { id: id.to_owned() };
         let answer = self.0.clone().drop_dead_letter(request).await;
         answer.map(drop).map_err(|status| from_status(&status))
@@ -95,18 +95,21 @@ fn kind(refused: Result<(), CallError>) -> ErrorKind {
 }
 
 #[tokio::test]
-async fn a_letter_whose_action_came_later_runs_once_however_often_it_is_retried() {
+async fn a_dead_letter_runs_once_after_its_action_is_added_however_often_it_is_retried() {
     let mut node = LocalNode::start().await;
-    talk(node.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     let caller = node.caller().await;
     tell(&caller, "Log/target/0+deaf").await;
     tell(&caller, "Log/target/0+dumb").await;
-    let letters = Letters::at(node.channel().await).until(2).await;
+    let letters = DeadLetterClient::at(node.channel().await).until(2).await;
     for (letter, action) in letters.iter().zip(["deaf", "dumb"]) {
         assert_eq!((reason(letter), letter.action.as_str()), ("UNKNOWN_ACTION", action));
         assert_eq!(letter.source.as_ref().map(|id| id.key.as_str()), Some("source"));
         assert_eq!(letter.target.as_ref().map(|id| id.key.as_str()), Some("target"));
-        assert_eq!(letter.payload.as_ref().map(|said| said.data.clone()), Some("told".into()));
+        assert_eq!(
+            letter.payload.as_ref().map(|payload| payload.data.clone()),
+            Some("told".into())
+        );
         assert!(letter.attempts > 1, "a host that has the action may still come");
         assert!(!letter.request_id.is_empty());
         assert!(0 < letter.created_at_ms && letter.created_at_ms <= letter.died_at_ms);
@@ -114,35 +117,35 @@ async fn a_letter_whose_action_came_later_runs_once_however_often_it_is_retried(
     let (retried, dropped) = (&letters[0].id, &letters[1].id);
 
     node.restart().await;
-    let (letters_now, caller) = (Letters::at(node.channel().await), node.caller().await);
-    talk(node.host(talker("Log", Durability::Durable)).await);
+    let (letters_now, caller) = (DeadLetterClient::at(node.channel().await), node.caller().await);
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     assert_eq!(kind(letters_now.retry(retried).await), ErrorKind::UnknownAction);
     assert_eq!(letters_now.until(2).await, letters, "an undeliverable dead letter is kept");
 
-    talk(node.host(with_action("deaf")).await);
+    serve_workflows(node.host(with_action("deaf")).await);
     let both = tokio::join!(letters_now.retry(retried), letters_now.retry(retried));
     for error in [both.0, both.1].into_iter().filter_map(Result::err) {
         assert_eq!(error.kind, ErrorKind::UnknownDeadLetter, "the other one was first");
     }
     assert_eq!(letters_now.list().await.len(), 1, "it has left the list");
     assert_eq!(kind(letters_now.retry(retried).await), ErrorKind::UnknownDeadLetter);
-    assert_eq!(kind(letters_now.forget(retried).await), ErrorKind::UnknownDeadLetter);
+    assert_eq!(kind(letters_now.drop_dead_letter(retried).await), ErrorKind::UnknownDeadLetter);
     // Accepted calls run in order, so this reply includes the effect of the retried dead letter.
     let noted = caller.invoke(call("Log", "target", "note", "then")).await.expect("noted");
     assert_eq!(text(&noted), "told,then,");
 
-    letters_now.forget(dropped).await.expect("dropped");
-    assert_eq!(kind(letters_now.forget(dropped).await), ErrorKind::UnknownDeadLetter);
+    letters_now.drop_dead_letter(dropped).await.expect("dropped");
+    assert_eq!(kind(letters_now.drop_dead_letter(dropped).await), ErrorKind::UnknownDeadLetter);
     assert_eq!(kind(letters_now.retry(dropped).await), ErrorKind::UnknownDeadLetter);
     assert_eq!(letters_now.list().await, []);
 }
 
 #[tokio::test]
-async fn poison_that_kills_hosts_becomes_a_letter_and_runs_once_they_can_take_it() {
+async fn a_delivery_that_crashes_hosts_becomes_a_dead_letter_and_can_be_retried() {
     let node = LocalNode::start().await;
-    talk(node.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     let caller = node.caller().await;
-    let frail = || talker("Frail", Durability::Durable);
+    let frail = || workflow_type("Frail", Durability::Durable);
     for attempt in 1..=3 {
         let mut host = node.host(frail()).await;
         if attempt == 1 {
@@ -151,11 +154,11 @@ async fn poison_that_kills_hosts_becomes_a_letter_and_runs_once_they_can_take_it
         let turn = host.turn().await;
         assert_eq!((turn.action.as_str(), turn.attempt), ("note", attempt));
     }
-    let letters = Letters::at(node.channel().await);
+    let letters = DeadLetterClient::at(node.channel().await);
     let letter = letters.until(1).await.remove(0);
     assert_eq!(reason(&letter), "TURN_CRASHED_HOST");
 
-    talk(node.host(frail()).await);
+    serve_workflows(node.host(frail()).await);
     letters.retry(&letter.id).await.expect("accepted");
     assert_eq!(letters.list().await, []);
     let noted = caller.invoke(call("Frail", "target", "note", "then")).await.expect("noted");
@@ -163,9 +166,9 @@ async fn poison_that_kills_hosts_becomes_a_letter_and_runs_once_they_can_take_it
 }
 
 #[tokio::test]
-async fn an_accepted_call_that_kills_hosts_becomes_a_letter_and_runs_once_they_can_take_it() {
+async fn an_accepted_call_that_crashes_hosts_becomes_a_dead_letter_and_can_be_retried() {
     let mut node = LocalNode::start().await;
-    let frail = || talker("Frail", Durability::Durable);
+    let frail = || workflow_type("Frail", Durability::Durable);
     let mut poison = call("Frail", "target", "note", "7");
     poison.mode = InvokeMode::Async as i32;
     for attempt in 1..=3 {
@@ -176,7 +179,7 @@ async fn an_accepted_call_that_kills_hosts_becomes_a_letter_and_runs_once_they_c
         let turn = host.turn().await;
         assert_eq!((turn.action.as_str(), turn.attempt), ("note", attempt));
     }
-    let letter = Letters::at(node.channel().await).until(1).await.remove(0);
+    let letter = DeadLetterClient::at(node.channel().await).until(1).await.remove(0);
     assert_eq!((reason(&letter), letter.attempts), ("TURN_CRASHED_HOST", 3));
     assert_eq!(letter.request_id, poison.request_id);
     for actor in [&letter.source, &letter.target] {
@@ -184,10 +187,14 @@ async fn an_accepted_call_that_kills_hosts_becomes_a_letter_and_runs_once_they_c
     }
 
     node.restart().await;
-    let (letters, caller) = (Letters::at(node.channel().await), node.caller().await);
+    let (letters, caller) = (DeadLetterClient::at(node.channel().await), node.caller().await);
     let stored = letters.list().await;
-    assert_eq!(stored.first(), Some(&letter), "the dead letter was committed with the call's outcome");
-    talk(node.host(frail()).await);
+    assert_eq!(
+        stored.first(),
+        Some(&letter),
+        "the dead letter was committed with the call's outcome"
+    );
+    serve_workflows(node.host(frail()).await);
     poison.mode = InvokeMode::Sync as i32;
     let stored = caller.invoke(poison).await.expect_err("the stored outcome is the error");
     assert_eq!(stored.kind, ErrorKind::TurnCrashedHost);
@@ -200,11 +207,11 @@ async fn an_accepted_call_that_kills_hosts_becomes_a_letter_and_runs_once_they_c
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_command_line_lists_retries_and_drops() {
     let shell = Shell::start();
-    talk(shell.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(shell.host(workflow_type("Log", Durability::Durable)).await);
     let caller = Caller::new(shell.channel().await);
     tell(&caller, "Late/kept/5..6").await;
     tell(&caller, "Late/wrong/7..8").await;
-    Letters::at(shell.channel().await).until(2).await;
+    DeadLetterClient::at(shell.channel().await).until(2).await;
 
     let list = shell.json(&["dead-letters", "list"]);
     assert_eq!((&list["kind"], &list["truncated"]), (&json!("DeadLetterList"), &json!(false)));
@@ -259,9 +266,9 @@ fn as_add(turn: &Turn) -> Turn {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn letters_are_listed_retried_and_dropped_in_bulk_by_filter() {
+async fn dead_letters_are_listed_retried_and_dropped_in_bulk_by_filter() {
     let shell = Shell::start();
-    talk(shell.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(shell.host(workflow_type("Log", Durability::Durable)).await);
     let caller = Caller::new(shell.channel().await);
     // Create more dead letters than fit in one batch. Each call targets a different actor, so that they fail
     // concurrently.
@@ -271,7 +278,7 @@ async fn letters_are_listed_retried_and_dropped_in_bulk_by_filter() {
     for target in ["Never/1/5..6", "Never/2/5..6", "Wrong/1/5..6"] {
         tell(&caller, target).await;
     }
-    Letters::at(shell.channel().await).until(133).await;
+    DeadLetterClient::at(shell.channel().await).until(133).await;
     let count = |filter: &[&str]| {
         let list = shell.json(&[&["dead-letters", "list", "--limit", "200"], filter].concat());
         list["items"].as_array().expect("a list").len()
@@ -298,9 +305,9 @@ async fn letters_are_listed_retried_and_dropped_in_bulk_by_filter() {
 }
 
 #[tokio::test]
-async fn a_crash_in_a_pipe_holds_back_no_later_pipe_and_its_letter_can_be_retried() {
+async fn a_crash_in_a_pipe_blocks_no_later_pipe_and_its_dead_letter_can_be_retried() {
     let node = LocalNode::start().await;
-    talk(node.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     let mut till = node.host(definition("Till", Durability::Durable, &["note"])).await;
     let caller = node.caller().await;
     let buy = || caller.invoke(call("Log", "cart", "pipe", "Till/1/note"));
@@ -314,7 +321,7 @@ async fn a_crash_in_a_pipe_holds_back_no_later_pipe_and_its_letter_can_be_retrie
         (runs.clone(), Some(runs))
     });
     assert_eq!(text(&buy().await.expect("it runs at once")), "x");
-    let letters = Letters::at(node.channel().await);
+    let letters = DeadLetterClient::at(node.channel().await);
     letters.retry(&letters.until(1).await[0].id).await.expect("accepted");
     assert_eq!(text(&buy().await.expect("it runs")), "xxx");
 }

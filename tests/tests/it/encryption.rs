@@ -12,11 +12,11 @@ use callboard_server::{Node, config::Secret};
 use callboard_tests::local::{
     LocalNode,
     caller::{call, text},
-    flow::{talk, talker},
+    flow::{serve_workflows, workflow_type},
 };
 use futures::TryStreamExt as _;
 
-use crate::dead_letters::Letters;
+use crate::dead_letters::DeadLetterClient;
 
 const FIRST: &str = "first:AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 const SECOND: &str = "second:0101010101010101010101010101010101010101010101010101010101010101";
@@ -24,7 +24,7 @@ const CANARY: &str = "canary-in-the-coal-mine";
 
 /// Appends a note to an actor and returns all of its notes.
 async fn note(node: &LocalNode, what: &str) -> String {
-    talk(node.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     let reply = node.caller().await.invoke(call("Log", "a", "note", what)).await;
     text(&reply.expect("noted"))
 }
@@ -57,7 +57,7 @@ fn files_with(folder: &Path, text: &str) -> usize {
 
 /// Covers a state, a reply, an argument, a dead letter and a delayed call.
 #[tokio::test]
-async fn what_actors_wrote_is_not_found_in_the_files_of_an_encrypted_store() {
+async fn actor_data_is_not_found_in_the_files_of_an_encrypted_store() {
     for keys in ["", FIRST] {
         let change = |config: &mut callboard_server::Config| {
             config.store.encryption_keys = Secret(keys.to_owned());
@@ -66,14 +66,18 @@ async fn what_actors_wrote_is_not_found_in_the_files_of_an_encrypted_store() {
         assert_eq!(note(&node, CANARY).await, format!("{CANARY},"));
         let deaf = call("Log", "b", "tell", &format!("Log/c/0+{CANARY}"));
         node.caller().await.invoke(deaf).await.expect("told");
-        let letters = Letters::at(node.channel().await).until(1).await;
+        let letters = DeadLetterClient::at(node.channel().await).until(1).await;
         assert_eq!(letters[0].action, CANARY);
         let later = InvokeRequest { delay_ms: 3_600_000, ..call("Log", "a", "note", CANARY) };
         let made = async |node: &LocalNode| {
             node.caller().await.invoke(later.clone()).await.expect("accepted")
         };
         let schedule = made(&node).await.schedule;
-        assert_eq!(made(&node).await.schedule, schedule, "a retry is deduplicated, with or without encryption");
+        assert_eq!(
+            made(&node).await.schedule,
+            schedule,
+            "a retry is deduplicated, with or without encryption"
+        );
         let backup = tempfile::tempdir().expect("a folder");
         fs::write(backup.path().join("backup"), back_up(&node).await).expect("written");
         node.stop().await;
@@ -89,7 +93,7 @@ async fn what_actors_wrote_is_not_found_in_the_files_of_an_encrypted_store() {
 }
 
 #[tokio::test]
-async fn a_node_starts_with_all_keys_of_its_store_or_says_which_one_is_missing() {
+async fn a_node_needs_all_keys_of_its_store_and_names_the_missing_one() {
     let mut node = LocalNode::start().await;
     assert_eq!(note(&node, "plain").await, "plain,");
     node.stop().await;

@@ -26,7 +26,7 @@ use callboard_types::{CallError, ErrorKind};
 use tokio::task::spawn_blocking;
 
 use crate::{
-    access::{ADMIN, asking, with_token},
+    access::{ADMIN, node_with_auth, with_token},
     node::callboard,
 };
 
@@ -77,7 +77,7 @@ fn kind<T>(result: Result<T, tonic::Status>) -> Option<ErrorKind> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_reaches_only_the_own_actor_and_channel_and_cannot_publish() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     lots(&node).await.answer_all(|_, _| ("1".into(), None));
     let rules = [(Role::Caller, "Lot", "{subject}"), (Role::Subscriber, "#user-{subject}", "")];
     let ann = key(&node, "ann", &rules).await;
@@ -112,7 +112,7 @@ async fn a_user_reaches_only_the_own_actor_and_channel_and_cannot_publish() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_action_stays_internal_when_an_older_host_registers_again() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let (new, caller) = (lots(&node).await, node.caller().await.with_token(ADMIN));
     new.answer_all(|_, _| ("1".into(), None));
     let mut old = ScriptedHost::connect_as(node.channel().await, ADMIN).await.expect("welcome");
@@ -125,7 +125,7 @@ async fn an_action_stays_internal_when_an_older_host_registers_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_actors_and_trusted_schedules_call_an_internal_action() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let mut host = lots(&node).await;
     let bidder = key(&node, "bidder", &[(Role::Caller, "Lot", "")]).await;
     let close = || call("Lot", "1", "close", "1");
@@ -161,9 +161,9 @@ async fn only_actors_and_trusted_schedules_call_an_internal_action() {
     let result = TurnResult { turn_id: turn.turn_id, outcome, workflow, ..TurnResult::default() };
     host.send(vec![Frame::Result(result)]).await;
     bid.await.expect("it ran").expect("accepted");
-    let told = host.turn().await;
-    assert_eq!(told.action, "close");
-    host.reply(&told, "1", None).await;
+    let one_way = host.turn().await;
+    assert_eq!(one_way.action, "close");
+    host.reply(&one_way, "1", None).await;
 
     schedules
         .create_schedule(with_token(schedule("noon", "close", 1), Some(ADMIN)))
@@ -201,7 +201,7 @@ async fn errors(caller: &Caller, request: &InvokeRequest) -> [CallError; 3] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_text_of_an_exception_reaches_only_callers_who_may_view_failures() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let mut host = lots(&node).await;
     tokio::spawn(async move {
         loop {
@@ -238,7 +238,7 @@ async fn the_text_of_an_exception_reaches_only_callers_who_may_view_failures() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changing_a_schedule_does_not_reveal_an_argument_that_the_caller_did_not_send() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let _host = lots(&node).await;
     let web = key(&node, "web", &[(Role::Scheduler, "Lot", "")]).await;
     let mut schedules = SchedulesServiceClient::new(node.channel().await);
@@ -267,7 +267,7 @@ async fn changing_a_schedule_does_not_reveal_an_argument_that_the_caller_did_not
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refusal_does_not_reveal_the_target_of_another_users_schedule() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let _host = lots(&node).await;
     let other = key(&node, "other", &[(Role::Caller, "Lot", "2")]).await;
     let mut schedules = SchedulesServiceClient::new(node.channel().await);

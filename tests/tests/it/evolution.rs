@@ -16,7 +16,7 @@ fn hash(shell: &Shell) -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_policy_says_which_breaks_are_refused_and_old_hosts_always_come_back() {
+async fn the_policy_decides_which_breaking_changes_are_rejected_and_always_allows_rollback() {
     let mut shell = Shell::start();
     V1.offer(&shell).await.expect("the first");
     let broken = Cart { state: "string adds = 1; int32 audits = 7;", ..V1 };
@@ -39,7 +39,7 @@ async fn the_policy_says_which_breaks_are_refused_and_old_hosts_always_come_back
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn what_is_registered_covers_both_versions_in_whichever_order_hosts_come_back() {
+async fn the_registered_type_covers_both_versions_in_any_reconnect_order() {
     let mut shell = Shell::start();
     // Register concurrently, so that one registration is planned on a cluster view that lacks the other.
     let _hosts = tokio::join!(V1.serve(&shell), V2.serve(&shell));

@@ -9,14 +9,14 @@ use callboard_proto::{
     types::v1::{Durability, Kind},
 };
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         caller::{actor, call, now_ms},
         host::{Definition, counter, definition},
     },
     mesh::{Mesh, schedules::occurrence},
 };
-use callboard_types::{ErrorKind, OccurrenceEnd, Tick};
+use callboard_types::{ErrorKind, OccurrenceResult, Tick};
 
 async fn counters(mesh: &Mesh, nodes: u64, durability: Durability) {
     for node in 1..=nodes {
@@ -25,8 +25,8 @@ async fn counters(mesh: &Mesh, nodes: u64, durability: Durability) {
     }
 }
 
-async fn ends(mesh: &Mesh, count: usize) -> Vec<OccurrenceEnd> {
-    let results = tokio::time::timeout(PATIENCE, mesh.schedules().ends(count)).await;
+async fn wait_for_results(mesh: &Mesh, count: usize) -> Vec<OccurrenceResult> {
+    let results = tokio::time::timeout(TIMEOUT, mesh.schedules().ends(count)).await;
     results.unwrap_or_else(|_| panic!("{count} occurrences did not complete"))
 }
 
@@ -49,13 +49,13 @@ async fn an_occurrence_is_fired_by_the_owner_of_its_target_and_never_early() {
     assert_eq!(turn.metadata["note"], "from the test");
     assert_eq!(turn.payload.as_ref().map(|payload| payload.data.clone()), Some("1".into()));
     host.fail(&turn, "NOT_TODAY").await;
-    let end = ends(&mesh, 1).await.remove(0);
+    let end = wait_for_results(&mesh, 1).await.remove(0);
     assert!(end.fired_at.0 >= due);
     assert_eq!(end.error.expect("the action failed").reason(), "NOT_TODAY");
 }
 
 #[tokio::test]
-async fn ends_that_nobody_agreed_on_are_not_fired_again_and_reported_later() {
+async fn an_uncommitted_result_is_reported_later_and_the_call_is_applied_once() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Durable).await;
     let key = mesh.key_on("Counter", 1, 0);
@@ -68,7 +68,7 @@ async fn ends_that_nobody_agreed_on_are_not_fired_again_and_reported_later() {
     // id.
     mesh.script().give("Counter", callboard_types::shard_of(&key, 64), 2);
     mesh.schedules().set_leaderless(false);
-    let end = ends(&mesh, 1).await.remove(0);
+    let end = wait_for_results(&mesh, 1).await.remove(0);
     assert!(end.error.is_none(), "{end:?}");
     assert_eq!(total(&mesh, &key).await, "1");
 }
@@ -85,12 +85,12 @@ async fn an_occurrence_waits_for_a_host_and_for_an_owner_of_its_target() {
     mesh.schedules().add([occurrence(1, now_ms(), ("Counter", &key, "add"))]);
     mesh.script().give("Counter", callboard_types::shard_of(&key, 64), 2);
     counters(&mesh, 2, Durability::Durable).await;
-    assert!(ends(&mesh, 1).await.remove(0).error.is_none());
+    assert!(wait_for_results(&mesh, 1).await.remove(0).error.is_none());
     assert_eq!(total(&mesh, &key).await, "1");
 }
 
 #[tokio::test]
-async fn what_can_never_be_fired_ends_with_the_reason() {
+async fn an_occurrence_that_cannot_fire_completes_with_the_error() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Volatile).await;
     let due = now_ms();
@@ -99,7 +99,7 @@ async fn what_can_never_be_fired_ends_with_the_reason() {
         occurrence(2, due, ("Counter", "a", "no such action")),
         occurrence(3, due, ("Counter", "a", "$delete")),
     ]);
-    let mut ended = ends(&mesh, 3).await;
+    let mut ended = wait_for_results(&mesh, 3).await;
     ended.sort_by_key(|end| end.schedule);
     let kinds = ended.into_iter().map(|end| end.error.expect("an error").kind);
     let expected = [ErrorKind::UnknownType, ErrorKind::UnknownAction, ErrorKind::InvalidArgument];
@@ -119,7 +119,7 @@ async fn a_schedule_may_call_a_pool() {
     }
     let due = now_ms();
     mesh.schedules().add((1..=8).map(|n| occurrence(n, due, ("Pool", "Pool", "add"))));
-    assert!(ends(&mesh, 8).await.iter().all(|end| end.error.is_none()));
+    assert!(wait_for_results(&mesh, 8).await.iter().all(|end| end.error.is_none()));
 }
 
 #[tokio::test]
@@ -141,7 +141,7 @@ async fn a_delayed_call_is_made_when_it_is_due_and_its_repetition_is_the_same_ca
     let reply = stream.reply().await;
     assert_eq!(reply.0, 9);
     assert!(!reply.1.expect("accepted").schedule.is_empty());
-    let ended = ends(&mesh, 2).await;
+    let ended = wait_for_results(&mesh, 2).await;
     assert!(ended.iter().all(|end| end.fired_at.0 >= begun + 200 && end.error.is_none()));
     // The same call without a delay is deduplicated too.
     let at_once = InvokeRequest { delay_ms: 0, ..later.clone() };
@@ -149,7 +149,8 @@ async fn a_delayed_call_is_made_when_it_is_due_and_its_repetition_is_the_same_ca
     assert_eq!(total(&mesh, &later.actor.expect("set").key).await, "7");
     let mut both = call("Counter", "a", "add", "5");
     (both.delay_ms, both.due_at_ms) = (1, 1);
-    let error = caller.invoke(both).await.expect_err("a delay and a due time are mutually exclusive");
+    let error =
+        caller.invoke(both).await.expect_err("a delay and a due time are mutually exclusive");
     assert_eq!(error.kind, ErrorKind::InvalidArgument);
 }
 
@@ -164,7 +165,7 @@ async fn ten_thousand_that_are_due_at_one_instant_are_fired_once_each() {
         occurrence(number, due, ("Counter", key, "add"))
     });
     mesh.schedules().add(occurrences);
-    let ended = ends(&mesh, 10_000).await;
+    let ended = wait_for_results(&mesh, 10_000).await;
     let names: BTreeSet<u64> = ended.iter().map(|end| end.schedule).collect();
     assert_eq!(names.len(), 10_000);
     assert!(ended.iter().all(|end| end.error.is_none() && end.fired_at.0 >= due));
@@ -197,7 +198,7 @@ async fn occurrences_follow_their_shards_and_none_is_lost_or_applied_twice() {
             to += 1;
         }
     }
-    let ended = ends(&mesh, 600).await;
+    let ended = wait_for_results(&mesh, 600).await;
     assert!(ended.iter().all(|end| end.error.is_none()), "{ended:?}");
     for key in &keys {
         assert_eq!(total(&mesh, key).await, "200", "{key}");

@@ -51,7 +51,7 @@ async fn every_node_takes_calls_to_every_actor() {
 }
 
 #[tokio::test]
-async fn what_the_caller_said_reaches_the_turn_on_another_node() {
+async fn request_fields_reach_the_turn_on_another_node() {
     let mesh = Mesh::start(2).await;
     let mut host = mesh.host(2, definition("Echo", Durability::Volatile, &["say"])).await;
     let caller = mesh.caller(1).await;
@@ -76,7 +76,7 @@ async fn what_the_caller_said_reaches_the_turn_on_another_node() {
 }
 
 #[tokio::test]
-async fn a_request_id_counts_once_however_many_nodes_it_is_sent_to() {
+async fn a_request_id_is_applied_once_across_all_nodes() {
     let mesh = Mesh::start(3).await;
     counters(&mesh, 3, Durability::Durable).await;
     let add = call("Counter", &mesh.key_on("Counter", 3, 0), "add", "5");
@@ -214,7 +214,7 @@ async fn a_gateway_with_an_old_view_costs_a_redirect_and_no_failure() {
 }
 
 #[tokio::test]
-async fn an_owner_that_hears_of_its_shard_late_makes_callers_wait_and_not_fail() {
+async fn calls_wait_for_an_owner_with_a_stale_view() {
     let mesh = Mesh::start(3).await;
     counters(&mesh, 3, Durability::Durable).await;
     let key = mesh.key_on("Counter", 2, 0);
@@ -253,7 +253,7 @@ async fn shards_move_under_load_without_a_failed_call_or_a_wrong_total() {
 }
 
 #[tokio::test]
-async fn a_call_to_a_shard_that_nobody_owns_waits_for_an_owner() {
+async fn a_call_to_an_unowned_shard_waits_for_an_owner() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Durable).await;
     let key = mesh.key_on("Counter", 2, 0);
@@ -292,8 +292,9 @@ async fn json_of_a_caller_is_converted_again_when_descriptors_changed_on_the_way
     let mesh = Mesh::start(2).await;
     let host = mesh.host(2, definition("Echo", Durability::Volatile, &["say"])).await;
     let turns = host.answer_all(|turn, _| {
-        let said = turn.payload.as_ref().map(|payload| payload.data.clone()).unwrap_or_default();
-        (String::from_utf8_lossy(&said).into_owned(), None)
+        let argument =
+            turn.payload.as_ref().map(|payload| payload.data.clone()).unwrap_or_default();
+        (String::from_utf8_lossy(&argument).into_owned(), None)
     });
     let key = mesh.key_on("Echo", 2, 0);
     mesh.script().hold(1, true);

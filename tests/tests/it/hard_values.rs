@@ -49,16 +49,16 @@ fn hard_values() -> Vec<String> {
 }
 
 /// The path from a request to one of its text fields. The last element is the text field.
-type Place = Vec<FieldDescriptor>;
+type FieldPath = Vec<FieldDescriptor>;
 
 /// One request to be sent.
-struct Asked {
+struct TestRequest {
     method: MethodDescriptor,
-    place: Place,
+    place: FieldPath,
     hard: String,
 }
 
-impl fmt::Display for Asked {
+impl fmt::Display for TestRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<&str> = self.place.iter().map(FieldDescriptor::name).collect();
         let shown: String = self.hard.chars().take(20).collect();
@@ -68,13 +68,17 @@ impl fmt::Display for Asked {
 
 /// Collects the path of every text field of a message. It does not recurse into a message type that is already on the
 /// path.
-fn places(message: &MessageDescriptor, way: &mut Place, found: &mut Vec<Place>) {
+fn collect_text_fields(
+    message: &MessageDescriptor,
+    way: &mut FieldPath,
+    found: &mut Vec<FieldPath>,
+) {
     for field in message.fields() {
         way.push(field.clone());
         match field.kind() {
             Kind::String | Kind::Bytes => found.push(way.clone()),
             Kind::Message(inner) if way.iter().all(|on| *on.parent_message() != inner) => {
-                places(&inner, way, found);
+                collect_text_fields(&inner, way, found);
             }
             _ => {}
         }
@@ -84,7 +88,7 @@ fn places(message: &MessageDescriptor, way: &mut Place, found: &mut Vec<Place>) 
 
 /// Sends a request and waits for the first response or the end of the stream. For a host session, it sends `Hello`
 /// first.
-async fn ask(channel: Channel, asked: &Asked) -> Result<(), CallError> {
+async fn ask(channel: Channel, asked: &TestRequest) -> Result<(), CallError> {
     let method = &asked.method;
     let request = message(&method.input(), &asked.place, &asked.hard).encode_to_vec();
     let mut messages = vec![request];
@@ -113,7 +117,7 @@ async fn ask(channel: Channel, asked: &Asked) -> Result<(), CallError> {
 }
 
 /// Sends all requests to a node, checks that it still serves, and returns the number of requests.
-async fn withstands(mut node: LocalNode) -> usize {
+async fn send_all_requests(mut node: LocalNode) -> usize {
     let counter_type = || definition("Counter", Durability::Durable, &["add", "total?"]);
     let host = node.host(counter_type()).await;
     host.answer_all(counter);
@@ -121,9 +125,9 @@ async fn withstands(mut node: LocalNode) -> usize {
     let mut requests = Vec::new();
     for method in methods() {
         let mut found = Vec::new();
-        places(&method.input(), &mut Vec::new(), &mut found);
+        collect_text_fields(&method.input(), &mut Vec::new(), &mut found);
         for place in found {
-            let of = |hard: &String| Asked {
+            let of = |hard: &String| TestRequest {
                 method: method.clone(),
                 place: place.clone(),
                 hard: hard.clone(),
@@ -157,7 +161,7 @@ async fn withstands(mut node: LocalNode) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_text_in_a_request_stops_a_node_on_sqlite() {
-    let sent = Box::pin(withstands(LocalNode::start().await)).await;
+    let sent = Box::pin(send_all_requests(LocalNode::start().await)).await;
     assert!(sent > 1_000, "only {sent} requests were sent");
 }
 
@@ -166,12 +170,12 @@ async fn no_text_in_a_request_stops_a_node_on_postgres() {
     let database = tokio::task::spawn_blocking(|| Postgres::shared().database());
     let database = database.await.expect("a database");
     let node = LocalNode::start_with(|config| config.store.url = database).await;
-    let sent = Box::pin(withstands(node)).await;
+    let sent = Box::pin(send_all_requests(node)).await;
     assert!(sent > 1_000, "only {sent} requests were sent");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_text_in_a_request_stops_a_node_on_mariadb() {
     let node = LocalNode::start_with(|config| config.store.url = Mysql::mariadb().database()).await;
-    Box::pin(withstands(node)).await;
+    Box::pin(send_all_requests(node)).await;
 }

@@ -27,12 +27,12 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::Code;
 
 use crate::{
-    access::{ADMIN, asking, with_token},
+    access::{ADMIN, node_with_auth, with_token},
     shell::Shell,
 };
 
 /// The timeout for waits in these tests. It is generous enough for a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn counters() -> Definition {
     definition("Counter", Durability::Durable, &["add", "total?"])
@@ -44,16 +44,18 @@ fn add(key: &str, amount: &str) -> InvokeRequest {
 }
 
 /// Polls until the closure returns a value, and panics on timeout.
-async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let found = async {
         loop {
-            match look().await {
+            match poll().await {
                 Some(found) => return found,
                 None => tokio::time::sleep(Duration::from_millis(100)).await,
             }
         }
     };
-    tokio::time::timeout(PATIENCE, found).await.unwrap_or_else(|_| panic!("timed out waiting until {what}"))
+    tokio::time::timeout(TIMEOUT, found)
+        .await
+        .unwrap_or_else(|_| panic!("timed out waiting until {what}"))
 }
 
 /// Completes a turn with the result that a host sends when the action throws an exception.
@@ -87,11 +89,11 @@ async fn an_error_in_a_host_is_found_with_its_stack_trace_which_no_caller_sees()
     let shell = Shell::start();
     let (mut host, caller) = (shell.host(counters()).await, Caller::new(shell.channel().await));
     let stack = format!("Oops: \u{1b}[2Jno money\n\tat add (bank.ts:7)\n{}", "é".repeat(9_000));
-    let (heard, ()) = tokio::join!(caller.invoke(add("u\u{202e}1", "1")), async {
+    let (result, ()) = tokio::join!(caller.invoke(add("u\u{202e}1", "1")), async {
         let turn = host.turn().await;
         crash(&host, &turn, "no money", &stack).await;
     });
-    assert!(!format!("{:?}", heard.expect_err("it failed")).contains("bank.ts"));
+    assert!(!format!("{:?}", result.expect_err("it failed")).contains("bank.ts"));
 
     let top = shell.json(&["top", "--every", "1ms"]);
     let action = &top["actions"][0];
@@ -112,14 +114,15 @@ async fn an_error_in_a_host_is_found_with_its_stack_trace_which_no_caller_sees()
     assert_eq!(failing["items"][0]["trouble"]["message"], "no money", "{failing}");
     assert_eq!(shell.json(&["failures", "Counter/other"])["items"], serde_json::json!([]));
     assert_eq!(shell.fails(&["failures", "--system", "Default"]).1, "UNKNOWN_SYSTEM");
-    let (exit, _, said) = shell.run(&["trace", "Counter", "--action", "ad", "--for", "1ms"]);
-    assert!(exit == Some(0) && said.contains("it has add, total"), "{said}");
+    let (exit, _, output) = shell.run(&["trace", "Counter", "--action", "ad", "--for", "1ms"]);
+    assert!(exit == Some(0) && output.contains("it has add, total"), "{output}");
     let mut invoke = shell.command(&["invoke", "Counter/a", "add"]);
     let invoke = invoke.stderr(std::process::Stdio::piped()).spawn().expect("it runs");
     let turn = host.turn().await;
     crash(&host, &turn, "\u{1b}]0;title\u{7}\rno", "").await;
-    let said = String::from_utf8(invoke.wait_with_output().expect("it ends").stderr).expect("text");
-    assert!(said.contains("title") && !said.contains(['\u{1b}', '\u{7}', '\r']), "{said:?}");
+    let output =
+        String::from_utf8(invoke.wait_with_output().expect("it ends").stderr).expect("text");
+    assert!(output.contains("title") && !output.contains(['\u{1b}', '\u{7}', '\r']), "{output:?}");
     assert_eq!(shell.fails(&["failures", "Countr"]), (Some(3), "UNKNOWN_TYPE".to_owned()));
 }
 
@@ -159,7 +162,10 @@ async fn a_turn_that_times_out_and_one_that_loses_its_host_are_failures_too() {
     let request = ListFailuresRequest { r#type: "Slow".into(), ..ListFailuresRequest::default() };
     let attempts = insight.list_failures(request).await.expect("listed").into_inner().failures;
     let pause = attempts[0].arrived_at_micros - attempts[1].arrived_at_micros;
-    assert!(pause > 2_000_000, "the backoff before the last attempt must not count as queue time: {attempts:?}");
+    assert!(
+        pause > 2_000_000,
+        "the backoff before the last attempt must not count as queue time: {attempts:?}"
+    );
 }
 
 #[tokio::test]
@@ -182,14 +188,14 @@ async fn metrics_name_types_actions_and_reasons() {
         format!(r#"callboard_turn_failures_total{{{of},action="add",reason="SAYS \"NO\"\n"}} 1"#),
         format!("callboard_type_actors_active{{{of}}} 2"),
     ] {
-        assert!(text.lines().any(|said| said == line), "{line}\n{text}");
+        assert!(text.lines().any(|output| output == line), "{line}\n{text}");
     }
     assert!(!text.contains(&format!(r#"commit_seconds_count{{{of},action="total"}}"#)));
 }
 
 #[tokio::test]
 async fn the_console_is_served_without_a_key_and_only_to_browsers_at_the_root() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let page = get(node.address(), "/console/", "Sec-Fetch-Site: cross-site\r\n").await;
     assert!(page.starts_with("HTTP/1.1 200") && page.contains("frame-ancestors 'none'"), "{page}");
     let tag = page.lines().find_map(|line| line.strip_prefix("etag: ")).expect("it has a tag");
@@ -206,7 +212,7 @@ async fn the_console_is_served_without_a_key_and_only_to_browsers_at_the_root() 
 
 #[tokio::test]
 async fn a_viewer_of_some_keys_learns_nothing_of_the_others() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let rule = Rule {
         role: Role::Viewer.into(),
         system: "default".into(),

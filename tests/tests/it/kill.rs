@@ -10,7 +10,7 @@ use std::{
 
 use callboard_proto::{gateway::v1::InvokeRequest, host::v1::Turn, types::v1::Durability};
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         Caller,
         caller::{call, text},
@@ -38,7 +38,7 @@ fn ledger(turn: &Turn, state: Option<String>) -> (String, Option<String>) {
 
 fn request(key: &str, action: &str) -> InvokeRequest {
     // Use a long timeout, so that only the kill can make a call fail.
-    let timeout_ms = PATIENCE.as_millis().try_into().expect("it fits");
+    let timeout_ms = TIMEOUT.as_millis().try_into().expect("it fits");
     InvokeRequest { timeout_ms, ..call("Ledger", key, action, "") }
 }
 
@@ -122,6 +122,9 @@ async fn every_call_is_applied_exactly_once_although_the_node_is_killed_again_an
         let entries = node.invoke(&request(&key, "entries")).await;
         let stored: BTreeMap<usize, String> =
             entries.lines().map(String::from).enumerate().collect();
-        assert_eq!(stored, expected, "ledger {key} holds each call once, at the position in its reply");
+        assert_eq!(
+            stored, expected,
+            "ledger {key} holds each call once, at the position in its reply"
+        );
     }
 }

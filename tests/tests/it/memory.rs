@@ -40,7 +40,10 @@ async fn small_node() -> LocalNode {
 }
 
 /// Makes a call, and retries it after the suggested delay while the node is full.
-async fn insist(caller: &Caller, request: &InvokeRequest) -> Result<String, CallError> {
+async fn invoke_with_retries(
+    caller: &Caller,
+    request: &InvokeRequest,
+) -> Result<String, CallError> {
     // Use a long timeout, because a busy machine is slow to store megabytes of data.
     let request = InvokeRequest { timeout_ms: 60_000, ..request.clone() };
     loop {
@@ -55,7 +58,7 @@ async fn insist(caller: &Caller, request: &InvokeRequest) -> Result<String, Call
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_that_fill_the_memory_are_refused_until_there_is_room_and_the_accepted_ones_run() {
+async fn calls_are_rejected_while_memory_is_full_and_accepted_calls_run() {
     let node = small_node().await;
     let blob = || definition("Blob", Durability::Volatile, &["put"]);
     let (caller, host) = (node.caller().await, node.host(blob()).await);
@@ -84,11 +87,13 @@ async fn calls_that_fill_the_memory_are_refused_until_there_is_room_and_the_acce
     for _ in 0..accepted {
         runs.recv().await.expect("every accepted call runs");
     }
-    insist(&caller, &call("Blob", "after", "put", &argument)).await.expect("memory is available again");
+    invoke_with_retries(&caller, &call("Blob", "after", "put", &argument))
+        .await
+        .expect("memory is available again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn actors_with_more_state_than_memory_take_turns_in_it() {
+async fn actors_are_evicted_when_their_states_exceed_the_memory_limit() {
     let node = small_node().await;
     let hoarder = definition("Hoarder", Durability::Durable, &["grow", "size?"]);
     node.host(hoarder).await.answer_all(|turn, state| {
@@ -99,16 +104,16 @@ async fn actors_with_more_state_than_memory_take_turns_in_it() {
     let caller = node.caller().await;
     let actors: Vec<String> = (0..150).map(|n| format!("a{n}")).collect();
     for key in &actors {
-        insist(&caller, &call("Hoarder", key, "grow", "")).await.expect("it grows");
+        invoke_with_retries(&caller, &call("Hoarder", key, "grow", "")).await.expect("it grows");
     }
     for key in &actors {
-        let size = insist(&caller, &call("Hoarder", key, "size", "")).await;
+        let size = invoke_with_retries(&caller, &call("Hoarder", key, "size", "")).await;
         assert_eq!(size.expect("read"), BIG.to_string(), "{key}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replies_that_nobody_reads_fill_no_more_than_the_memory_and_none_is_lost() {
+async fn unread_replies_stay_within_the_memory_limit_and_none_is_lost() {
     const CALLS: u64 = 150;
     let node = small_node().await;
     let runs = Arc::new(AtomicU64::new(0));
@@ -146,7 +151,10 @@ async fn replies_that_nobody_reads_fill_no_more_than_the_memory_and_none_is_lost
     assert!(dropped.len() > 60, "only {} replies were dropped", dropped.len());
     for id in dropped {
         let (_, request) = &calls[usize::try_from(id).expect("small")];
-        assert_eq!(insist(&caller, request).await.expect("its stored reply").len(), BIG);
+        assert_eq!(
+            invoke_with_retries(&caller, request).await.expect("its stored reply").len(),
+            BIG
+        );
     }
     assert_eq!(runs.load(Ordering::Relaxed), CALLS, "none ran twice");
 }
@@ -224,7 +232,7 @@ async fn a_backlog_larger_than_the_memory_waits_in_the_store_and_each_call_runs_
         let mode = InvokeMode::Async.into();
         let put = InvokeRequest { mode, ..call("Blob", &key, "put", &argument) };
         let caller = &caller;
-        async move { insist(caller, &put).await.map(|_| put.request_id) }
+        async move { invoke_with_retries(caller, &put).await.map(|_| put.request_id) }
     });
     let accepted: Result<BTreeSet<String>, _> = accepted.buffer_unordered(16).try_collect().await;
     let accepted = accepted.expect("all are accepted in the end");
@@ -244,26 +252,28 @@ async fn a_backlog_larger_than_the_memory_waits_in_the_store_and_each_call_runs_
         assert!(missing.remove(&id), "{id} ran twice, or was never accepted");
     }
     let caller = Caller::new(connect(node.address).await);
-    let last = insist(&caller, &call("Blob", "busy", "put", "1")).await.expect("it serves on");
+    let last = invoke_with_retries(&caller, &call("Blob", "busy", "put", "1"))
+        .await
+        .expect("it serves on");
     assert_eq!(last, (calls.div_ceil(4) + 1).to_string());
 }
 
 /// The number of one-way calls that each turn sends.
-const TOLD: usize = 30;
+const TELLS_PER_TURN: usize = 30;
 
 /// Serves turns that each send large one-way calls to `Sink` actors.
 fn tell_much(host: ScriptedHost) {
-    let told = "x".repeat(CALL);
+    let tells = "x".repeat(CALL);
     host.serve(move |turn, _| {
         let sink = |at| actor("Sink", &format!("{}-{at}", turn.request_id));
-        let effects = (0..TOLD).map(|at| note(sink(at), &told)).collect();
+        let effects = (0..TELLS_PER_TURN).map(|at| note(sink(at), &tells)).collect();
         let flow = Workflow { effects, ..Workflow::default() };
         ("told".to_owned(), Some("1".to_owned()), Some(flow))
     });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_turns_set_going_waits_in_the_store_if_it_is_larger_than_the_memory() {
+async fn side_effects_larger_than_the_memory_wait_in_the_store() {
     let folder = tempfile::tempdir().expect("a folder");
     let node = tokio::task::spawn_blocking(|| Capped::start(folder)).await.expect("started");
     let sink = || definition("Sink", Durability::Durable, &["note"]);
@@ -276,13 +286,13 @@ async fn what_turns_set_going_waits_in_the_store_if_it_is_larger_than_the_memory
     tell_much(register(&node, definition("Source", Durability::Durable, &["tell"])).await);
     let caller = Caller::new(connect(node.address).await);
     let turns = 40;
-    let told = stream::iter(0..turns).map(|n: usize| {
+    let tells = stream::iter(0..turns).map(|n: usize| {
         let tell = call("Source", &format!("s{n}"), "tell", "");
         let caller = &caller;
-        async move { insist(caller, &tell).await }
+        async move { invoke_with_retries(caller, &tell).await }
     });
-    let told: Result<Vec<_>, _> = told.buffer_unordered(8).try_collect().await;
-    assert_eq!(told.expect("all turns succeed").len(), turns);
+    let tells: Result<Vec<_>, _> = tells.buffer_unordered(8).try_collect().await;
+    assert_eq!(tells.expect("all turns succeed").len(), turns);
     let node = tokio::task::spawn_blocking(|| node.crash()).await.expect("started again");
 
     let (ran, mut runs) = tokio::sync::mpsc::unbounded_channel();
@@ -290,9 +300,9 @@ async fn what_turns_set_going_waits_in_the_store_if_it_is_larger_than_the_memory
         ran.send(turn.request_id.clone()).expect("the test waits");
         ("1".into(), Some("1".into()))
     });
-    let mut heard = BTreeSet::new();
-    while heard.len() < turns * TOLD {
+    let mut received = BTreeSet::new();
+    while received.len() < turns * TELLS_PER_TURN {
         let id = runs.recv().await.expect("the host is there");
-        assert!(heard.insert(id.clone()), "{id} ran twice");
+        assert!(received.insert(id.clone()), "{id} ran twice");
     }
 }

@@ -17,7 +17,7 @@ use callboard_tests::{
     local::{
         LocalNode,
         caller::call,
-        flow::{talk, talker},
+        flow::{serve_workflows, workflow_type},
         host::ScriptedHost,
     },
     ports,
@@ -161,7 +161,9 @@ async fn an_audit_record_names_the_real_target_and_user_text_forges_no_line() {
     let server = format!("127.0.0.1:{}", service.gateway);
     let endpoint = Endpoint::from_shared(format!("http://{server}")).expect("a URI");
     let mut host = ScriptedHost::connect_as(endpoint.connect_lazy(), ADMIN).await.expect("welcome");
-    host.register("acme", vec![talker("Log", Durability::Durable)]).await.expect("registered");
+    host.register("acme", vec![workflow_type("Log", Durability::Durable)])
+        .await
+        .expect("registered");
     let mut create = Command::new(node::callboard());
     create.args(["--server", &server, "--token", ADMIN, "-o", "name", "--system", "beta"]);
     let key = node::succeeds(create.args(["keys", "create", "beta", "--role", "caller"])).stdout;
@@ -242,7 +244,7 @@ async fn the_count_of_encryptions_survives_restarts() {
     const CALLS: u32 = 20;
     let key = Secret(format!("counted:{}", "07".repeat(32)));
     let mut node = LocalNode::start_with(|config| config.store.encryption_keys = key).await;
-    talk(node.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     for _ in 0..CALLS {
         node.caller().await.invoke(call("Log", "a", "note", "x")).await.expect("noted");
     }

@@ -15,7 +15,7 @@ use callboard_proto::{
     types::v1::{Durability, Kind},
 };
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         ScriptedHost,
         caller::{Caller, actor, call, json, text},
@@ -73,7 +73,7 @@ async fn as_many_turns_run_at_a_time_as_the_pool_has_instances_on_all_nodes_toge
         answer(&hosts[host], &run).await;
         turns += run.turns.len();
         if turns + runs.iter().map(|(_, run)| run.turns.len()).sum::<usize>() < 12 {
-            let next = tokio::time::timeout(PATIENCE, hosts[host].run()).await;
+            let next = tokio::time::timeout(TIMEOUT, hosts[host].run()).await;
             let next = next.expect("every instance has two more calls");
             assert!(runs.iter().all(|(_, run)| key(run) != key(&next)), "one run per instance");
             runs.push((host, next));
@@ -118,7 +118,7 @@ async fn callers_do_not_choose_an_instance() {
 }
 
 #[tokio::test]
-async fn an_instance_without_room_passes_one_call_on_and_a_full_pool_refuses() {
+async fn a_full_instance_passes_a_call_on_and_a_full_pool_rejects_it() {
     let mesh = Mesh::start(2).await;
     let small = Definition { mailbox_limit: 2, ..pool(0, 2) };
     let mut hosts = [mesh.host(1, small.clone()).await, mesh.host(2, small).await];
@@ -162,7 +162,7 @@ async fn until_depth(mesh: &Mesh, instance: u64, depth: u32) {
             }
         }
     };
-    tokio::time::timeout(PATIENCE, waited).await.expect("the calls come");
+    tokio::time::timeout(TIMEOUT, waited).await.expect("the calls come");
 }
 
 #[tokio::test]

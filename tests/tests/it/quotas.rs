@@ -11,11 +11,11 @@ use callboard_proto::{
     types::v1::{ActorId, Durability},
 };
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         LocalNode,
         caller::{actor, call},
-        flow::{talk, talker},
+        flow::{serve_workflows, workflow_type},
         host::{counter, definition},
     },
 };
@@ -34,8 +34,8 @@ fn a_quota_is_set_seen_and_kept_over_restarts_until_it_is_deleted() {
     assert_eq!(quota["limits"]["storedBytes"], 2_048);
     assert_eq!(quota["limits"]["streams"], Value::Null, "unlimited");
     let make = |name| ["schedule", "create", name, "Bell/a", "ring", "--every", "1h"];
-    let (exit, _, said) = shell.run(&make("first"));
-    assert_eq!(exit, Some(0), "{said}");
+    let (exit, _, stderr) = shell.run(&make("first"));
+    assert_eq!(exit, Some(0), "{stderr}");
     assert_eq!(shell.fails(&make("second")).1, "QUOTA_EXCEEDED");
     let more = shell.json(&["quotas", "set", "default", "--streams", "1000"]);
     assert_eq!(
@@ -47,17 +47,20 @@ fn a_quota_is_set_seen_and_kept_over_restarts_until_it_is_deleted() {
     assert_eq!(listed["items"].as_array().map(Vec::len), Some(1), "{listed}");
     assert_eq!(listed["items"][0]["limits"], more["limits"]);
     assert_eq!(listed["items"][0]["used"]["schedules"], 1);
-    shell.says(&["quotas", "delete", "default"]);
-    let (exit, _, said) = shell.run(&make("second"));
-    assert_eq!(exit, Some(0), "{said}");
+    shell.stderr_of(&["quotas", "delete", "default"]);
+    let (exit, _, stderr) = shell.run(&make("second"));
+    assert_eq!(exit, Some(0), "{stderr}");
     assert_eq!(shell.fails(&["quotas", "delete", "default"]), (Some(3), "UNKNOWN_QUOTA".into()));
 }
 
 #[test]
-fn a_quota_may_be_there_before_its_system_and_needs_a_limit_that_calls_can_keep() {
+fn a_quota_can_precede_its_system_and_needs_a_valid_limit() {
     let shell = Shell::start();
-    let (exit, _, said) = shell.run(&["quotas", "set", "shop", "--streams", "0"]);
-    assert!(exit == Some(0) && said.contains("yet"), "an unknown system name gets a warning: {said}");
+    let (exit, _, stderr) = shell.run(&["quotas", "set", "shop", "--streams", "0"]);
+    assert!(
+        exit == Some(0) && stderr.contains("yet"),
+        "an unknown system name gets a warning: {stderr}"
+    );
     assert_eq!(shell.run(&["quotas", "set", "shop"]).0, Some(2));
     let refused = shell.fails(&["quotas", "set", "shop", "--calls-per-second", "0"]);
     assert_eq!(refused.1, "INVALID_ARGUMENT");
@@ -79,7 +82,7 @@ async fn used(node: &LocalNode) -> Amounts {
 
 /// Waits until the usage of the default system satisfies `fits`.
 async fn until_used(node: &LocalNode, what: &str, fits: impl Fn(&Amounts) -> bool) {
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while !fits(&used(node).await) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -96,7 +99,7 @@ fn assert_over(error: &CallError, quota: &str, limit: &str) {
 }
 
 #[tokio::test]
-async fn calls_over_the_limit_of_a_second_are_refused_and_other_systems_go_on() {
+async fn calls_over_the_rate_limit_are_rejected_and_other_systems_are_unaffected() {
     let node = LocalNode::start().await;
     let counter_type = || definition("Counter", Durability::Durable, &["add"]);
     let mut host = node.host(counter_type()).await;
@@ -125,7 +128,7 @@ async fn calls_over_the_limit_of_a_second_are_refused_and_other_systems_go_on() 
 }
 
 #[tokio::test]
-async fn a_call_beyond_the_concurrent_ones_gets_in_once_another_has_ended() {
+async fn a_call_over_the_concurrency_limit_is_admitted_after_another_completes() {
     let node = LocalNode::start().await;
     let mut host = node.host(definition("Counter", Durability::Durable, &["add"])).await;
     limit(&node, Amounts { concurrent_calls: Some(1), ..Amounts::default() }).await;
@@ -154,13 +157,13 @@ async fn a_stream_and_a_subscription_count_until_they_end() {
     limit(&node, Amounts { streams: Some(1), ..Amounts::default() }).await;
     let mut gateway = GatewayServiceClient::new(node.channel().await);
     let listen = || SubscribeRequest { channels: vec!["news".into()], ..Default::default() };
-    let hearing = gateway.subscribe(listen()).await.expect("the first");
+    let subscription = gateway.subscribe(listen()).await.expect("the first");
     let refused = gateway.subscribe(listen()).await.expect_err("the second");
     assert_over(&from_status(&refused), "streams", "1");
     let mut stream = node.caller().await.stream().await;
     stream.send(vec![(1, call("Counter", "a", "add", "1"))]).await;
     assert_over(&stream.reply().await.1.expect_err("one is open"), "streams", "1");
-    drop(hearing);
+    drop(subscription);
     until_used(&node, "the subscription has ended", |used| used.streams == Some(0)).await;
     stream.send(vec![(2, call("Counter", "a", "add", "1"))]).await;
     assert!(stream.reply().await.1.is_ok());
@@ -168,7 +171,7 @@ async fn a_stream_and_a_subscription_count_until_they_end() {
 }
 
 #[tokio::test]
-async fn new_actors_are_refused_while_as_many_are_stored_as_may_be() {
+async fn new_actors_are_rejected_at_the_stored_actor_limit() {
     let node = LocalNode::start().await;
     let host = node.host(definition("Counter", Durability::Durable, &["add"])).await;
     host.answer_all(counter);
@@ -188,9 +191,9 @@ async fn new_actors_are_refused_while_as_many_are_stored_as_may_be() {
 }
 
 #[tokio::test]
-async fn what_a_turn_told_others_arrives_however_small_the_quota_is() {
+async fn one_way_calls_from_a_turn_arrive_despite_a_small_quota() {
     let node = LocalNode::start().await;
-    talk(node.host(talker("Log", Durability::Durable)).await);
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
     limit(&node, Amounts { calls_per_second: Some(2), ..Amounts::default() }).await;
     let caller = node.caller().await;
     caller.invoke(call("Log", "a", "tell", "Log/b/1..8")).await.expect("told");
@@ -198,7 +201,7 @@ async fn what_a_turn_told_others_arrives_however_small_the_quota_is() {
         let state = caller.state(actor("Log", "b")).await.ok().and_then(|read| read.state);
         state.is_some_and(|state| state.data == "1,2,3,4,5,6,7,")
     };
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while !arrived().await {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }

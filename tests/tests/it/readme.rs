@@ -37,12 +37,12 @@ fn the_quickstart_works_in_java() {
 
 #[test]
 fn a_node_has_tls_keys_and_a_policy_after_a_few_commands() {
-    Story::told_in("docs/security.md", "security").play();
+    Story::from_page("docs/security.md", "security").play();
 }
 
 #[test]
 fn the_rules_for_end_users_work_as_the_manual_says() {
-    Story::told_in("docs/end-users.md", "end-users").play();
+    Story::from_page("docs/end-users.md", "end-users").play();
 }
 
 #[test]

@@ -13,13 +13,13 @@ use tonic::{
 };
 
 /// The package prefix of the node-to-node services, which require a handshake.
-const OF_NODES: &str = "callboard.peer.";
+const PEER_PACKAGE: &str = "callboard.peer.";
 
 /// Returns every method that callers, hosts and operators can call.
 pub(crate) fn methods() -> Vec<MethodDescriptor> {
     let pool = DescriptorPool::decode(callboard_proto::FILE_DESCRIPTOR_SET).expect("descriptors");
     let all = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
-    all.filter(|method| !method.full_name().starts_with(OF_NODES)).collect()
+    all.filter(|method| !method.full_name().starts_with(PEER_PACKAGE)).collect()
 }
 
 /// Returns the HTTP path of a gRPC method.

@@ -39,7 +39,7 @@ async fn an_idempotency_key_is_opaque_and_equal_json_is_the_same_call() {
         (puts.clone(), Some(puts))
     });
     let hours =
-        |hours: i64| callboard_data_plane::call::draw_id(Millis::now().plus(hours * 3_600_000));
+        |hours: i64| callboard_data_plane::call::generate_id(Millis::now().plus(hours * 3_600_000));
     let keys = [
         "896bd71113487e2a513cef2604d98218".to_owned(),
         "c232ab00-9414-11ec-b3c8-9f6bdeced846".to_owned(),
@@ -82,13 +82,18 @@ async fn a_call_does_not_overtake_an_earlier_one_that_was_refused() {
     let mut stream = caller.stream().await;
     stream.send(vec![(1, calls[0].clone()), (2, calls[1].clone())]).await;
     let (number, refused) = stream.reply().await;
-    assert_eq!((number, refused.expect_err("the mailbox is full").kind), (2, ErrorKind::MailboxFull));
+    assert_eq!(
+        (number, refused.expect_err("the mailbox is full").kind),
+        (2, ErrorKind::MailboxFull)
+    );
     let first = host.turn().await;
     host.reply(&first, "1", Some("1")).await;
     stream.reply().await.1.expect("the first call ran");
 
-    let early =
-        caller.invoke(calls[2].clone()).await.expect_err("the mailbox has capacity, but call 2 has not run");
+    let early = caller
+        .invoke(calls[2].clone())
+        .await
+        .expect_err("the mailbox has capacity, but call 2 has not run");
     assert_eq!((early.kind, early.retry()), (ErrorKind::OutOfOrder, Retry::Safe));
     host.answer_all(counter);
     assert_eq!(text(&caller.invoke(calls[1].clone()).await.expect("it follows 1")), "3");
@@ -173,9 +178,9 @@ async fn the_actor_id_field_is_the_actors_key_or_the_call_is_refused() {
         ..TurnResult::default()
     };
     host.send(vec![Frame::Result(result)]).await;
-    let told = host.turn().await.payload.expect("an argument");
+    let one_way = host.turn().await.payload.expect("an argument");
     assert_eq!(
-        &told.data[..],
+        &one_way.data[..],
         b"\x08\x05\x12\x02cy",
         "JSON from an actor is checked and filled too"
     );

@@ -136,7 +136,7 @@ async fn a_turn_that_takes_too_long_is_run_elsewhere_and_the_late_answer_is_drop
 }
 
 #[tokio::test]
-async fn answers_that_are_not_the_hosts_to_give_change_nothing() {
+async fn results_for_foreign_or_unknown_turns_are_ignored() {
     let node = LocalNode::start().await;
     let mut host = node.host(counter_type()).await;
     let thief = node.host(counter_type()).await;
@@ -177,7 +177,7 @@ async fn a_host_that_answers_garbage_fails_its_turn_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_host_of_another_major_version_is_told_what_to_do() {
+async fn a_host_of_another_major_version_is_rejected_with_advice() {
     let node = LocalNode::start().await;
     let mut old = hello(10);
     old.protocol_major = 9;
@@ -203,7 +203,7 @@ async fn a_registration_that_contradicts_stored_actors_is_refused_whole() {
 }
 
 #[tokio::test]
-async fn a_state_becomes_a_message_with_its_version_beside_hosts_that_know_it_as_json() {
+async fn changing_a_state_from_json_to_protobuf_requires_a_state_version() {
     let node = LocalNode::start().await;
     node.host(counter_type()).await.answer_all(counter);
     let (_, descriptors) = incrementor();
@@ -249,7 +249,7 @@ async fn not_run(caller: &Caller, action: &str, argument: &str) -> CallError {
 }
 
 #[tokio::test]
-async fn a_caller_hears_that_no_connected_host_has_the_action() {
+async fn a_call_fails_if_no_connected_host_has_the_action() {
     let node = LocalNode::start().await;
     let newer = definition("Counter", Durability::Durable, &["add", "total?", "reset"]);
     node.host(counter_type()).await.answer_all(counter);
@@ -311,7 +311,7 @@ async fn a_host_never_has_more_turns_than_its_credits() {
 }
 
 #[tokio::test]
-async fn without_a_host_calls_wait_and_then_say_so() {
+async fn without_a_host_calls_wait_and_then_fail_with_no_host() {
     let node = LocalNode::start().await;
     node.host(counter_type()).await.close().await;
     let caller = node.caller().await;
@@ -385,7 +385,7 @@ async fn a_turn_calls_another_actor_and_a_cycle_is_refused() {
 }
 
 #[tokio::test]
-async fn a_turn_that_forgets_a_key_hears_what_a_caller_hears() {
+async fn a_turn_that_omits_a_key_gets_the_same_error_as_a_caller() {
     let node = LocalNode::start().await;
     let mut asker = node.host(definition("Asker", Durability::Durable, &["ask"])).await;
     node.host(counter_type()).await.answer_all(counter);
@@ -442,7 +442,7 @@ async fn a_turn_that_is_run_again_makes_its_calls_once() {
 // === kinds ===
 
 #[tokio::test]
-async fn a_named_actor_comes_to_life_when_its_type_is_registered_and_only_once() {
+async fn a_named_actor_is_activated_once_when_its_type_is_registered() {
     let node = LocalNode::start().await;
     let mut named = definition("Clock", Durability::Durable, &["init", "tick"]);
     named.kind = Kind::Named.into();

@@ -67,7 +67,7 @@ impl Shell {
 
     /// Runs a command that must succeed with an empty stdout, and returns its stderr.
     #[track_caller]
-    pub(crate) fn says(&self, arguments: &[&str]) -> String {
+    pub(crate) fn stderr_of(&self, arguments: &[&str]) -> String {
         let (exit, stdout, stderr) = self.run(arguments);
         assert_eq!((exit, stdout.as_str()), (Some(0), ""), "{stderr}");
         stderr

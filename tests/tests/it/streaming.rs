@@ -13,7 +13,7 @@ use callboard_proto::{
 use callboard_tests::{
     local::{
         Caller, Definition, LocalNode, ScriptedHost,
-        caller::{Reading, actor, call, json, text},
+        caller::{ActionStream, actor, call, json, text},
         host::definition,
     },
     mesh::Mesh,
@@ -92,12 +92,12 @@ impl Scene {
         }
     }
 
-    async fn read(&self, request: &InvokeRequest) -> Reading {
+    async fn read(&self, request: &InvokeRequest) -> ActionStream {
         self.caller.read(request.clone()).await.expect("taken")
     }
 
     /// Starts a stream of two rows and reads the first row.
-    async fn begin(&self, host: &mut ScriptedHost) -> (InvokeRequest, Reading, Turn) {
+    async fn begin(&self, host: &mut ScriptedHost) -> (InvokeRequest, ActionStream, Turn) {
         let request = self.call("rows", 2);
         let mut reading = self.read(&request).await;
         let turn = host.turn().await;
@@ -112,7 +112,7 @@ impl Scene {
 }
 
 /// Asserts that a stream has no more messages, and returns the error that ends it.
-async fn error_of(reading: Reading) -> ErrorKind {
+async fn error_of(reading: ActionStream) -> ErrorKind {
     let (messages, end) = reading.rest().await;
     assert_eq!(messages, [""; 0]);
     end.expect_err("an error").kind
@@ -162,7 +162,7 @@ async fn a_json_caller_gets_json_and_the_first_message_has_the_id_and_the_metada
 }
 
 #[tokio::test]
-async fn a_slow_reader_holds_back_its_own_turn_and_nobody_else() {
+async fn a_slow_reader_delays_only_its_own_turn() {
     // More pages than the caller's connection can buffer.
     const PAGES: usize = 640;
     for gateway in GATEWAYS {
@@ -181,15 +181,15 @@ async fn a_slow_reader_holds_back_its_own_turn_and_nobody_else() {
 }
 
 #[tokio::test]
-async fn who_waits_for_one_reply_is_told_how_to_call_and_who_does_not_wait_gets_no_window() {
+async fn a_unary_call_to_a_streaming_action_is_rejected_and_an_async_call_gets_no_window() {
     for gateway in GATEWAYS {
         let (scene, mut host) = Scene::at(gateway).await;
         let refused = scene.caller.invoke(scene.call("rows", 1)).await.expect_err("refused");
         assert!(refused.message.contains("StreamAction"), "{refused}");
-        let told = InvokeRequest { mode: InvokeMode::Async.into(), ..scene.call("rows", 1) };
-        let refused = scene.caller.read(told.clone()).await.expect_err("refused");
+        let one_way = InvokeRequest { mode: InvokeMode::Async.into(), ..scene.call("rows", 1) };
+        let refused = scene.caller.read(one_way.clone()).await.expect_err("refused");
         assert_eq!(refused.kind, ErrorKind::InvalidArgument);
-        scene.caller.invoke(told).await.expect("accepted");
+        scene.caller.invoke(one_way).await.expect("accepted");
         assert_eq!(host.turn().await.window_bytes, 0);
     }
 }

@@ -5,8 +5,8 @@
 
 mod crates;
 mod files;
-mod floors;
 mod functions;
+mod layers;
 mod purity;
 mod words;
 

@@ -100,7 +100,7 @@ fn hosts_the_command_line_and_grpcurl_call_over_tls() {
 }
 
 #[test]
-fn who_speaks_something_else_than_the_port_is_told_what_to_write() {
+fn a_tls_mismatch_is_reported_with_the_setting_to_change() {
     let certs = Certs::new(&[]);
     let (secure, plain) = (certs.node(), Node::start());
     let mut slow = TcpStream::connect(secure.address()).expect("the port is open");

@@ -43,7 +43,7 @@ async fn total(caller: &Caller, key: &str) -> String {
 }
 
 #[tokio::test]
-async fn an_actor_is_deleted_from_any_node_and_begins_anew_with_a_higher_revision() {
+async fn an_actor_is_deleted_from_any_node_and_restarts_with_a_higher_revision() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, Durability::Durable).await;
     let (key, caller) = (mesh.key_on("Counter", 2, 0), mesh.caller(1).await);
@@ -109,7 +109,7 @@ async fn a_snapshot_actor_is_saved_on_request_and_comes_back_with_what_it_had() 
 }
 
 #[tokio::test]
-async fn a_letter_that_nobody_knows_is_neither_retried_nor_dropped() {
+async fn an_unknown_dead_letter_cannot_be_retried_or_dropped() {
     let mesh = Mesh::start(2).await;
     let mut letters = DeadLettersServiceClient::new(mesh.channel(2).await);
     let list = || ListDeadLettersRequest { page_size: 10, ..Default::default() };

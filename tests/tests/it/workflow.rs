@@ -7,20 +7,20 @@ use std::time::Duration;
 
 use callboard_proto::types::v1::Durability;
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         Caller,
         caller::{actor, call, text},
-        flow::{talk, talker},
+        flow::{serve_workflows, workflow_type},
     },
     mesh::Mesh,
 };
 use callboard_types::{ErrorKind, ShardId, Tick, shard_of};
 
-/// Connects a host of a `talker` type to every node.
+/// Connects a host of a `workflow_type` type to every node.
 async fn talkers(mesh: &Mesh, nodes: u64, name: &str, durability: Durability) {
     for node in 1..=nodes {
-        talk(mesh.host(node, talker(name, durability)).await);
+        serve_workflows(mesh.host(node, workflow_type(name, durability)).await);
     }
 }
 
@@ -32,7 +32,7 @@ async fn noted(caller: &Caller, actor_type: &str, key: &str) -> String {
 
 /// Waits until the notes of a `Log` actor equal `expected`.
 async fn until_noted(caller: &Caller, key: &str, expected: &str) {
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while noted(caller, "Log", key).await != expected {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -59,7 +59,7 @@ async fn until_delivered(mesh: &Mesh) {
         }
         left
     };
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(TIMEOUT, async {
         while rows().await > 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -75,10 +75,10 @@ async fn effects_reach_actors_of_other_nodes_once_and_in_order() {
         (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 1, 1), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(3).await;
     for key in [&near, &far] {
-        let told = call("Log", &source, "tell", &format!("Log/{key}/1..50"));
-        let reply = caller.invoke(told.clone()).await.expect("told");
+        let tell = call("Log", &source, "tell", &format!("Log/{key}/1..50"));
+        let reply = caller.invoke(tell.clone()).await.expect("told");
         assert!(reply.durable);
-        caller.invoke(told).await.expect("the same outcome, and no further effects");
+        caller.invoke(tell).await.expect("the same outcome, and no further effects");
     }
     until_noted(&caller, &near, &numbers(50)).await;
     until_noted(&caller, &far, &numbers(50)).await;
@@ -95,8 +95,8 @@ async fn effects_of_a_node_that_died_are_delivered_once_and_in_order_by_the_next
     let shard = shard_of(&source, 64);
     for round in 0..6 {
         let (from, to) = (round * 10 + 1, round * 10 + 11);
-        let told = call("Log", &source, "tell", &format!("Log/{target}/{from}..{to}"));
-        caller.invoke(told).await.expect("told");
+        let tell = call("Log", &source, "tell", &format!("Log/{target}/{from}..{to}"));
+        caller.invoke(tell).await.expect("told");
         // Reassign the shard, so that the owner loses its in-memory state at an arbitrary step of the delivery.
         mesh.script().give("Log", shard, round % 3 + 1);
     }
@@ -114,8 +114,8 @@ async fn effects_wait_for_a_target_whose_node_died_or_whose_shard_moves() {
     let shard = shard_of(&target, 64);
     for round in 0..6 {
         let (from, to) = (round * 10 + 1, round * 10 + 11);
-        let told = call("Log", &source, "tell", &format!("Log/{target}/{from}..{to}"));
-        caller.invoke(told).await.expect("told");
+        let tell = call("Log", &source, "tell", &format!("Log/{target}/{from}..{to}"));
+        caller.invoke(tell).await.expect("told");
         match round {
             0 | 3 => mesh.script().give("Log", shard, 0),
             1 | 4 => mesh.script().give("Log", shard, 3),
@@ -135,14 +135,15 @@ async fn poison_becomes_a_dead_letter_and_the_source_goes_on() {
     let caller = mesh.caller(1).await;
     let poison = call("Log", &source, "tell", &format!("Log/{target}/0+deaf"));
     caller.invoke(poison).await.expect("told");
-    let told = call("Log", &source, "tell", &format!("Log/{target}/1..5"));
-    caller.invoke(told).await.expect("told");
+    let tell = call("Log", &source, "tell", &format!("Log/{target}/1..5"));
+    caller.invoke(tell).await.expect("told");
     until_noted(&caller, &target, &numbers(5)).await;
     until_delivered(&mesh).await;
     let letters = mesh.store().dead_letters("default", "", "", 10).await.expect("read");
     assert_eq!(letters.len(), 1, "{letters:?}");
     assert_eq!(*letters[0].source.key, *source);
-    let letter = callboard_data_plane::deliveries::letter::Letter::decode(&letters[0].letter);
+    let letter =
+        callboard_data_plane::deliveries::dead_letter::DeadLetterBody::decode(&letters[0].payload);
     assert_eq!(letter.expect("readable").error.kind, ErrorKind::UnknownAction);
 }
 
@@ -166,13 +167,16 @@ async fn effects_wait_for_a_host_of_their_target() {
     let mesh = Mesh::start(2).await;
     talkers(&mesh, 2, "Log", Durability::Durable).await;
     let mut absent = mesh.host_unready(2).await;
-    absent.register("default", vec![talker("Late", Durability::Durable)]).await.expect("known");
+    absent
+        .register("default", vec![workflow_type("Late", Durability::Durable)])
+        .await
+        .expect("known");
     drop(absent);
     let source = mesh.key_on("Log", 1, 0);
     let target = mesh.key_on("Late", 1, 0);
     let caller = mesh.caller(1).await;
-    let told = call("Log", &source, "tell", &format!("Late/{target}/1..4"));
-    caller.invoke(told).await.expect("told");
+    let tell = call("Log", &source, "tell", &format!("Late/{target}/1..4"));
+    caller.invoke(tell).await.expect("told");
     talkers(&mesh, 2, "Late", Durability::Durable).await;
     until_delivered(&mesh).await;
     assert_eq!(noted(&caller, "Late", &target).await, numbers(4));
@@ -185,12 +189,12 @@ async fn effects_of_and_to_actors_without_rows_arrive_while_nothing_fails() {
     talkers(&mesh, 2, "Log", Durability::Durable).await;
     let (source, log) = (mesh.key_on("Memory", 1, 0), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(1).await;
-    let told = call("Memory", &source, "tell", &format!("Log/{log}/1..20"));
-    caller.invoke(told).await.expect("told");
+    let tell = call("Memory", &source, "tell", &format!("Log/{log}/1..20"));
+    caller.invoke(tell).await.expect("told");
     until_noted(&caller, &log, &numbers(20)).await;
     let memory = mesh.key_on("Memory", 2, 0);
-    let told = call("Log", &log, "tell", &format!("Memory/{memory}/1..20"));
-    caller.invoke(told).await.expect("told");
+    let tell = call("Log", &log, "tell", &format!("Memory/{memory}/1..20"));
+    caller.invoke(tell).await.expect("told");
     until_delivered(&mesh).await;
     assert_eq!(noted(&caller, "Memory", &memory).await, numbers(20));
 }

@@ -6,9 +6,9 @@ use callboard_test_support::postgres::Postgres;
 
 use crate::{
     driver::{
-        Bench, Measured,
+        Bench, LoadResult,
         cluster::Cluster,
-        probe::{Probe, Seen},
+        probe::{Probe, ProbeResults},
         table::Row,
     },
     error::Error,
@@ -38,14 +38,14 @@ pub(crate) async fn measure_forwarding(bench: &Bench) -> Result<Vec<Row>, Error>
     let forwarded = cluster_load(bench, &cluster, 0, &line).await?;
     drop(hosts);
     cluster.stop().await?;
-    let us = |measured: &Measured| measured.node_us.unwrap_or(f64::INFINITY);
+    let us = |measured: &LoadResult| measured.node_us.unwrap_or(f64::INFINITY);
     let ratio = us(&forwarded) / us(&local);
     Ok(vec![
         Row::load("volatile Echo at its owner, one of three nodes", &local.report)
             .with_node_us(local.node_us),
         Row::load("volatile Echo, forwarded", &forwarded.report).with_node_us(forwarded.node_us),
         Row::figure("  CPU of all nodes per call, forwarded over local", format!("{ratio:.2} x"))
-            .asks("≤ 2 x", ratio <= 2.0),
+            .with_target("≤ 2 x", ratio <= 2.0),
     ])
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn measure_durable(bench: &Bench) -> Result<Vec<Row>, Error> {
         rows.push(Row::load(name, &three));
         rows.push(
             Row::figure("  three nodes over one", format!("{ratio:.2} x"))
-                .asks("≥ 0.6 x", ratio >= 0.6),
+                .with_target("≥ 0.6 x", ratio >= 0.6),
         );
     }
     drop(hosts);
@@ -157,7 +157,7 @@ pub(crate) async fn measure_losses(bench: &Bench) -> Result<Vec<Row>, Error> {
     let seen = settle(probe).await?;
     rows.push(
         Row::figure("the leader killed: a new one", millis(elected))
-            .asks("< 1,000 ms", elected < Duration::from_secs(1)),
+            .with_target("< 1,000 ms", elected < Duration::from_secs(1)),
     );
     let allowed = LEASE + MARGIN_AND_ELECTION + Duration::from_secs(1);
     rows.push(longest("the leader killed: longest call", &seen, allowed.as_millis()));
@@ -178,7 +178,7 @@ async fn drain(cluster: &mut Cluster, at: usize) -> Result<Vec<Row>, Error> {
     others.remove(at);
     let probe = Probe::start(&others)?;
     tokio::time::sleep(AROUND).await;
-    cluster.end_in_order(at).await?;
+    cluster.shut_down(at).await?;
     let seen = settle(probe).await?;
     let p99 = seen.p99();
     Ok(vec![
@@ -186,23 +186,23 @@ async fn drain(cluster: &mut Cluster, at: usize) -> Result<Vec<Row>, Error> {
             "a node drained: calls refused, of all",
             format!("{} of {}", seen.repeated(), seen.count()),
         )
-        .asks("0", seen.repeated() == 0),
+        .with_target("0", seen.repeated() == 0),
         Row::figure("  p99 of calls meanwhile", millis(p99))
-            .asks("< 250 ms", p99 < Duration::from_millis(250)),
+            .with_target("< 250 ms", p99 < Duration::from_millis(250)),
         Row::figure("  longest call", millis(seen.longest())),
     ])
 }
 
 /// Runs the probe a little longer to cover the steady state, then returns its results.
-async fn settle(probe: Probe) -> Result<Seen, Error> {
+async fn settle(probe: Probe) -> Result<ProbeResults, Error> {
     tokio::time::sleep(AROUND).await;
     probe.stop().await
 }
 
-fn longest(name: &str, seen: &Seen, allowed_ms: u128) -> Row {
+fn longest(name: &str, seen: &ProbeResults, allowed_ms: u128) -> Row {
     let took = seen.longest();
     Row::figure(name, millis(took))
-        .asks(format!("≤ {allowed_ms} ms"), took.as_millis() <= allowed_ms)
+        .with_target(format!("≤ {allowed_ms} ms"), took.as_millis() <= allowed_ms)
 }
 
 fn millis(duration: Duration) -> String {
@@ -215,6 +215,6 @@ pub(super) async fn cluster_load(
     cluster: &Cluster,
     at: usize,
     line: &str,
-) -> Result<Measured, Error> {
+) -> Result<LoadResult, Error> {
     bench.load_with(&cluster.address(at), Some(&|| cluster.cpu()), line).await
 }

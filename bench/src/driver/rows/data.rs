@@ -24,7 +24,7 @@ const IMPORTED_PER_SECOND_MIN: f64 = 5_000.0;
 
 /// Imports actors into an empty node, exports them, and backs them up.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let stage = bench.stage(&bench.folder("data")).await?;
+    let stage = bench.fixture(&bench.folder("data")).await?;
     let [given, exported, backup] =
         ["given.jsonl", "exported.jsonl", "full.backup"].map(|name| bench.folder(name));
     let mut file = BufWriter::new(File::create(&given)?);
@@ -56,8 +56,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         return Err(Error::failed("the export differs from what was imported"));
     }
     Ok(vec![
-        import.asks("≥ 5,000/s", imported >= IMPORTED_PER_SECOND_MIN),
-        export.asks("≥ 50,000/s", rate >= EXPORTED_PER_SECOND_MIN),
+        import.with_target("≥ 5,000/s", imported >= IMPORTED_PER_SECOND_MIN),
+        export.with_target("≥ 50,000/s", rate >= EXPORTED_PER_SECOND_MIN),
         full,
     ])
 }

@@ -3,7 +3,10 @@
 
 use futures::future::try_join_all;
 
-use callboard_test_support::{mysql::{Flavor, Mysql}, postgres::Postgres};
+use callboard_test_support::{
+    mysql::{Flavor, Mysql},
+    postgres::Postgres,
+};
 
 use super::{
     cluster::{adds, cluster_load},
@@ -73,7 +76,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
 }
 
 fn at_least(name: &str, share: f64, asked: f64) -> Row {
-    Row::figure(name, ratio(share)).asks(format!("≥ {asked} x"), share >= asked)
+    Row::figure(name, ratio(share)).with_target(format!("≥ {asked} x"), share >= asked)
 }
 
 impl Sum {

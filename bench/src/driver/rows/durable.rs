@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     driver::{
         Bench,
-        process::Peer,
+        process::ChildProcess,
         table::{Row, thousands},
     },
     error::Error,
@@ -19,7 +19,7 @@ const HOT_KEY_PER_SECOND_MIN: f64 = 20_000.0;
 pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(256).await?;
     let store = store_alone(bench, 256, 1_000).await?;
-    let stage = bench.stage(&bench.folder("durable")).await?;
+    let stage = bench.fixture(&bench.folder("durable")).await?;
     let line = format!(
         "--mode stream --concurrency 256 --type BenchDurable --action Add --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.durable
@@ -44,25 +44,25 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
         Row::load("durable Add, stream, 256", report)
             .beside_echo(report, &echo)
             .with_node_us(measured.node_us)
-            .asks("≥ 0.35 x echo (goal)", report.per_second >= 0.35 * echo.per_second),
+            .with_target("≥ 0.35 x echo (goal)", report.per_second >= 0.35 * echo.per_second),
         Row::figure(
             format!("  over {:.0} s, beside the store alone", report.seconds),
             format!("{ratio:.2} x"),
         )
-        .asks("≥ 0.8 x store", ratio >= 0.8),
+        .with_target("≥ 0.8 x store", ratio >= 0.8),
         Row::figure(
             "  its slowest ten seconds",
             format!("{}/s", thousands(report.slowest_per_second())),
         ),
         Row::figure("  node CPU per call, beside a volatile Add", format!("{cost:.2} x"))
-            .asks("≤ 5 x", cost <= 5.0),
+            .with_target("≤ 5 x", cost <= 5.0),
     ])
 }
 
 /// Compares the latency of one caller on one key with that of a single store commit.
 pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
     let store = store_alone(bench, 1, 1).await?;
-    let stage = bench.stage(&bench.folder("durable-latency")).await?;
+    let stage = bench.fixture(&bench.folder("durable-latency")).await?;
     let line = format!(
         "--mode stream --concurrency 1 --keys 1 --type BenchDurable --action Add --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.seconds
@@ -75,14 +75,14 @@ pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
         Row::load("store alone, one producer, one row", &store),
         Row::load("durable Add, one caller, one key", report).with_node_us(measured.node_us),
         Row::figure("  its p50 over one store commit", format!("{over:.2} x"))
-            .asks("≤ 1.5 x", over <= 1.5),
+            .with_target("≤ 1.5 x", over <= 1.5),
     ])
 }
 
 /// Measures 64 callers on one key, where the actor's turns share runs and commits.
 pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(64).await?;
-    let stage = bench.stage(&bench.folder("durable-hot")).await?;
+    let stage = bench.fixture(&bench.folder("durable-hot")).await?;
     let line = format!(
         "--mode stream --concurrency 64 --keys 1 --type BenchDurable --action Add --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.seconds
@@ -94,7 +94,7 @@ pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
         Row::load("durable Add, 64 callers, one key", report)
             .beside_echo(report, &echo)
             .with_node_us(measured.node_us)
-            .asks("≥ 20,000/s", report.per_second >= HOT_KEY_PER_SECOND_MIN),
+            .with_target("≥ 20,000/s", report.per_second >= HOT_KEY_PER_SECOND_MIN),
     ])
 }
 
@@ -102,7 +102,7 @@ pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
 async fn store_alone(bench: &Bench, concurrency: usize, keys: usize) -> Result<Report, Error> {
     let folder = tempfile::tempdir_in(bench.folder.path())?;
     let data = folder.path().display().to_string();
-    let mut store = Peer::start(
+    let mut store = ChildProcess::start(
         &bench.exe,
         &[
             "store",
@@ -118,9 +118,9 @@ async fn store_alone(bench: &Bench, concurrency: usize, keys: usize) -> Result<R
             &bench.scale.seconds.to_string(),
         ],
     )?;
-    let patience = Duration::from_secs(bench.scale.seconds + 120);
+    let timeout = Duration::from_secs(bench.scale.seconds + 120);
     let report = store
-        .wait_for(patience, |event| match event {
+        .wait_for(timeout, |event| match event {
             Event::Done(report) => Some(*report),
             _ => None,
         })

@@ -12,7 +12,7 @@ use tokio::{
 use super::secure::{callboard, median};
 use crate::{
     driver::{
-        Bench, Stage,
+        Bench, Fixture,
         process::{Node, free_port},
         table::{Row, thousands},
     },
@@ -25,11 +25,11 @@ const ROUNDS: usize = 5;
 
 /// The number of measurements of each tracing mode. Many are needed, because the targets are a few per cent and two
 /// identical nodes differ by more.
-const LOOKS: usize = 30;
+const TRACING_ROUNDS: usize = 30;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Look {
-    Nobody,
+enum Tracing {
+    Off,
     LiveTrace,
     Spans,
 }
@@ -39,26 +39,26 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let endpoint = format!("otlp.endpoint=http://{}", collector.local_addr()?);
     let collector = tokio::spawn(async move {
         while let Ok((connection, _)) = collector.accept().await {
-            tokio::spawn(take_all(connection));
+            tokio::spawn(discard_requests(connection));
         }
     });
     let (mut traced, mut with_spans) = (Vec::new(), Vec::new());
-    let mut order = [Look::Nobody, Look::LiveTrace, Look::Spans];
-    for round in 0..LOOKS {
+    let mut order = [Tracing::Off, Tracing::LiveTrace, Tracing::Spans];
+    for round in 0..TRACING_ROUNDS {
         let mut rates = [0.0; 3];
-        for look in order {
-            rates[look as usize] = rate(bench, look, &endpoint, round).await?;
+        for tracing_mode in order {
+            rates[tracing_mode as usize] = rate(bench, tracing_mode, &endpoint, round).await?;
         }
         order.rotate_left(1);
-        traced.push(rates[Look::LiveTrace as usize] / rates[Look::Nobody as usize]);
-        with_spans.push(rates[Look::Spans as usize] / rates[Look::Nobody as usize]);
+        traced.push(rates[Tracing::LiveTrace as usize] / rates[Tracing::Off as usize]);
+        with_spans.push(rates[Tracing::Spans as usize] / rates[Tracing::Off as usize]);
     }
     collector.abort();
     let mut rows = vec![
         share("live trace with values: share of the rate", traced, 0.97),
         share("OTLP at 1 %: share of the rate", with_spans, 0.98),
     ];
-    let stage = bench.stage(&bench.folder("listed")).await?;
+    let stage = bench.fixture(&bench.folder("listed")).await?;
     rows.extend(pages(bench, &stage).await?);
     stage.stop().await?;
     Ok(rows)
@@ -69,24 +69,30 @@ fn share(name: &str, mut shares: Vec<f64>, aim: f64) -> Row {
     shares.sort_by(f64::total_cmp);
     let [low, middle, high] = [1, 2, 3].map(|quarter| shares[shares.len() * quarter / 4]);
     Row::figure(name, format!("{middle:.3} x ({low:.2} to {high:.2})"))
-        .asks(format!("≥ {aim} x"), middle >= aim)
+        .with_target(format!("≥ {aim} x"), middle >= aim)
 }
 
 /// Measures calls per second on a new node. Each round needs a new process, because a process that starts out slow or
 /// fast stays that way.
-async fn rate(bench: &Bench, look: Look, endpoint: &str, round: usize) -> Result<f64, Error> {
-    let (data, port) = (bench.folder(&format!("look-{round}-{}", look as usize)), free_port()?);
+async fn rate(
+    bench: &Bench,
+    tracing_mode: Tracing,
+    endpoint: &str,
+    round: usize,
+) -> Result<f64, Error> {
+    let (data, port) =
+        (bench.folder(&format!("look-{round}-{}", tracing_mode as usize)), free_port()?);
     let mut settings = vec![
         format!("listen.gateway=127.0.0.1:{port}"),
         format!("listen.admin=127.0.0.1:{}", free_port()?),
     ];
-    settings.extend((look == Look::Spans).then(|| endpoint.to_owned()));
+    settings.extend((tracing_mode == Tracing::Spans).then(|| endpoint.to_owned()));
     let node = Node::serve(&bench.node_bin, &data, port, &settings)?.until_ready(&data).await?;
-    let stage = Stage { host: bench.host(node.address()).await?, node };
+    let stage = Fixture { host: bench.host(node.address()).await?, node };
     let mut trace = Command::new(&bench.node_bin);
     trace.args(["-q", "--server", stage.node.address()]).stdout(Stdio::null()).kill_on_drop(true);
     trace.args("trace BenchVolatile --values --count 100000".split(' '));
-    let trace = (look == Look::LiveTrace).then(|| trace.spawn()).transpose()?;
+    let trace = (tracing_mode == Tracing::LiveTrace).then(|| trace.spawn()).transpose()?;
     let line = format!(
         "--mode stream --concurrency 256 --type BenchVolatile --action Echo --warmup 1 --seconds {}",
         bench.scale.baseline
@@ -103,7 +109,7 @@ async fn rate(bench: &Bench, look: Look, endpoint: &str, round: usize) -> Result
 }
 
 /// Times complete `actors list` commands, including process startup.
-async fn pages(bench: &Bench, stage: &Stage) -> Result<Vec<Row>, Error> {
+async fn pages(bench: &Bench, stage: &Fixture) -> Result<Vec<Row>, Error> {
     let file = bench.folder("listed.jsonl");
     let line = |key| format!(r#"{{"type":"BenchDurable","key":"{key:09}","state":{key}}}"#) + "\n";
     std::fs::write(&file, (0..bench.scale.actors).map(line).collect::<String>())?;
@@ -129,18 +135,18 @@ async fn pages(bench: &Bench, stage: &Stage) -> Result<Vec<Row>, Error> {
         rows.push(if flags.contains("largest") {
             row
         } else {
-            row.asks("< 200 ms", millis < 200.0)
+            row.with_target("< 200 ms", millis < 200.0)
         });
     }
     Ok(rows)
 }
 
 /// Acts as an OTLP collector that reads and discards each request.
-async fn take_all(connection: TcpStream) -> std::io::Result<()> {
+async fn discard_requests(connection: TcpStream) -> std::io::Result<()> {
     let (mut connection, mut line, mut length) = (BufReader::new(connection), String::new(), 0);
     while connection.read_line(&mut line).await? > 0 {
-        if let Some(said) = line.strip_prefix("content-length:") {
-            length = said.trim().parse().unwrap_or(0);
+        if let Some(value) = line.strip_prefix("content-length:") {
+            length = value.trim().parse().unwrap_or(0);
         } else if line.trim().is_empty() {
             tokio::io::copy(&mut (&mut connection).take(length), &mut tokio::io::sink()).await?;
             connection.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await?;

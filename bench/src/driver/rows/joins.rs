@@ -16,7 +16,7 @@ use crate::{
     driver::{
         Bench,
         cluster::Cluster,
-        probe::{Probe, Seen},
+        probe::{Probe, ProbeResults},
         table::Row,
     },
     error::Error,
@@ -27,7 +27,7 @@ use crate::{
 const REGISTRATIONS: usize = 200;
 
 /// The interval at which the other nodes are polled.
-const LOOK: Duration = Duration::from_micros(500);
+const POLL_INTERVAL: Duration = Duration::from_micros(500);
 
 /// The number of hosts in the mass join.
 const HOSTS: usize = 1_000;
@@ -54,13 +54,13 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let cluster = Cluster::start(bench, &postgres, "joins", 3).await?;
     let hosts = cluster.hosts(bench, &[0, 1, 2]).await?;
     cluster.until_balanced().await?;
-    let mut crowd = Crowd::default();
+    let mut crowd = InProcessHosts::default();
 
     let mut rows = vec![propagation(&cluster, &mut crowd).await?];
     let probe = Probe::start(&cluster.addresses())?;
     sleep(AT_REST).await;
     let rest = probe.stop().await?;
-    rows.extend(felt("calls while nothing joins", &rest));
+    rows.extend(latency_rows("calls while nothing joins", &rest));
 
     let probe = Probe::start(&cluster.addresses())?;
     let begun = measure::now();
@@ -68,7 +68,7 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     crowd.join(&cluster, joined.collect()).await?;
     rows.push(Row::figure("1,000 hosts join one type", seconds(begun.elapsed())));
     sleep(AFTER).await;
-    rows.extend(felt("calls meanwhile", &probe.stop().await?));
+    rows.extend(latency_rows("calls meanwhile", &probe.stop().await?));
 
     let probe = Probe::start(&cluster.addresses())?;
     let begun = measure::now();
@@ -79,14 +79,14 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     crowd.join(&cluster, frames.collect()).await?;
     rows.push(Row::figure("10,000 types are registered", seconds(begun.elapsed())));
     sleep(AFTER).await;
-    rows.extend(felt("calls meanwhile", &probe.stop().await?));
+    rows.extend(latency_rows("calls meanwhile", &probe.stop().await?));
     drop((crowd, hosts));
     cluster.stop().await?;
     Ok(rows)
 }
 
 /// Measures the time from a node's reply to a registration until all other nodes have the type.
-async fn propagation(cluster: &Cluster, crowd: &mut Crowd) -> Result<Row, Error> {
+async fn propagation(cluster: &Cluster, crowd: &mut InProcessHosts) -> Result<Row, Error> {
     let mut nodes = Vec::new();
     for address in cluster.addresses() {
         nodes.push(wire::connect(&address).await?);
@@ -99,8 +99,8 @@ async fn propagation(cluster: &Cluster, crowd: &mut Crowd) -> Result<Row, Error>
             host::join(&cluster.address(at), "", CREDITS, vec![definition(&name)]).await?;
         let begun = measure::now();
         for (_, other) in nodes.iter().enumerate().filter(|(other, _)| *other != at) {
-            while !knows(other, &name).await? {
-                sleep(LOOK).await;
+            while !has_type(other, &name).await? {
+                sleep(POLL_INTERVAL).await;
             }
         }
         times.push(begun.elapsed());
@@ -109,10 +109,10 @@ async fn propagation(cluster: &Cluster, crowd: &mut Crowd) -> Result<Row, Error>
     times.sort_unstable();
     let p99 = times[times.len() * 99 / 100];
     Ok(Row::figure("a type is known to all nodes, p99", millis(p99))
-        .asks("< 50 ms", p99 < Duration::from_millis(50)))
+        .with_target("< 50 ms", p99 < Duration::from_millis(50)))
 }
 
-async fn knows(node: &Channel, name: &str) -> Result<bool, Error> {
+async fn has_type(node: &Channel, name: &str) -> Result<bool, Error> {
     let request = GetActorTypeRequest { system: String::new(), r#type: name.to_owned() };
     match ActorTypesServiceClient::new(node.clone()).get_actor_type(request).await {
         Ok(_) => Ok(true),
@@ -123,9 +123,9 @@ async fn knows(node: &Channel, name: &str) -> Result<bool, Error> {
 
 /// Hosts that run inside this process. Dropping the value disconnects them.
 #[derive(Default)]
-struct Crowd(JoinSet<()>);
+struct InProcessHosts(JoinSet<()>);
 
-impl Crowd {
+impl InProcessHosts {
     /// Keeps a session alive by replying to its pings.
     fn keep(&mut self, session: Session) {
         self.0.spawn(async move {
@@ -172,14 +172,14 @@ fn definition(name: &str) -> ActorTypeDefinition {
 }
 
 /// Returns rows for the latency and rejections that callers of other actors observed.
-fn felt(name: &str, seen: &Seen) -> [Row; 3] {
+fn latency_rows(name: &str, seen: &ProbeResults) -> [Row; 3] {
     let refused = seen.repeated();
     [
         Row::figure(format!("  {name}: p99"), millis(seen.p99()))
-            .asks("< 250 ms", seen.p99() < Duration::from_millis(250)),
+            .with_target("< 250 ms", seen.p99() < Duration::from_millis(250)),
         Row::figure("  longest", millis(seen.longest())),
         Row::figure("  refused, of all", format!("{refused} of {}", seen.count()))
-            .asks("0", refused == 0),
+            .with_target("0", refused == 0),
     ]
 }
 

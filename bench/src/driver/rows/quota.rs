@@ -9,7 +9,7 @@ use callboard_proto::control::v1::{
 use crate::{
     driver::{
         Bench,
-        process::Peer,
+        process::ChildProcess,
         table::{Row, thousands},
     },
     error::Error,
@@ -28,7 +28,7 @@ const FLOOD_PER_SECOND: u64 = 5_000;
 
 /// Measures fixed-rate durable adds, first alone and then during the flood.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let stage = bench.stage(&bench.folder("quota")).await?;
+    let stage = bench.fixture(&bench.folder("quota")).await?;
     let address = stage.node.address().to_owned();
     let host = bench.host_with(&address, ["--system", FLOODING]).await?;
     let limits = Some(Amounts { calls_per_second: Some(QUOTA_PER_SECOND), ..Amounts::default() });
@@ -44,13 +44,13 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let flood = ["load", "--server", &address, "--system", FLOODING, "--rate", &rate];
     let timing = ["--warmup", "1", "--seconds", &longer];
     let arguments = [&flood[..], &timing, &durable.split(' ').collect::<Vec<_>>()].concat();
-    let mut flood = Peer::start(&bench.exe, &arguments)?;
-    let patience = Duration::from_secs(seconds + 120);
-    flood.wait_for(patience, |event| matches!(event, Event::Measuring).then_some(())).await?;
+    let mut flood = ChildProcess::start(&bench.exe, &arguments)?;
+    let timeout = Duration::from_secs(seconds + 120);
+    flood.wait_for(timeout, |event| matches!(event, Event::Measuring).then_some(())).await?;
     let beside = stage.load(bench, &calm).await?.report;
     // Most of the flood's calls are rejected, as intended.
     let flooded = flood
-        .wait_for(patience, |event| match event {
+        .wait_for(timeout, |event| match event {
             Event::Done(report) => Some(*report),
             _ => None,
         })
@@ -69,6 +69,6 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             refused,
         ),
         Row::figure("  p99 beside the flood over p99 alone", format!("{ratio:.2} x"))
-            .asks("< 2 x", ratio < 2.0),
+            .with_target("< 2 x", ratio < 2.0),
     ])
 }

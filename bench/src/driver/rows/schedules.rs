@@ -6,7 +6,7 @@ use callboard_test_support::postgres::Postgres;
 
 use crate::{
     driver::{
-        Bench, Stage,
+        Bench, Fixture,
         cluster::Cluster,
         process::{Node, free_port},
         table::{Row, thousands},
@@ -72,9 +72,9 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(vec![
         Row::load(format!("schedules registered, {IN_FLIGHT} in flight"), report)
             .with_node_us(registered.node_us)
-            .asks("≥ 20,000/s", report.per_second >= REGISTRATIONS_MIN[0]),
+            .with_target("≥ 20,000/s", report.per_second >= REGISTRATIONS_MIN[0]),
         Row::figure("  their p99", millis(report.p99_us / 1e3))
-            .asks("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
+            .with_target("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
         Row::figure(
             format!("  {count} pending"),
             format!("RSS {} MiB, {each:.0} bytes each", after >> 20),
@@ -93,7 +93,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             format!("{} due at once, volatile", thousands(bench.scale.calls() as f64)),
             format!("{}/s", thousands(sustained.per_second)),
         )
-        .asks("≥ 20,000/s", sustained.per_second >= FIRINGS_MIN),
+        .with_target("≥ 20,000/s", sustained.per_second >= FIRINGS_MIN),
     ])
 }
 
@@ -129,17 +129,17 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
     };
     Ok(vec![
         Row::load(format!("schedules registered at three nodes, {IN_FLIGHT}"), &report)
-            .asks("≥ 10,000/s", report.per_second >= REGISTRATIONS_MIN[1]),
+            .with_target("≥ 10,000/s", report.per_second >= REGISTRATIONS_MIN[1]),
         Row::figure("  their p99 at the slowest", millis(report.p99_us / 1e3))
-            .asks("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
+            .with_target("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
     ])
 }
 
 /// Starts a node with a raised schedule limit, and a host.
-async fn stage(bench: &Bench, data: &Path) -> Result<Stage, Error> {
+async fn stage(bench: &Bench, data: &Path) -> Result<Fixture, Error> {
     let node = node(bench, data).await?;
     let host = bench.host(node.address()).await?;
-    Ok(Stage { node, host })
+    Ok(Fixture { node, host })
 }
 
 async fn node(bench: &Bench, data: &Path) -> Result<Node, Error> {
@@ -158,7 +158,7 @@ fn registers() -> String {
 
 /// Registers calls that are due at the same instant, and waits until they have run. `rate` is a conservative estimate
 /// of the registration rate, used to choose the due time.
-async fn burst(bench: &Bench, stage: &Stage, calls: u64, rate: f64) -> Result<Burst, Error> {
+async fn burst(bench: &Bench, stage: &Fixture, calls: u64, rate: f64) -> Result<Burst, Error> {
     let counted = stage.tally().await?.count;
     let due = payload::now_ms() + REST_MS + (calls as f64 / rate * 1e3) as i64;
     let line = format!("{} --due-at-ms {due} --calls {calls} --seconds 600", registers());
@@ -173,7 +173,8 @@ async fn burst(bench: &Bench, stage: &Stage, calls: u64, rate: f64) -> Result<Bu
 }
 
 fn at_once(name: &str, burst: &Burst) -> Row {
-    Row::figure(name, millis(burst.last_ms as f64)).asks("≤ 500 ms", burst.last_ms <= LAST_MS_MAX)
+    Row::figure(name, millis(burst.last_ms as f64))
+        .with_target("≤ 500 ms", burst.last_ms <= LAST_MS_MAX)
 }
 
 fn millis(millis: f64) -> String {

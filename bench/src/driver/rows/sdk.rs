@@ -17,9 +17,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     for host in &hosts {
         rows.push(match measure_host(bench, host).await {
             Ok(row) => row,
-            Err(error) => {
-                Row::figure(format!("{} host", host.name), error.to_string()).asks("runs", false)
-            }
+            Err(error) => Row::figure(format!("{} host", host.name), error.to_string())
+                .with_target("runs", false),
         });
     }
     Ok(rows)

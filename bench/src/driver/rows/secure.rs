@@ -8,9 +8,9 @@ use std::{path::Path, time::Duration};
 use tokio::process::Command;
 
 use crate::{
-    door,
+    auth,
     driver::{
-        Bench, Stage,
+        Bench, Fixture,
         process::{Node, free_port},
         table::Row,
     },
@@ -20,7 +20,7 @@ use crate::{
 /// The number of measurements of each node. The median is reported.
 const ROUNDS: usize = 3;
 /// The time allowed for a node to become ready.
-const START_PATIENCE: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The initial admin key.
 const ADMIN: &str = "the-key-of-the-admin-of-a-measurement";
 
@@ -30,10 +30,10 @@ const KEYS: usize = 1;
 const TLS: usize = 2;
 
 /// A node with the credentials needed to call it.
-struct Guarded {
-    stage: Stage,
+struct SecuredNode {
+    stage: Fixture,
     /// Additional `load` arguments that pass the credentials.
-    shows: String,
+    credentials: String,
 }
 
 /// Measures calls to nodes without authentication, with authentication, and with TLS as well. Of two identical nodes,
@@ -41,13 +41,13 @@ struct Guarded {
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let mut nodes = Vec::new();
     for (at, kind) in [OPEN, KEYS, TLS, TLS, KEYS, OPEN].into_iter().enumerate() {
-        nodes.push((kind, guarded(bench, &format!("guarded-{at}"), kind).await?));
+        nodes.push((kind, secured_node(bench, &format!("guarded-{at}"), kind).await?));
     }
     let timing = format!("--warmup 1 --seconds {}", bench.scale.baseline);
     let (mut unary_us, mut streamed) = ([vec![], vec![], vec![]], [vec![], vec![], vec![]]);
     for _ in 0..ROUNDS {
         for (kind, node) in &nodes {
-            let line = format!("--concurrency 64 --action Echo {timing} {}", node.shows);
+            let line = format!("--concurrency 64 --action Echo {timing} {}", node.credentials);
             let unary = node.stage.load(bench, &format!("--mode unary {line}")).await?;
             unary_us[*kind].push(unary.node_us.unwrap_or_default());
             let stream = node.stage.load(bench, &format!("--mode stream {line}")).await?;
@@ -63,7 +63,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     }
     let [open_us, keys_us, tls_us] = unary_us.map(median);
     let [open_rate, keys_rate, tls_rate] = streamed.map(median);
-    let check_us = door::check_us()?;
+    let check_us = auth::check_us()?;
     let (cost, share) = (check_us / open_us, tls_rate / keys_rate);
     let mut rows = vec![
         Row::figure(
@@ -71,21 +71,21 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             format!("{:.1} %", cost * 100.0),
         )
         .with_node_us(Some(check_us))
-        .asks("≤ 3 %", cost <= 0.03),
+        .with_target("≤ 3 %", cost <= 0.03),
         Row::figure("keys and rules, unary: CPU beside open", ratio(keys_us / open_us))
             .with_node_us(Some(keys_us)),
         Row::figure("keys and rules, stream: share of the open rate", ratio(keys_rate / open_rate)),
         Row::figure("TLS and keys, unary: CPU beside open", ratio(tls_us / open_us))
             .with_node_us(Some(tls_us)),
         Row::figure("TLS, stream: share of the rate in plain text", ratio(share))
-            .asks("≥ 0.85 x", share >= 0.85),
+            .with_target("≥ 0.85 x", share >= 0.85),
     ];
     rows.extend(returned);
     Ok(rows)
 }
 
 /// Starts a node at the given security level. With authentication, callers need a key but hosts do not.
-async fn guarded(bench: &Bench, name: &str, kind: usize) -> Result<Guarded, Error> {
+async fn secured_node(bench: &Bench, name: &str, kind: usize) -> Result<SecuredNode, Error> {
     let data = bench.folder(name);
     let (port, admin_port) = (free_port()?, free_port()?);
     let mut settings = vec![
@@ -117,25 +117,25 @@ async fn guarded(bench: &Bench, name: &str, kind: usize) -> Result<Guarded, Erro
         }
     };
     let late = |_| Error::failed(format!("the node \"{name}\" was not ready in time"));
-    tokio::time::timeout(START_PATIENCE, serves).await.map_err(late)?;
+    tokio::time::timeout(START_TIMEOUT, serves).await.map_err(late)?;
     if kind == OPEN {
         let host = bench.host(node.address()).await?;
-        return Ok(Guarded { stage: Stage { node, host }, shows: String::new() });
+        return Ok(SecuredNode { stage: Fixture { node, host }, credentials: String::new() });
     }
     ask(&["access", "allow", "anonymous", "host"]).await?;
     let key = ask(&["keys", "create", "load", "--role", "caller", "-o", "name", "-q"]).await?;
     let trusts = if kind == TLS { format!("--ca {ca}") } else { String::new() };
     let host = bench.host_with(node.address(), trusts.split_whitespace()).await?;
-    let shows = format!("{trusts} --token {}", key.trim());
-    Ok(Guarded { stage: Stage { node, host }, shows })
+    let credentials = format!("{trusts} --token {}", key.trim());
+    Ok(SecuredNode { stage: Fixture { node, host }, credentials })
 }
 
 /// Runs the `callboard` CLI and returns its standard output.
 pub(super) async fn callboard(node_bin: &Path, arguments: &[&str]) -> Result<String, Error> {
     let output = Command::new(node_bin).args(arguments).output().await?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(Error::failed(format!("callboard {}: {said}", arguments.join(" "))));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(Error::failed(format!("callboard {}: {stderr}", arguments.join(" "))));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

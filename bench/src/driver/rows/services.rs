@@ -54,7 +54,8 @@ struct Post {
 
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let node = Node::start(&bench.node_bin, &bench.folder("services")).await?;
-    let pool = DescriptorPool::decode(DESCRIPTORS).expect("the build script writes valid descriptors");
+    let pool =
+        DescriptorPool::decode(DESCRIPTORS).expect("the build script writes valid descriptors");
     let host = join(&node, vec![definition("shop.v1")], DESCRIPTORS.to_vec()).await?;
     let _host = AbortOnDropHandle::new(tokio::spawn(host::serve(host)));
     let channel = wire::connect(node.address()).await?;
@@ -79,7 +80,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let [invoke, typed, connect, rest] = spent.map(median);
     let row = |name: &str, us: f64, most: f64| {
         let row = Row::figure(format!("{name}: CPU beside Invoke"), ratio(us / invoke));
-        row.with_node_us(Some(us)).asks(format!("≤ {most} x"), us / invoke <= most)
+        row.with_node_us(Some(us)).with_target(format!("≤ {most} x"), us / invoke <= most)
     };
     let mut rows = vec![
         row("typed gRPC", typed, 1.1),

@@ -33,7 +33,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         let median = times[times.len() / 2];
         let worst = times[times.len() - 1];
         Row::figure(name, format!("{} ms, worst {} ms", median.as_millis(), worst.as_millis()))
-            .asks("ready < 500 ms", median < READY_MAX)
+            .with_target("ready < 500 ms", median < READY_MAX)
     };
     let node = Node::start(&bench.node_bin, &bench.folder("start-0")).await?;
     tokio::time::sleep(REST).await;
@@ -43,6 +43,6 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         ready("dev ready, empty folder", fresh),
         ready("dev ready, after a kill", again),
         Row::figure("dev idle", format!("{} MiB", resident >> 20))
-            .asks("RSS < 50 MiB", resident < IDLE_BYTES_MAX),
+            .with_target("RSS < 50 MiB", resident < IDLE_BYTES_MAX),
     ])
 }

@@ -35,7 +35,7 @@ pub(crate) async fn measure(
     bench: &Bench,
     wanted: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<Row>, Error> {
-    let stage = bench.stage(&bench.folder("volatile")).await?;
+    let stage = bench.fixture(&bench.folder("volatile")).await?;
     let timing = format!("--warmup {} --seconds {}", bench.scale.warmup, bench.scale.seconds);
     let mut rows = Vec::new();
     if wanted("volatile-stream-256") || wanted("volatile-add-stream-256") {
@@ -57,8 +57,10 @@ pub(crate) async fn measure(
                     "  its p99 beside the echo's",
                     format!("{:.2} x", report.p99_us / echo.p99_us),
                 );
-                rows.push(row.asks("≥ 4 x echo", report.per_second >= 4.0 * echo.per_second));
-                rows.push(p99.asks("p99 ≤ echo's", report.p99_us <= echo.p99_us));
+                rows.push(
+                    row.with_target("≥ 4 x echo", report.per_second >= 4.0 * echo.per_second),
+                );
+                rows.push(p99.with_target("p99 ≤ echo's", report.p99_us <= echo.p99_us));
             } else {
                 rows.push(row);
             }
@@ -74,14 +76,14 @@ pub(crate) async fn measure(
             Row::load("volatile Echo, unary, 64", report)
                 .beside_echo(report, &echo)
                 .with_node_us(measured.node_us)
-                .asks("≥ 0.75 x echo", report.per_second >= 0.75 * echo.per_second),
+                .with_target("≥ 0.75 x echo", report.per_second >= 0.75 * echo.per_second),
         );
         rows.push(
             Row::figure(
                 "  its p99 beside the echo's",
                 format!("{:.2} x", report.p99_us / echo.p99_us),
             )
-            .asks("p99 ≤ 2 x echo's", report.p99_us <= 2.0 * echo.p99_us),
+            .with_target("p99 ≤ 2 x echo's", report.p99_us <= 2.0 * echo.p99_us),
         );
     }
     stage.stop().await?;

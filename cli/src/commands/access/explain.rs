@@ -8,11 +8,11 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use super::{rule::Rule, scope::Scope};
-use crate::{args::Global, failure::Failure, output::Noun};
+use crate::{args::Global, failure::Failure, output::Printable};
 
 /// The permission to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum What {
+enum PermissionArg {
     /// Call an action
     Invoke,
     /// Publish to a channel
@@ -43,7 +43,7 @@ pub(crate) struct ExplainArgs {
 
     /// Permission to check
     #[arg(value_enum, value_name = "WHAT")]
-    what: What,
+    what: PermissionArg,
 
     /// Target: TYPE, TYPE/KEY or #CHANNEL. Default: the whole system
     #[arg(value_name = "TYPE/KEY")]
@@ -82,12 +82,12 @@ struct Decision {
     cause: String,
 }
 
-impl Noun for Decision {
+impl Printable for Decision {
     const KIND: &'static str = "AccessDecision";
     const COLUMNS: &'static [&'static str] = &["ALLOWED", "RULE"];
 
     fn cells(&self) -> Vec<String> {
-        let rule = self.rule.as_ref().map_or_else(|| "no matching rule".into(), Noun::name);
+        let rule = self.rule.as_ref().map_or_else(|| "no matching rule".into(), Printable::name);
         vec![self.name(), rule]
     }
 
@@ -102,16 +102,18 @@ impl ExplainArgs {
     /// Asks the node to evaluate the rules as it would for a real request from the principal.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let permission = match self.what {
-            What::Invoke => Permission::Call,
-            What::Publish => Permission::Publish,
-            What::Subscribe => Permission::Subscribe,
-            What::Schedule => Permission::Schedule,
-            What::Host => Permission::Host,
-            What::View => Permission::View,
-            What::Operate => Permission::Operate,
-            What::Admin => Permission::Admin,
+            PermissionArg::Invoke => Permission::Call,
+            PermissionArg::Publish => Permission::Publish,
+            PermissionArg::Subscribe => Permission::Subscribe,
+            PermissionArg::Schedule => Permission::Schedule,
+            PermissionArg::Host => Permission::Host,
+            PermissionArg::View => Permission::View,
+            PermissionArg::Operate => Permission::Operate,
+            PermissionArg::Admin => Permission::Admin,
         };
-        if !self.action.is_empty() && ![What::Invoke, What::Schedule].contains(&self.what) {
+        if !self.action.is_empty()
+            && ![PermissionArg::Invoke, PermissionArg::Schedule].contains(&self.what)
+        {
             return Err(Failure::usage("only `invoke` and `schedule` take an action"));
         }
         let (actor_type, key) = self.on.as_ref().map(|on| on.parts(false)).unwrap_or_default();
@@ -126,12 +128,12 @@ impl ExplainArgs {
             action: self.action,
         };
         let connection = global.connect().await?;
-        let answer = connection.answer(connection.access().explain_access(request)).await?;
+        let answer = connection.call(connection.access().explain_access(request)).await?;
         let rule = answer.rule.map(Rule::from);
         let decision = Decision { allowed: answer.allowed, rule, cause: answer.cause };
         global.printer().one(&decision)?;
         if !decision.cause.is_empty() {
-            global.talk().note(&decision.cause);
+            global.reporter().note(&decision.cause);
         }
         Ok(())
     }

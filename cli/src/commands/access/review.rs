@@ -25,8 +25,8 @@ pub(crate) enum Change<'a> {
 /// Also returns `None` if the node does not respond; the change itself then reports that error.
 pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Option<String> {
     let mut access = connection.access();
-    let mut keys = connection.answer(access.list_api_keys(ListApiKeysRequest {})).await.ok()?.keys;
-    let rules = connection.answer(access.list_rules(ListRulesRequest {})).await.ok()?.rules;
+    let mut keys = connection.call(access.list_api_keys(ListApiKeysRequest {})).await.ok()?.keys;
+    let rules = connection.call(access.list_rules(ListRulesRequest {})).await.ok()?.rules;
     let mut rules: Vec<Rule> = rules.iter().filter_map(rule::parse).collect();
     let had_admin = has_admin(&keys, &rules);
     match change {

@@ -11,7 +11,7 @@ use super::{
     review::{self, Change},
     scope::Scope,
 };
-use crate::{args::Global, failure::Failure, output::Noun, shell::word};
+use crate::{args::Global, failure::Failure, output::Printable, shell::word};
 
 /// The wildcard, which matches any suffix of a name.
 const ANY: &str = "*";
@@ -60,12 +60,12 @@ pub(crate) struct RuleArgs {
     on: Option<Scope>,
 
     #[command(flatten)]
-    more: More,
+    more: ScopeArgs,
 }
 
 /// Flags that further define the scope of a rule.
 #[derive(Args)]
-pub(crate) struct More {
+pub(crate) struct ScopeArgs {
     /// Limit the rule to this action (caller and scheduler roles only)
     #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
     action: String,
@@ -122,12 +122,12 @@ impl From<Role> for control::Role {
 
 // === impl More ===
 
-impl More {
+impl ScopeArgs {
     /// Builds an allow rule for `role` in the scope `on`. The caller fills in the principal.
     pub(crate) fn rule(&self, global: &Global, role: Role, on: Option<&Scope>) -> control::Rule {
         let (actor_type, key) = on.map_or((ANY, ""), |on| on.parts(self.literal));
         if let Some(warning) = on.and_then(Scope::placeholder_warning).filter(|_| !self.literal) {
-            global.talk().warn(&warning);
+            global.reporter().warn(&warning);
         }
         control::Rule {
             deny: false,
@@ -156,10 +156,10 @@ impl RuleArgs {
         let connection = global.connect().await?;
         let warning = review::warning(&connection, Change::AddRule(&rule)).await;
         let request = AddRuleRequest { rule: Some(rule.clone()) };
-        connection.answer(connection.access().add_rule(request)).await?;
-        global.talk().note(&format!("added the rule: {}", Rule::from(rule).name()));
+        connection.call(connection.access().add_rule(request)).await?;
+        global.reporter().note(&format!("added the rule: {}", Rule::from(rule).name()));
         if let Some(warning) = warning {
-            global.talk().warn(&warning);
+            global.reporter().warn(&warning);
         }
         Ok(())
     }
@@ -169,10 +169,10 @@ impl RuleArgs {
         let connection = global.connect().await?;
         let warning = review::warning(&connection, Change::RemoveRule(&rule)).await;
         let request = RemoveRuleRequest { rule: Some(rule.clone()) };
-        connection.answer(connection.access().remove_rule(request)).await?;
-        global.talk().note(&format!("removed the rule: {}", Rule::from(rule).name()));
+        connection.call(connection.access().remove_rule(request)).await?;
+        global.reporter().note(&format!("removed the rule: {}", Rule::from(rule).name()));
         if let Some(warning) = warning {
-            global.talk().warn(&warning);
+            global.reporter().warn(&warning);
         }
         Ok(())
     }
@@ -219,7 +219,7 @@ impl From<control::Rule> for Rule {
     }
 }
 
-impl Noun for Rule {
+impl Printable for Rule {
     const KIND: &'static str = "AccessRule";
     const COLUMNS: &'static [&'static str] =
         &["EFFECT", "WHO", "ROLE", "SYSTEM", "TYPE", "KEY", "ACTION"];
@@ -267,10 +267,10 @@ pub(super) fn parse(rule: &control::Rule) -> Option<access::Rule> {
 /// Lists the rules.
 pub(super) async fn list(global: &Global) -> Result<(), Failure> {
     let connection = global.connect().await?;
-    let answer = connection.answer(connection.access().list_rules(ListRulesRequest {})).await?;
+    let answer = connection.call(connection.access().list_rules(ListRulesRequest {})).await?;
     let rules: Vec<Rule> = answer.rules.into_iter().map(Rule::from).collect();
     if rules.is_empty() {
-        global.talk().note("no rules found");
+        global.reporter().note("no rules found");
     }
     Ok(global.printer().list(&rules, false)?)
 }

@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::{
     args::Global,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 #[derive(Serialize)]
@@ -18,7 +18,7 @@ struct Identity {
     expires_at_ms: i64,
 }
 
-impl Noun for Identity {
+impl Printable for Identity {
     const KIND: &'static str = "Identity";
     const COLUMNS: &'static [&'static str] = &["PRINCIPAL", "GROUPS", "EXPIRES"];
 
@@ -36,14 +36,14 @@ impl Noun for Identity {
 /// Prints the identity that the node authenticates the user as.
 pub(super) async fn run(global: &Global) -> Result<(), Failure> {
     let connection = global.connect().await?;
-    let answer = connection.answer(connection.access().get_identity(GetIdentityRequest {})).await?;
+    let answer = connection.call(connection.access().get_identity(GetIdentityRequest {})).await?;
     let identity = Identity {
         principal: answer.principal,
         groups: answer.groups,
         expires_at_ms: answer.expires_at_ms,
     };
     if identity.principal.is_empty() {
-        global.talk().note("this node has authentication disabled and allows every request");
+        global.reporter().note("this node has authentication disabled and allows every request");
     }
     Ok(global.printer().one(&identity)?)
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::{
     actor_ref::name_of,
     commands::{actors::pending::PendingCall, turn::Host},
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 #[derive(Serialize)]
@@ -28,7 +28,7 @@ pub(super) struct Actor {
     updated_at_ms: i64,
     /// The error that blocks the actor's progress, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
-    trouble: Option<Trouble>,
+    trouble: Option<Problem>,
     /// The actor's current activity. Omitted unless the actor is in memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     condition: Option<String>,
@@ -63,21 +63,21 @@ impl From<control::HeldCall> for HeldCall {
 }
 
 impl HeldCall {
-    fn briefly(&self) -> String {
+    fn summary(&self) -> String {
         let millis = u64::try_from(Millis::now().0 - self.since_ms).unwrap_or(0);
         format!("{} for {}", self.action, output::micros(millis * 1_000))
     }
 
-    fn in_full(&self) -> String {
+    fn details(&self) -> String {
         let host = self.host.as_ref().map(|host| format!(", on {host}")).unwrap_or_default();
         let attempt =
             if self.attempts > 1 { format!(", attempt {}", self.attempts) } else { String::new() };
-        format!("{}, request {}{attempt}{host}", self.briefly(), self.request_id)
+        format!("{}, request {}{attempt}{host}", self.summary(), self.request_id)
     }
 }
 
 #[derive(Serialize)]
-struct Trouble {
+struct Problem {
     reason: String,
     message: String,
 }
@@ -119,12 +119,12 @@ impl From<control::Actor> for Actor {
             updated_at_ms: actor.updated_at_ms,
             trouble: actor
                 .trouble
-                .map(|error| Trouble { reason: error.reason, message: error.message }),
+                .map(|error| Problem { reason: error.reason, message: error.message }),
         }
     }
 }
 
-impl Noun for Actor {
+impl Printable for Actor {
     const KIND: &'static str = "Actor";
     const COLUMNS: &'static [&'static str] = &[
         "ACTOR",
@@ -147,7 +147,7 @@ impl Noun for Actor {
             Self { .. } => "idle",
         };
         let waits = self.condition.clone().filter(|condition| condition != "idle");
-        let doing = self.running.as_ref().map(HeldCall::briefly).or(waits);
+        let doing = self.running.as_ref().map(HeldCall::summary).or(waits);
         vec![
             self.name.clone(),
             status.into(),
@@ -171,8 +171,8 @@ impl Noun for Actor {
         let trouble = self.trouble.iter();
         let trouble =
             trouble.map(|one| ("trouble".to_owned(), format!("{} [{}]", one.message, one.reason)));
-        let running = self.running.iter().map(|call| ("running".to_owned(), call.in_full()));
-        let waiting = labelled("waiting", self.waiting.iter().map(HeldCall::in_full));
+        let running = self.running.iter().map(|call| ("running".to_owned(), call.details()));
+        let waiting = labelled("waiting", self.waiting.iter().map(HeldCall::details));
         let more = self.more_pending.then(|| "and more".to_owned());
         let pending = labelled("pending", self.pending.iter().map(PendingCall::line).chain(more));
         output::pairs(out, rows.chain(running).chain(waiting).chain(pending).chain(trouble))

@@ -28,7 +28,7 @@ impl GetArgs {
             actor: Some(self.actor.in_system(&global.system)),
             ..GetActorRequest::default()
         };
-        let answer = connection.answer(connection.actors().get_actor(request)).await?;
+        let answer = connection.call(connection.actors().get_actor(request)).await?;
         let actor = answer.actor.ok_or_else(|| {
             let message = format!("actor {} not found", self.actor);
             Failure::new(Exit::NotFound, "UNKNOWN_ACTOR", message)
@@ -36,7 +36,7 @@ impl GetArgs {
         // The key of a NAMED actor is its type name, so any other key means that the type is a pool.
         let ActorRef { actor_type: name, key } = &self.actor;
         if key.is_empty() && actor.actor.as_ref().is_some_and(|id| id.key != *name) {
-            global.talk().warn(&format!(
+            global.reporter().warn(&format!(
                 "showing one instance of the pool {name}; `callboard actors list {name} --busy` lists all \
                      instances that have calls"
             ));

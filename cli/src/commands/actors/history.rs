@@ -15,9 +15,9 @@ use serde::Serialize;
 use crate::{
     actor_ref::{ActorRef, name_of},
     args::Global,
-    commands::{actors::tools::AtArgs, types::descriptor_set},
+    commands::{actors::manage::AtArgs, types::descriptor_set},
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
     payload,
 };
 
@@ -64,7 +64,7 @@ struct PastState {
     tags: BTreeMap<String, String>,
 }
 
-impl Noun for Revision {
+impl Printable for Revision {
     const KIND: &'static str = "Revision";
     const COLUMNS: &'static [&'static str] = &["REVISION", "COMMITTED", "STATE BYTES"];
 
@@ -78,7 +78,7 @@ impl Noun for Revision {
     }
 }
 
-impl Noun for PastState {
+impl Printable for PastState {
     const KIND: &'static str = "PastState";
     const COLUMNS: &'static [&'static str] = &["ACTOR", "REVISION", "STATE"];
 
@@ -105,7 +105,7 @@ impl HistoryArgs {
         let connection = global.connect().await?;
         let actor = Some(self.actor.in_system(&global.system));
         let request = ListRevisionsRequest { actor, page_size: self.limit, below: self.below };
-        let answer = connection.answer(connection.actors().list_revisions(request)).await?;
+        let answer = connection.call(connection.actors().list_revisions(request)).await?;
         let revisions: Vec<Revision> = answer
             .revisions
             .into_iter()
@@ -129,7 +129,7 @@ impl StateAtArgs {
         let at = self.at.revision.map(At::Revision).or(self.at.time.map(At::TimeMs));
         let actor = self.actor.in_system(&global.system);
         let request = GetRevisionRequest { actor: Some(actor.clone()), at, as_json: false };
-        let answer = connection.answer(connection.actors().get_revision(request)).await?;
+        let answer = connection.call(connection.actors().get_revision(request)).await?;
         let revision = answer.revision.unwrap_or_default();
         let state = match answer.state {
             None => Json::Null,
@@ -139,10 +139,10 @@ impl StateAtArgs {
                 } else {
                     Vec::new()
                 };
-                payload::readable(&state, &descriptors)
+                payload::to_display_json(&state, &descriptors)
             }
         };
-        global.talk().detail(&format!("{} at revision {}", self.actor, revision.revision));
+        global.reporter().detail(&format!("{} at revision {}", self.actor, revision.revision));
         Ok(global.printer().one(&PastState {
             actor: name_of(&actor),
             revision: revision.revision,

@@ -81,17 +81,17 @@ impl ListArgs {
             (0, None) => usize::MAX,
             (limit, _) => limit,
         };
-        let (mut actors, mut truncated, mut silent) = (Vec::new(), false, BTreeSet::new());
+        let (mut actors, mut truncated, mut unresponsive) = (Vec::new(), false, BTreeSet::new());
         'types: for r#type in types {
             let mut request = ListActorsRequest { r#type, ..asked.clone() };
             loop {
                 // Request one extra actor to detect whether the list is truncated.
-                let room = if self.largest.is_some() { limit } else { limit - actors.len() };
-                let wanted = u32::try_from(room.saturating_add(1)).unwrap_or(PAGE_SIZE_MAX);
+                let remaining = if self.largest.is_some() { limit } else { limit - actors.len() };
+                let wanted = u32::try_from(remaining.saturating_add(1)).unwrap_or(PAGE_SIZE_MAX);
                 request.page_size = wanted.min(PAGE_SIZE_MAX);
                 let page =
-                    connection.answer(connection.actors().list_actors(request.clone())).await?;
-                silent.extend(page.silent_nodes);
+                    connection.call(connection.actors().list_actors(request.clone())).await?;
+                unresponsive.extend(page.silent_nodes);
                 actors.extend(page.actors.into_iter().map(Actor::from));
                 match self.largest {
                     Some(Largest::Mailbox) => actors.sort_by_key(|it| Reverse(it.mailbox_depth)),
@@ -109,11 +109,12 @@ impl ListArgs {
                 }
             }
         }
-        global.talk().silent_nodes(&Vec::from_iter(silent));
+        global.reporter().warn_unresponsive_nodes(&Vec::from_iter(unresponsive));
         if truncated {
-            let text =
-                format!("showing only the first {limit}; narrow the list with --prefix or raise --limit");
-            global.talk().note(&text);
+            let text = format!(
+                "showing only the first {limit}; narrow the list with --prefix or raise --limit"
+            );
+            global.reporter().note(&text);
         }
         Ok(global.printer().list(&actors, truncated)?)
     }
@@ -144,6 +145,6 @@ impl ListArgs {
 
 async fn type_names(connection: &Connection, system: &str) -> Result<Vec<String>, Failure> {
     let request = ListActorTypesRequest { system: system.to_owned() };
-    let answer = connection.answer(connection.types().list_actor_types(request)).await?;
+    let answer = connection.call(connection.types().list_actor_types(request)).await?;
     Ok(answer.types.into_iter().filter_map(|item| item.definition).map(|item| item.name).collect())
 }

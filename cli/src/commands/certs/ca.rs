@@ -29,40 +29,41 @@ pub(super) const NAME: &str = "ca";
 pub(super) const CERTIFICATE: &str = "ca.pem";
 pub(super) const KEY: &str = "ca.key";
 
-const CA_LIFE: Duration = Duration::days(3_650);
-const LEAF_LIFE: Duration = Duration::days(365);
+const CA_VALIDITY: Duration = Duration::days(3_650);
+const LEAF_VALIDITY: Duration = Duration::days(365);
 /// How far certificates are backdated, so that machines with slow clocks accept them.
-const HEAD_START: Duration = Duration::days(1);
+const BACKDATE: Duration = Duration::days(1);
 
 /// The signature algorithm. All clients support ECDSA P-256, and no alternative signs faster.
-static KEYS: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
+static ALGORITHM: &SignatureAlgorithm = &PKCS_ECDSA_P256_SHA256;
 
 /// The permissions of a new file.
 #[derive(Clone, Copy)]
-enum Readers {
-    Everybody = 0o644,
-    Owner = 0o600,
+enum FileMode {
+    Public = 0o644,
+    Private = 0o600,
 }
 
 /// A certificate authority.
 pub(super) struct Ca {
     issuer: Issuer<'static, KeyPair>,
-    ends: OffsetDateTime,
+    expires_at: OffsetDateTime,
 }
 
 // === impl Ca ===
 
 impl Ca {
     /// Loads the directory's CA, or creates one if there is none. Also returns the paths of any files it created.
-    pub(super) fn of(folder: &Path) -> Result<(Self, Vec<PathBuf>), Failure> {
+    pub(super) fn load_or_create(folder: &Path) -> Result<(Self, Vec<PathBuf>), Failure> {
         let (certificate, key) = (folder.join(CERTIFICATE), folder.join(KEY));
         match (certificate.exists(), key.exists()) {
             (true, true) => Ok((Self::read(&certificate, &key)?, Vec::new())),
-            (false, false) => Ok((Self::make(&certificate, &key)?, vec![certificate, key])),
+            (false, false) => Ok((Self::create(&certificate, &key)?, vec![certificate, key])),
             (is_there, _) => {
                 let missing = if is_there { &key } else { &certificate };
-                Err(Failure::usage(format!("{} is missing", missing.display()))
-                    .advice("put both ca.pem and ca.key in this directory, or use another directory"))
+                Err(Failure::usage(format!("{} is missing", missing.display())).advice(
+                    "put both ca.pem and ca.key in this directory, or use another directory",
+                ))
             }
         }
     }
@@ -85,10 +86,10 @@ impl Ca {
             KeyPair::from_pem(&String::from_utf8_lossy(&certificates::plain_lines(&key_text)));
         let issuer = pair.and_then(|pair| Issuer::from_ca_cert_der(&chain[0], pair));
         let issuer = issuer.map_err(|error| unusable("the CA's", key, &error.to_string()))?;
-        Ok(Self { issuer, ends })
+        Ok(Self { issuer, expires_at: ends })
     }
 
-    fn make(certificate: &Path, key: &Path) -> Result<Self, Failure> {
+    fn create(certificate: &Path, key: &Path) -> Result<Self, Failure> {
         let mut params = CertificateParams::default();
         // A trust file can contain several CAs, and clients distinguish them by name, so make the name unique.
         let number = Uuid::now_v7().simple().to_string();
@@ -97,38 +98,40 @@ impl Ca {
             .push(DnType::CommonName, format!("Callboard CA {}", &number[24..]));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        (params.not_before, params.not_after) = (now() - HEAD_START, now() + CA_LIFE);
-        let pair = KeyPair::generate_for(KEYS).map_err(|error| unmade(&error))?;
-        let made = params.self_signed(&pair).map_err(|error| unmade(&error))?;
-        write(key, &pair.serialize_pem(), Readers::Owner)?;
-        write(certificate, &made.pem(), Readers::Everybody)?;
-        Ok(Self { ends: params.not_after, issuer: Issuer::new(params, pair) })
+        (params.not_before, params.not_after) = (now() - BACKDATE, now() + CA_VALIDITY);
+        let pair = KeyPair::generate_for(ALGORITHM).map_err(|error| creation_failed(&error))?;
+        let made = params.self_signed(&pair).map_err(|error| creation_failed(&error))?;
+        write(key, &pair.serialize_pem(), FileMode::Private)?;
+        write(certificate, &made.pem(), FileMode::Public)?;
+        Ok(Self { expires_at: params.not_after, issuer: Issuer::new(params, pair) })
     }
 
     /// Generates a key, signs a certificate for it, and writes both files.
     pub(super) fn issue(&self, leaf: &Leaf, folder: &Path) -> Result<[PathBuf; 2], Failure> {
         let mut params = leaf.params();
-        params.not_before = now() - HEAD_START;
-        params.not_after = self.ends.min(now() + LEAF_LIFE);
-        let pair = KeyPair::generate_for(KEYS).map_err(|error| unmade(&error))?;
-        let made = params.signed_by(&pair, &self.issuer).map_err(|error| unmade(&error))?;
+        params.not_before = now() - BACKDATE;
+        params.not_after = self.expires_at.min(now() + LEAF_VALIDITY);
+        let pair = KeyPair::generate_for(ALGORITHM).map_err(|error| creation_failed(&error))?;
+        let made =
+            params.signed_by(&pair, &self.issuer).map_err(|error| creation_failed(&error))?;
         let [certificate, key] = leaf.files(folder);
-        write(&key, &pair.serialize_pem(), Readers::Owner)?;
-        write(&certificate, &made.pem(), Readers::Everybody)?;
+        write(&key, &pair.serialize_pem(), FileMode::Private)?;
+        write(&certificate, &made.pem(), FileMode::Public)?;
         Ok([certificate, key])
     }
 }
 
 fn now() -> OffsetDateTime {
-    OffsetDateTime::from_unix_timestamp(Millis::now().0 / 1_000).expect("the system clock is in the range of valid dates")
+    OffsetDateTime::from_unix_timestamp(Millis::now().0 / 1_000)
+        .expect("the system clock is in the range of valid dates")
 }
 
-fn unmade(error: &rcgen::Error) -> Failure {
+fn creation_failed(error: &rcgen::Error) -> Failure {
     Failure::new(Exit::Other, "CERTIFICATE", format!("cannot create a certificate: {error}"))
 }
 
 /// Writes a file atomically. A replaced file keeps its owner and permissions.
-fn write(path: &Path, text: &str, readers: Readers) -> Result<(), Failure> {
+fn write(path: &Path, text: &str, readers: FileMode) -> Result<(), Failure> {
     let written = || -> std::io::Result<()> {
         let folder = path.parent().unwrap_or(Path::new("."));
         let mut file = NamedTempFile::new_in(folder)?;

@@ -12,7 +12,7 @@ use rcgen::{
 };
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
-use super::{SERVER, ca, once};
+use super::{SERVER, ca, deduplicate};
 use crate::{failure::Failure, security::unusable};
 
 /// The subject of a certificate to issue.
@@ -62,7 +62,9 @@ impl Leaf {
             (false, _) => Vec::new(),
             (true, Ok(uri)) => vec![SanType::URI(uri)],
             (true, Err(_)) => {
-                return Err(Failure::usage(format!("--client {name:?} is a URI and must contain only ASCII characters")));
+                return Err(Failure::usage(format!(
+                    "--client {name:?} is a URI and must contain only ASCII characters"
+                )));
             }
         };
         let common_name = if names.is_empty() { name.to_owned() } else { file.clone() };
@@ -70,7 +72,7 @@ impl Leaf {
     }
 
     /// Reads every certificate in the directory that has a matching key file, except the CA's.
-    pub(super) fn all_of(folder: &Path) -> Result<Vec<Self>, Failure> {
+    pub(super) fn read_all(folder: &Path) -> Result<Vec<Self>, Failure> {
         let entries = fs::read_dir(folder);
         let entries =
             entries.map_err(|error| unusable("the directory", folder, &error.to_string()))?;
@@ -90,10 +92,14 @@ impl Leaf {
         let bytes = fs::read(&path).map_err(|error| wrong(&error.to_string()))?;
         let found = certificates::certificates(&bytes).map_err(|reason| wrong(&reason))?;
         let (_, old) = X509Certificate::from_der(&found[0]).map_err(|_| wrong("is malformed"))?;
-        let names = old.subject_alternative_name().map_err(|_| wrong("has malformed subject alternative names"))?;
+        let names = old
+            .subject_alternative_name()
+            .map_err(|_| wrong("has malformed subject alternative names"))?;
         let names = names.map_or(&[][..], |names| names.value.general_names.as_slice());
         let names = names.iter().map(|name| {
-            same(name).ok_or_else(|| wrong("has a kind of subject alternative name that cannot be renewed"))
+            to_san(name).ok_or_else(|| {
+                wrong("has a kind of subject alternative name that cannot be renewed")
+            })
         });
         let names = names.collect::<Result<_, _>>()?;
         let usage = old.extended_key_usage().map_err(|_| wrong("is malformed"))?;
@@ -121,7 +127,7 @@ impl Leaf {
 
     /// Returns the names for which the certificate is valid.
     pub(super) fn hosts(&self) -> Vec<String> {
-        once(self.names.iter().filter_map(|name| match name {
+        deduplicate(self.names.iter().filter_map(|name| match name {
             SanType::DnsName(name) | SanType::URI(name) => Some(name.as_str().to_owned()),
             SanType::IpAddress(address) => Some(address.to_string()),
             _ => None,
@@ -162,7 +168,7 @@ fn host(name: &str) -> Result<SanType, Failure> {
 }
 
 /// Converts a name in an existing certificate for use in the renewed one. Returns `None` for unsupported kinds.
-fn same(name: &GeneralName<'_>) -> Option<SanType> {
+fn to_san(name: &GeneralName<'_>) -> Option<SanType> {
     match name {
         GeneralName::DNSName(text) => Ia5String::try_from(*text).ok().map(SanType::DnsName),
         GeneralName::URI(text) => Ia5String::try_from(*text).ok().map(SanType::URI),

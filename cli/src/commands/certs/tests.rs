@@ -23,7 +23,7 @@ fn check(folder: &Path) {
 }
 
 fn hosts(folder: &Path) -> Vec<String> {
-    let leaves = Leaf::all_of(folder).expect("readable");
+    let leaves = Leaf::read_all(folder).expect("readable");
     leaves.iter().find(|leaf| leaf.file == SERVER).expect("a node's").hosts()
 }
 
@@ -57,7 +57,7 @@ fn a_folder_gets_a_ca_and_keeps_it_for_later_certificates() {
 }
 
 #[test]
-fn what_is_no_name_is_refused_before_anything_is_written() {
+fn an_invalid_name_is_rejected_before_anything_is_written() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path().join("new");
     for flags in

@@ -20,9 +20,9 @@ impl TransferArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = TransferLeaderRequest { node_id: self.node.unwrap_or_default() };
-        let answer = connection.answer(connection.cluster().transfer_leader(request)).await?;
+        let answer = connection.call(connection.cluster().transfer_leader(request)).await?;
         let text = format!("node {} is the leader in term {}", answer.leader_id, answer.term);
-        global.talk().note(&text);
+        global.reporter().note(&text);
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use callboard_proto::control::v1::{GetLogFilterRequest, SetLogFilterRequest};
 use clap::Args;
 use serde::Serialize;
 
-use crate::{args::Global, failure::Failure, output::Noun};
+use crate::{args::Global, failure::Failure, output::Printable};
 
 /// A node's log filter.
 #[derive(Serialize)]
@@ -15,7 +15,7 @@ struct LogFilter {
     filter: String,
 }
 
-impl Noun for LogFilter {
+impl Printable for LogFilter {
     const KIND: &'static str = "LogFilter";
     const COLUMNS: &'static [&'static str] = &["FILTER"];
 
@@ -56,9 +56,9 @@ impl LogArgs {
                 filter: self.filter.unwrap_or_default(),
                 lasts_ms: u64::try_from(lasts_ms).unwrap_or(u64::MAX),
             };
-            connection.answer(node.set_log_filter(request)).await?.filter
+            connection.call(node.set_log_filter(request)).await?.filter
         } else {
-            connection.answer(node.get_log_filter(GetLogFilterRequest {})).await?.filter
+            connection.call(node.get_log_filter(GetLogFilterRequest {})).await?.filter
         };
         Ok(global.printer().one(&LogFilter { filter })?)
     }

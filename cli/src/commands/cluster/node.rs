@@ -44,9 +44,12 @@ impl DrainArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DrainNodeRequest { node_id: self.node };
-        let answer = connection.answer(connection.cluster().drain_node(request)).await?;
-        let talk = global.talk();
-        talk.note(&format!("node {} is draining; it owns {} shards", self.node, answer.shards_owned));
+        let answer = connection.call(connection.cluster().drain_node(request)).await?;
+        let talk = global.reporter();
+        talk.note(&format!(
+            "node {} is draining; it owns {} shards",
+            self.node, answer.shards_owned
+        ));
         if self.wait {
             let owns_nothing = |cluster: &Cluster| cluster.shards_of(self.node) == 0;
             let drained = watch::until(&connection, owns_nothing);
@@ -64,8 +67,8 @@ impl UndrainArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = UndrainNodeRequest { node_id: self.node };
-        connection.answer(connection.cluster().undrain_node(request)).await?;
-        global.talk().note(&format!(
+        connection.call(connection.cluster().undrain_node(request)).await?;
+        global.reporter().note(&format!(
             "node {} can own shards again; run `callboard cluster rebalance` to assign it some immediately",
             self.node
         ));
@@ -80,8 +83,8 @@ impl RemoveArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = RemoveNodeRequest { node_id: self.node };
-        connection.answer(connection.cluster().remove_node(request)).await?;
-        global.talk().note(&format!(
+        connection.call(connection.cluster().remove_node(request)).await?;
+        global.reporter().note(&format!(
             "removed node {} from the cluster; it can rejoin as a new node with an empty data directory",
             self.node
         ));

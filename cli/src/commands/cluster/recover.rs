@@ -66,7 +66,7 @@ pub(in crate::commands) fn rebuild(
 
 /// Prints the result of a recovery and the next steps.
 pub(in crate::commands) fn report(recovered: &Recovered, config: &Config, global: &Global) {
-    global.talk().paragraph(&format!(
+    global.reporter().paragraph(&format!(
         "recovered cluster {} with node {} in {}; read the epochs of {} shards from the store.\nStart the \
              node with `callboard serve` and the same settings. For a multi-node cluster, add --bootstrap-expect \
              1, then start the other nodes with --join and empty data directories",

@@ -17,7 +17,7 @@ use crate::{
     args::Global,
     commands::cluster::watch,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 /// The arguments of `callboard cluster status`.
@@ -199,7 +199,9 @@ impl Cluster {
     fn tolerance(&self) -> impl Iterator<Item = (&'static str, String)> {
         let text = match self.losses_tolerated {
             0 if self.leader_id == 0 => "nothing: the cluster has no leader".to_owned(),
-            0 if self.outlook == Outlook::NoMajority => "nothing: a majority of the voters is unresponsive".to_owned(),
+            0 if self.outlook == Outlook::NoMajority => {
+                "nothing: a majority of the voters is unresponsive".to_owned()
+            }
             0 => "no loss: losing one more voter stops the cluster".to_owned(),
             1 => "the loss of any node".to_owned(),
             losses => format!("the loss of any {losses} nodes"),
@@ -215,7 +217,7 @@ impl Cluster {
     }
 }
 
-impl Noun for Cluster {
+impl Printable for Cluster {
     const KIND: &'static str = "Cluster";
     const COLUMNS: &'static [&'static str] = &["CLUSTER", "LEADER", "NODES"];
 
@@ -235,7 +237,8 @@ impl Noun for Cluster {
             leader => format!("node {leader}, term {}; not responding", self.term),
         };
         let seen_by = format!("node {}, view {}", self.node_id, self.view_version);
-        let lease = if self.lease_held { "held" } else { "not held: this node is not serving calls" };
+        let lease =
+            if self.lease_held { "held" } else { "not held: this node is not serving calls" };
         let rows = [
             ("cluster", self.cluster_id.clone()),
             ("leader", leader),
@@ -259,7 +262,7 @@ impl StatusArgs {
             return watch::run(&connection, global).await;
         }
         let request = GetClusterStatusRequest {};
-        let status = connection.answer(connection.cluster().get_cluster_status(request)).await?;
+        let status = connection.call(connection.cluster().get_cluster_status(request)).await?;
         Ok(global.printer().one(&Cluster::from(status))?)
     }
 }

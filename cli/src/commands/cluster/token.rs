@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::{
     args::Global,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 /// The arguments of `callboard cluster token`.
@@ -31,7 +31,7 @@ struct JoinToken {
     expires_at_ms: i64,
 }
 
-impl Noun for JoinToken {
+impl Printable for JoinToken {
     const KIND: &'static str = "JoinToken";
     const COLUMNS: &'static [&'static str] = &["TOKEN", "EXPIRES"];
 
@@ -52,8 +52,10 @@ impl TokenArgs {
         let lasts_ms = u64::try_from(self.lasts.as_millis()).unwrap_or(u64::MAX);
         let request = CreateJoinTokenRequest { lasts_ms };
         let connection = global.connect().await?;
-        let made = connection.answer(connection.node().create_join_token(request)).await?;
-        global.talk().note("keep this token secret: until it expires, it can be exchanged for the cluster secret");
+        let made = connection.call(connection.node().create_join_token(request)).await?;
+        global.reporter().note(
+            "keep this token secret: until it expires, it can be exchanged for the cluster secret",
+        );
         Ok(global
             .printer()
             .one(&JoinToken { token: made.token, expires_at_ms: made.expires_at_ms })?)

@@ -12,7 +12,7 @@ use crate::{
     commands::cluster::status::Cluster,
     connection::Connection,
     failure::{Exit, Failure, Retry},
-    output::{self, Format, Noun},
+    output::{self, Format, Printable},
 };
 
 /// The delay before a broken watch stream is reopened.
@@ -29,7 +29,7 @@ struct Event {
     text: String,
 }
 
-impl Noun for Event {
+impl Printable for Event {
     const KIND: &'static str = "ClusterEvent";
     const COLUMNS: &'static [&'static str] = &["TIME", "EVENT", "TEXT"];
 
@@ -78,21 +78,25 @@ pub(super) async fn run(connection: &Connection, global: &Global) -> Result<(), 
             })?;
         }
     }
-    Err(Failure::new(Exit::Unavailable, "WATCH_ENDED", "the node closed the watch stream; it may be shutting down")
-        .retry(Retry::Safe)
-        .advice("watch another node with --server"))
+    Err(Failure::new(
+        Exit::Unavailable,
+        "WATCH_ENDED",
+        "the node closed the watch stream; it may be shutting down",
+    )
+    .retry(Retry::Safe)
+    .advice("watch another node with --server"))
 }
 
 /// Waits until the cluster's status, as reported by the connected node, satisfies a condition.
 pub(super) async fn until(
     connection: &Connection,
-    mut is_so: impl FnMut(&Cluster) -> bool,
+    mut condition: impl FnMut(&Cluster) -> bool,
 ) -> Result<(), Failure> {
     loop {
         let request = WatchClusterStatusRequest {};
         let mut stream = connection.cluster().watch_cluster_status(request).await?.into_inner();
         while let Some(Ok(message)) = stream.next().await {
-            if message.status.is_some_and(|status| is_so(&Cluster::from(status))) {
+            if message.status.is_some_and(|status| condition(&Cluster::from(status))) {
                 return Ok(());
             }
         }

@@ -11,7 +11,7 @@ use crate::{
     args::Global,
     commands::config,
     failure::{Exit, Failure},
-    output::{Format, Noun},
+    output::{Format, Printable},
 };
 
 /// The arguments of `callboard config view`.
@@ -34,7 +34,7 @@ struct Setting {
     origin: String,
 }
 
-impl Noun for Setting {
+impl Printable for Setting {
     const KIND: &'static str = "Setting";
     const COLUMNS: &'static [&'static str] = &["SETTING", "VALUE", "ORIGIN"];
 

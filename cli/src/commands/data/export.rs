@@ -67,22 +67,23 @@ impl ExportArgs {
                     fs::remove_file(&part).and_then(|()| fs::remove_file(&options))?;
                     return copied.map(drop);
                 }
-                let copied =
-                    copied.map_err(|failure| failure.advice_also("add --resume to continue the export"))?;
+                let copied = copied.map_err(|failure| {
+                    failure.advice_also("add --resume to continue the export")
+                })?;
                 new_file::finish(&part, path)?;
                 fs::remove_file(options)?;
                 kept + copied
             }
         };
-        global.talk().note(&format!("exported {count} actors"));
+        global.reporter().note(&format!("exported {count} actors"));
         if !self.all_systems
             && let Ok(all) =
-                connection.answer(connection.systems().list_systems(ListSystemsRequest {})).await
+                connection.call(connection.systems().list_systems(ListSystemsRequest {})).await
             && all.systems.iter().any(|other| other.name != system && other.types > 0)
         {
-            global
-                .talk()
-                .note(&format!("exported only system {system}; use --all-systems to include the others"));
+            global.reporter().note(&format!(
+                "exported only system {system}; use --all-systems to include the others"
+            ));
         }
         Ok(())
     }
@@ -111,7 +112,10 @@ impl ExportArgs {
                 .advice("add --resume to continue it, or delete the file"));
         } else if fs::read_to_string(options).ok() != Some(asked) {
             return Err(Failure::usage(format!("{shown} was started with different options"))
-                .advice(format!("use the options recorded in {}, or delete the unfinished export", options.display())));
+                .advice(format!(
+                    "use the options recorded in {}, or delete the unfinished export",
+                    options.display()
+                )));
         }
         Ok(file)
     }
@@ -142,7 +146,7 @@ async fn copy(
     mut out: Box<dyn Write + Send>,
     global: &Global,
 ) -> Result<usize, Failure> {
-    let (mut count, mut progress) = (0, Progress::new(global.talk()));
+    let (mut count, mut progress) = (0, Progress::new(global.reporter()));
     let mut next = scan.next_page(connection).await;
     while let Some(page) = next? {
         count += page.len();
@@ -153,7 +157,7 @@ async fn copy(
         });
         next = scan.next_page(connection).await;
         out = writing.await.map_err(io::Error::other)??;
-        progress.say(&format!("{count} actors so far"));
+        progress.report(&format!("{count} actors so far"));
     }
     Ok(count)
 }

@@ -5,14 +5,14 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use super::{
-    Progress, culprit,
+    Progress, failed_item,
     input::{Batch, Input},
 };
 use crate::{
     args::Global,
     connection::Connection,
     failure::{Exit, Failure, Retry},
-    output::Noun,
+    output::Printable,
 };
 
 /// The arguments of `callboard import`.
@@ -57,7 +57,7 @@ struct Import {
     skipped: usize,
 }
 
-impl Noun for Import {
+impl Printable for Import {
     const KIND: &'static str = "Import";
     const COLUMNS: &'static [&'static str] =
         &["ACTORS", "CREATED", "REPLACED", "UNCHANGED", "SKIPPED"];
@@ -87,9 +87,9 @@ impl ImportArgs {
             })?;
         }
         if self.dry_run {
-            global
-                .talk()
-                .note("nothing was imported; a dry run does not check for conflicts with existing actors");
+            global.reporter().note(
+                "nothing was imported; a dry run does not check for conflicts with existing actors",
+            );
         } else {
             let mut next = self.input.from_line;
             counts = self.pass(&connection, global, false, &mut next).await.map_err(|failure| {
@@ -101,7 +101,7 @@ impl ImportArgs {
             })?;
         }
         if counts.actors == 0 {
-            global.talk().warn("the input has no actors, or none that match the options");
+            global.reporter().warn("the input has no actors, or none that match the options");
         }
         Ok(global.printer().one(&counts)?)
     }
@@ -114,7 +114,7 @@ impl ImportArgs {
         validate_only: bool,
         next: &mut u64,
     ) -> Result<Import, Failure> {
-        let (mut counts, mut progress) = (Import::default(), Progress::new(global.talk()));
+        let (mut counts, mut progress) = (Import::default(), Progress::new(global.reporter()));
         let mut batches = self.input.batches(&global.system);
         while let Some(batch) = batches.recv().await.transpose()? {
             let Some(last) = batch.lines.last() else { continue };
@@ -144,7 +144,7 @@ impl ImportArgs {
             counts.actors += batch.actors.len();
             *next = last + 1;
             let done = if validate_only { "checked" } else { "imported" };
-            progress.say(&format!("{done} up to line {last}"));
+            progress.report(&format!("{done} up to line {last}"));
         }
         Ok(counts)
     }
@@ -161,8 +161,8 @@ impl ImportArgs {
                 ImportActorsRequest { actors: batch.actors.clone(), replace, validate_only };
             connection.data().import_actors(request).await
         };
-        connection.answer_retrying(send).await.map_err(|failure| {
-            match culprit(&failure, &batch.lines) {
+        connection.call_with_retry(send).await.map_err(|failure| {
+            match failed_item(&failure, &batch.lines) {
                 Some(line) => failure.at(&self.input.place(*line)),
                 None => failure,
             }

@@ -83,9 +83,8 @@ impl Input {
         let mut batch = Batch::default();
         for _ in 1..self.from_line {
             if reader.skip_until(b'\n').map_err(unreadable)? == 0 {
-                return Err(
-                    Failure::usage("the input ends before this line").at(&self.place(self.from_line))
-                );
+                return Err(Failure::usage("the input ends before this line")
+                    .at(&self.place(self.from_line)));
             }
         }
         for number in self.from_line.max(1).. {
@@ -117,7 +116,7 @@ impl Input {
         if bytes.starts_with(b"\x1f\x8b") {
             return Err("the input is compressed; use `gzip -dc FILE | callboard import -`".into());
         }
-        if backup::begins(&bytes) {
+        if backup::has_magic(&bytes) {
             return Err("the input is a backup, not an export; use `callboard restore`".into());
         }
         if bytes.len() == SENT_BYTES_MAX {

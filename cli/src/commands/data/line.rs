@@ -99,7 +99,10 @@ pub(super) fn read(text: &str) -> Result<ActorData, String> {
         data: data.into(),
     });
     if line.state.is_some() && !state.as_ref().is_some_and(is_json) {
-        return Err("`state` requires a JSON `contentType`; use `stateBase64` for other content types".into());
+        return Err(
+            "`state` requires a JSON `contentType`; use `stateBase64` for other content types"
+                .into(),
+        );
     }
     let actor =
         ActorId { system: line.system.unwrap_or_default(), r#type: line.r#type, key: line.key };

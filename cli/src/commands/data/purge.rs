@@ -17,18 +17,18 @@ use clap::{ArgGroup, Args};
 use futures::future::try_join_all;
 use serde::Serialize;
 
-use super::{Progress, culprit, selection::Selection};
+use super::{Progress, failed_item, selection::Selection};
 use crate::{
     args::Global,
     connection::Connection,
     failure::{Exit, Failure},
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 /// The server's maximum page size.
 const PAGE_SIZE: u32 = 1_000;
 /// The number of schedules or dead letters that are deleted concurrently.
-const AT_A_TIME: usize = 64;
+const CONCURRENT_DELETES: usize = 64;
 /// The maximum number of actors per command. Their keys are kept in memory, so that only the confirmed actors are
 /// deleted.
 const ACTORS_MAX: usize = 5_000_000;
@@ -57,11 +57,11 @@ pub(crate) struct PurgeArgs {
 
 /// The items to delete in one system.
 #[derive(Default)]
-struct Found {
+struct PurgePlan {
     /// The type and key of each actor.
     actors: BTreeSet<(String, String)>,
     schedules: Vec<String>,
-    letters: Vec<String>,
+    dead_letters: Vec<String>,
 }
 
 /// One item in the output of a dry run.
@@ -71,7 +71,7 @@ struct Item {
     name: String,
 }
 
-impl Noun for Item {
+impl Printable for Item {
     const KIND: &'static str = "PurgeItem";
     const COLUMNS: &'static [&'static str] = &["RESOURCE", "NAME"];
 
@@ -100,25 +100,26 @@ impl PurgeArgs {
             purge(&connection, &[]).await?;
         }
         let mut found =
-            Found { actors: self.actors(&connection, global).await?, ..Found::default() };
-        self.find_the_rest(&connection, system, &mut found).await?;
-        let counts @ [actors, schedules, letters] =
-            [found.actors.len(), found.schedules.len(), found.letters.len()];
+            PurgePlan { actors: self.actors(&connection, global).await?, ..PurgePlan::default() };
+        self.find_related(&connection, system, &mut found).await?;
+        let counts @ [actors, schedules, dead_letters] =
+            [found.actors.len(), found.schedules.len(), found.dead_letters.len()];
         let what = format!(
-            "{actors} actors, {schedules} schedules and {letters} dead letters of system {system}"
+            "{actors} actors, {schedules} schedules and {dead_letters} dead letters of system {system}"
         );
         if self.dry_run {
             global.printer().list(&found.into_items(), false)?;
-            global.talk().note(&format!("would delete {what}"));
+            global.reporter().note(&format!("would delete {what}"));
             return Ok(());
         }
         if !self.yes && counts != [0; 3] {
-            confirm(&format!("this permanently deletes {what} at {}", connection.address())).await?;
+            confirm(&format!("this permanently deletes {what} at {}", connection.address()))
+                .await?;
         }
-        let deleted = found.delete(&connection, system, Progress::new(global.talk())).await;
+        let deleted = found.delete(&connection, system, Progress::new(global.reporter())).await;
         deleted
             .map_err(|failure| failure.advice_also("run the command again to delete the rest"))?;
-        global.talk().note(&format!("deleted {what}"));
+        global.reporter().note(&format!("deleted {what}"));
         Ok(())
     }
 
@@ -149,7 +150,7 @@ impl PurgeArgs {
                 if actors.insert((name.clone(), key.clone())) {
                     let key = key.escape_debug();
                     global
-                        .talk()
+                        .reporter()
                         .warn(&format!("{name}/{key} has no stored state; check the key"));
                 }
             }
@@ -157,11 +158,11 @@ impl PurgeArgs {
         Ok(actors)
     }
 
-    async fn find_the_rest(
+    async fn find_related(
         &self,
         connection: &Connection,
         system: &str,
-        found: &mut Found,
+        found: &mut PurgePlan,
     ) -> Result<(), Failure> {
         // An actor that is selected by key matches even if it was never stored.
         let is_theirs = |id: Option<ActorId>| {
@@ -178,7 +179,7 @@ impl PurgeArgs {
                 page_token,
                 ..Default::default()
             };
-            let page = connection.answer(connection.schedules().list_schedules(request)).await?;
+            let page = connection.call(connection.schedules().list_schedules(request)).await?;
             let all = page.schedules.into_iter();
             found
                 .schedules
@@ -194,9 +195,9 @@ impl PurgeArgs {
                 ..Default::default()
             };
             let page =
-                connection.answer(connection.dead_letters().list_dead_letters(request)).await?;
+                connection.call(connection.dead_letters().list_dead_letters(request)).await?;
             let all = page.letters.into_iter();
-            found.letters.extend(all.filter_map(|one| {
+            found.dead_letters.extend(all.filter_map(|one| {
                 (is_theirs(one.source) || is_theirs(one.target)).then_some(one.id)
             }));
             next = Some(page.next_page_token).filter(|token| !token.is_empty());
@@ -205,14 +206,14 @@ impl PurgeArgs {
     }
 }
 
-impl Found {
+impl PurgePlan {
     fn into_items(self) -> Vec<Item> {
         let actors = self.actors.into_iter().map(|(of, key)| ("actor", format!("{of}/{key}")));
         let schedules = self.schedules.into_iter().map(|name| ("schedule", name));
-        let letters = self.letters.into_iter().map(|id| ("dead-letter", id));
+        let dead_letters = self.dead_letters.into_iter().map(|id| ("dead-letter", id));
         actors
             .chain(schedules)
-            .chain(letters)
+            .chain(dead_letters)
             .map(|(resource, name)| Item { resource, name })
             .collect()
     }
@@ -231,19 +232,19 @@ impl Found {
                 name: name.clone(),
                 ..Default::default()
             };
-            connection.answer(connection.schedules().delete_schedule(request)).await
+            connection.call(connection.schedules().delete_schedule(request)).await
         };
-        for names in self.schedules.chunks(AT_A_TIME) {
+        for names in self.schedules.chunks(CONCURRENT_DELETES) {
             try_join_all(names.iter().map(&delete_schedule)).await?;
         }
         let drop_letter = async |id: &String| {
             let request = DropDeadLetterRequest { id: id.clone() };
-            match connection.answer(connection.dead_letters().drop_dead_letter(request)).await {
+            match connection.call(connection.dead_letters().drop_dead_letter(request)).await {
                 Err(failure) if failure.exit() != Exit::NotFound => Err(failure),
                 _ => Ok(()),
             }
         };
-        for ids in self.letters.chunks(AT_A_TIME) {
+        for ids in self.dead_letters.chunks(CONCURRENT_DELETES) {
             try_join_all(ids.iter().map(&drop_letter)).await?;
         }
         let mut left = self.actors.into_iter().map(|(r#type, key)| ActorId {
@@ -252,7 +253,7 @@ impl Found {
             key,
         });
         while left.len() > 0 {
-            progress.say(&format!("{} actors remaining", left.len()));
+            progress.report(&format!("{} actors remaining", left.len()));
             // Keep batches small: the node loads each actor with its state, which may be large.
             purge(connection, &left.by_ref().take(limits::LOAD_ACTORS_MAX).collect::<Vec<_>>())
                 .await?;
@@ -265,8 +266,8 @@ async fn purge(connection: &Connection, actors: &[ActorId]) -> Result<(), Failur
     let purge = async || {
         connection.data().purge_actors(PurgeActorsRequest { actors: actors.to_vec() }).await
     };
-    let purged = connection.answer_retrying(purge).await;
-    purged.map(drop).map_err(|failure| match culprit(&failure, actors) {
+    let purged = connection.call_with_retry(purge).await;
+    purged.map(drop).map_err(|failure| match failed_item(&failure, actors) {
         Some(id) => failure.at(&format!("{}/{}", id.r#type, id.key.escape_debug())),
         None => failure,
     })
@@ -277,7 +278,7 @@ async fn confirm(what: &str) -> Result<(), Failure> {
         return Err(Failure::usage(format!("{what}, and there is no terminal to confirm it"))
             .advice("see the list with --dry-run, then add --yes"));
     }
-    output::say(&format!("{}. Type yes to continue:", output::visible(what)));
+    output::print_stderr(&format!("{}. Type yes to continue:", output::visible(what)));
     // Read on a detached thread, so that Ctrl-C can end the command.
     let (to, typed) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || to.send(io::stdin().lines().next()));

@@ -98,7 +98,7 @@ impl Selection {
             return Ok(self.types.iter().map(|name| (system.to_owned(), name.clone())).collect());
         }
         let request = ListActorTypesRequest { system: system.to_owned() };
-        let listed = connection.answer(connection.types().list_actor_types(request)).await?.types;
+        let listed = connection.call(connection.types().list_actor_types(request)).await?.types;
         let named = listed.into_iter().filter_map(|one| Some((one.system, one.definition?.name)));
         let types: BTreeSet<_> =
             named.filter(|(_, name)| self.types.is_empty() || self.types.contains(name)).collect();
@@ -141,7 +141,7 @@ impl Scan {
     ) -> Result<Option<Vec<ActorData>>, Failure> {
         let Some(request) = self.0.pop_front() else { return Ok(None) };
         let read = async || connection.data().export_actors(request.clone()).await;
-        let page = connection.answer_retrying(read).await?;
+        let page = connection.call_with_retry(read).await?;
         if !page.next_after_key.is_empty() {
             self.0.push_front(ExportActorsRequest { after_key: page.next_after_key, ..request });
         }

@@ -10,14 +10,14 @@ use crate::{
     args::Global,
     connection::Connection,
     failure::{Exit, Failure},
-    output::Noun,
+    output::Printable,
 };
 
 /// The maximum number of failures to print. Further failures are only counted.
 const FAILURES_SHOWN_MAX: u64 = 20;
 
 #[derive(Clone, Copy)]
-pub(super) enum Verb {
+pub(super) enum BulkAction {
     Retry,
     Drop,
 }
@@ -29,7 +29,7 @@ struct Summary {
     failed: u64,
 }
 
-impl Noun for Summary {
+impl Printable for Summary {
     const KIND: &'static str = "DeadLetterSummary";
     const COLUMNS: &'static [&'static str] = &["RETRIED", "DROPPED", "FAILED"];
 
@@ -48,13 +48,15 @@ impl Summary {
             self.failed += 1;
             if self.failed <= FAILURES_SHOWN_MAX {
                 let error = failure.error.unwrap_or_default();
-                global.talk().warn(&format!("{}: {}: {}", failure.id, error.reason, error.message));
+                global
+                    .reporter()
+                    .warn(&format!("{}: {}: {}", failure.id, error.reason, error.message));
             }
         }
     }
 }
 
-impl Verb {
+impl BulkAction {
     pub(super) async fn run(
         self,
         global: &Global,
@@ -76,14 +78,14 @@ impl Verb {
                 Self::Retry => {
                     let request =
                         RetryDeadLettersRequest { system, source_type, filter, page_token };
-                    let batch = connection.answer(client.retry_dead_letters(request)).await?;
+                    let batch = connection.call(client.retry_dead_letters(request)).await?;
                     summary.retried += u64::from(batch.retried);
                     (batch.failures, batch.next_page_token)
                 }
                 Self::Drop => {
                     let request =
                         DropDeadLettersRequest { system, source_type, filter, page_token };
-                    let batch = connection.answer(client.drop_dead_letters(request)).await?;
+                    let batch = connection.call(client.drop_dead_letters(request)).await?;
                     summary.dropped += u64::from(batch.dropped);
                     (batch.failures, batch.next_page_token)
                 }

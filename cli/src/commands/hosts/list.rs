@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::{
     args::Global,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 #[derive(Serialize)]
@@ -45,7 +45,7 @@ impl From<control::Host> for Host {
     }
 }
 
-impl Noun for Host {
+impl Printable for Host {
     const KIND: &'static str = "Host";
     const COLUMNS: &'static [&'static str] = &[
         "SESSION",
@@ -84,11 +84,11 @@ impl Noun for Host {
 pub(super) async fn run(global: &Global, all_nodes: bool) -> Result<(), Failure> {
     let connection = global.connect().await?;
     let request = ListHostsRequest { all_nodes };
-    let answer = connection.answer(connection.hosts().list_hosts(request)).await?;
-    global.talk().silent_nodes(&answer.silent_nodes);
+    let answer = connection.call(connection.hosts().list_hosts(request)).await?;
+    global.reporter().warn_unresponsive_nodes(&answer.silent_nodes);
     let hosts: Vec<Host> = answer.hosts.into_iter().map(Host::from).collect();
     if hosts.is_empty() {
-        global.talk().note("no host is connected");
+        global.reporter().note("no host is connected");
     }
     Ok(global.printer().list(&hosts, false)?)
 }

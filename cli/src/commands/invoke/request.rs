@@ -16,20 +16,20 @@ use prost_types::{Value, value::Kind};
 use tonic::{Request, Response, Status, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
-use crate::{connection::Line, payload::SENT_BYTES_MAX};
+use crate::{connection::AuthChannel, payload::SENT_BYTES_MAX};
 
 const METHOD: &str = "/callboard.gateway.v1.GatewayService/Invoke";
 
 /// Two requests that are encoded back to back, which a node decodes as one merged request.
 #[derive(Debug)]
-struct Both {
+struct MergedRequest {
     first: InvokeRequest,
     last: InvokeRequest,
 }
 
 /// Makes the call.
 pub(super) async fn invoke(
-    line: Line,
+    line: AuthChannel,
     mut first: InvokeRequest,
 ) -> Result<Response<InvokeResponse>, Status> {
     let mut last = InvokeRequest::default();
@@ -40,8 +40,14 @@ pub(super) async fn invoke(
     let mut client =
         Grpc::new(line).max_decoding_message_size(crate::connection::MAX_MESSAGE_BYTES);
     client.ready().await.map_err(|error| Status::from_error(error.into()))?;
-    let codec = ProstCodec::<Both, InvokeResponse>::default();
-    client.unary(Request::new(Both { first, last }), PathAndQuery::from_static(METHOD), codec).await
+    let codec = ProstCodec::<MergedRequest, InvokeResponse>::default();
+    client
+        .unary(
+            Request::new(MergedRequest { first, last }),
+            PathAndQuery::from_static(METHOD),
+            codec,
+        )
+        .await
 }
 
 /// Returns the argument in the form that older nodes read.
@@ -59,7 +65,7 @@ fn for_older(text: &str) -> Value {
     Value { kind: Some(Kind::NumberValue(f64::NAN)) }
 }
 
-impl Message for Both {
+impl Message for MergedRequest {
     fn encode_raw(&self, buf: &mut impl BufMut) {
         self.first.encode_raw(buf);
         self.last.encode_raw(buf);
@@ -106,7 +112,7 @@ mod tests {
         let sent = |text: InvokeRequest, json| {
             let first = InvokeRequest { argument: Some(Argument::Json(json)), ..text.clone() };
             let last = InvokeRequest { argument: text.argument, ..InvokeRequest::default() };
-            Both { first, last }.encode_to_vec()
+            MergedRequest { first, last }.encode_to_vec()
         };
         let long = format!("[{}1]", "1,".repeat(400_000));
         for (typed, older) in [("7", "7"), ("9007199254740993", "NaN"), (&long, "NaN")] {

@@ -11,11 +11,11 @@ use callboard_proto::{
 use serde::Serialize;
 use tonic::Response;
 
-use super::Replies;
+use super::ReplyDecoder;
 use crate::{
     args::Global,
     failure::{Exit, Failure, Retry},
-    output::{Format, Noun},
+    output::{Format, Printable},
 };
 
 #[derive(Serialize)]
@@ -23,7 +23,7 @@ struct ActionMessage {
     message: Json,
 }
 
-impl Noun for ActionMessage {
+impl Printable for ActionMessage {
     const KIND: &'static str = "ActionMessage";
     const COLUMNS: &'static [&'static str] = &["MESSAGE"];
 
@@ -44,15 +44,15 @@ impl Noun for ActionMessage {
 /// attached.
 pub(super) async fn print(
     global: &Global,
-    replies: &mut Replies<'_>,
+    replies: &mut ReplyDecoder<'_>,
     call: InvokeRequest,
 ) -> Result<InvokeResponse, Failure> {
     let connection = replies.connection;
     let request = StreamActionRequest { call: Some(call) };
-    let mut items = connection.answer(connection.gateway().stream_action(request)).await?;
+    let mut items = connection.call(connection.gateway().stream_action(request)).await?;
     let mut metadata = std::collections::HashMap::new();
     while let Some(next) =
-        connection.answer(async { items.message().await.map(Response::new) }).await?
+        connection.call(async { items.message().await.map(Response::new) }).await?
     {
         match next.item {
             Some(Item::Message(message)) if global.output != Format::Name => {

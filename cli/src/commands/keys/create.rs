@@ -9,11 +9,11 @@ use serde::Serialize;
 use crate::{
     args::Global,
     commands::access::{
-        rule::{More, Role},
+        rule::{Role, ScopeArgs},
         scope::Scope,
     },
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 /// The arguments of `callboard keys create`.
@@ -36,7 +36,7 @@ pub(crate) struct CreateArgs {
     on: Option<Scope>,
 
     #[command(flatten)]
-    more: More,
+    more: ScopeArgs,
 
     /// How long the key is valid, for example 12h or 90d. Default: no expiry
     #[arg(long, value_parser = crate::duration::parse, value_name = "TIME")]
@@ -53,7 +53,7 @@ struct NewKey {
     expires_at_ms: i64,
 }
 
-impl Noun for NewKey {
+impl Printable for NewKey {
     const KIND: &'static str = "NewApiKey";
     const COLUMNS: &'static [&'static str] = &["NAME", "SECRET", "EXPIRES"];
 
@@ -75,16 +75,20 @@ impl CreateArgs {
         let lasts_ms = match self.expires.map(|lasts| lasts.as_millis()) {
             None => 0,
             // In the protocol, 0 would mean that the key never expires.
-            Some(0) => return Err(Failure::usage("--expires 0 would create a key that has already expired")),
+            Some(0) => {
+                return Err(Failure::usage(
+                    "--expires 0 would create a key that has already expired",
+                ));
+            }
             Some(lasts) => u64::try_from(lasts).unwrap_or(u64::MAX),
         };
         let rules =
             self.roles.iter().map(|role| self.more.rule(global, *role, self.on.as_ref())).collect();
         let request = CreateApiKeyRequest { name: self.name, lasts_ms, rules };
         let connection = global.connect().await?;
-        let made = connection.answer(connection.access().create_api_key(request)).await?;
+        let made = connection.call(connection.access().create_api_key(request)).await?;
         let key = made.key.unwrap_or_default();
-        global.talk().note(&format!(
+        global.reporter().note(&format!(
             "the secret of key:{} is shown only once; the cluster stores only its hash",
             key.name
         ));

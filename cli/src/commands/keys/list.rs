@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::{
     args::Global,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 #[derive(Serialize)]
@@ -24,7 +24,7 @@ impl From<control::ApiKey> for ApiKey {
     }
 }
 
-impl Noun for ApiKey {
+impl Printable for ApiKey {
     const KIND: &'static str = "ApiKey";
     const COLUMNS: &'static [&'static str] = &["NAME", "CREATED", "EXPIRES"];
 
@@ -40,11 +40,10 @@ impl Noun for ApiKey {
 /// Lists the keys.
 pub(super) async fn run(global: &Global) -> Result<(), Failure> {
     let connection = global.connect().await?;
-    let answer =
-        connection.answer(connection.access().list_api_keys(ListApiKeysRequest {})).await?;
+    let answer = connection.call(connection.access().list_api_keys(ListApiKeysRequest {})).await?;
     let keys: Vec<ApiKey> = answer.keys.into_iter().map(ApiKey::from).collect();
     if keys.is_empty() {
-        global.talk().note("no API keys found; create one with `callboard keys create`");
+        global.reporter().note("no API keys found; create one with `callboard keys create`");
     }
     Ok(global.printer().list(&keys, false)?)
 }

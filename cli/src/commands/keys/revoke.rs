@@ -25,10 +25,10 @@ impl RevokeArgs {
         let connection = global.connect().await?;
         let warning = review::warning(&connection, Change::RevokeKey(&self.name)).await;
         let request = RevokeApiKeyRequest { name: self.name.clone() };
-        connection.answer(connection.access().revoke_api_key(request)).await?;
-        global.talk().note(&format!("revoked the key {}", self.name));
+        connection.call(connection.access().revoke_api_key(request)).await?;
+        global.reporter().note(&format!("revoked the key {}", self.name));
         if let Some(warning) = warning {
-            global.talk().warn(&warning);
+            global.reporter().warn(&warning);
         }
         Ok(())
     }

@@ -20,8 +20,8 @@ impl DeleteArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let request = DeleteQuotaRequest { system: self.of.clone() };
-        connection.answer(connection.quotas().delete_quota(request)).await?;
-        global.talk().note(&format!("deleted the quota of system {}", self.of));
+        connection.call(connection.quotas().delete_quota(request)).await?;
+        global.reporter().note(&format!("deleted the quota of system {}", self.of));
         Ok(())
     }
 }

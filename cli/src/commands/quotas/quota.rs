@@ -3,7 +3,7 @@
 use callboard_proto::control::v1 as control;
 use serde::Serialize;
 
-use crate::output::Noun;
+use crate::output::Printable;
 
 /// A system's limits and current usage.
 #[derive(Serialize)]
@@ -50,7 +50,7 @@ impl Amounts {
     }
 }
 
-impl Noun for Quota {
+impl Printable for Quota {
     const KIND: &'static str = "Quota";
     const COLUMNS: &'static [&'static str] = &[
         "SYSTEM",

@@ -51,7 +51,8 @@ struct Limits {
 }
 
 fn size(text: &str) -> Result<u64, String> {
-    callboard_server::config::size(text).ok_or_else(|| "expected a size such as 500MB or 2GiB".to_owned())
+    callboard_server::config::size(text)
+        .ok_or_else(|| "expected a size such as 500MB or 2GiB".to_owned())
 }
 
 impl Limits {
@@ -74,15 +75,14 @@ impl SetArgs {
     /// Sets the quota and prints it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let known =
-            connection.answer(connection.quotas().list_quotas(ListQuotasRequest {})).await?;
+        let known = connection.call(connection.quotas().list_quotas(ListQuotasRequest {})).await?;
         let there = known.quotas.into_iter().find(|quota| quota.system == self.of);
         let there = there.and_then(|quota| quota.limits).unwrap_or_default();
         let limits = Some(self.limits.over(there));
         let request = SetQuotaRequest { system: self.of.clone(), limits };
-        let answer = connection.answer(connection.quotas().set_quota(request)).await?;
+        let answer = connection.call(connection.quotas().set_quota(request)).await?;
         if !answer.system_exists {
-            global.talk().note(&format!(
+            global.reporter().note(&format!(
                 "system {} has no registered types yet; the quota applies as soon as it does",
                 self.of
             ));

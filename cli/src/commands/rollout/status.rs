@@ -13,7 +13,7 @@ use crate::{
     commands::types::evolution,
     connection::Connection,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 #[derive(Serialize)]
@@ -71,7 +71,7 @@ impl Version {
     }
 }
 
-impl Noun for Rollout {
+impl Printable for Rollout {
     const KIND: &'static str = "Rollout";
     const COLUMNS: &'static [&'static str] = &["TYPE", "WEIGHTS", "PINS"];
 
@@ -101,7 +101,7 @@ impl Noun for Rollout {
 }
 
 async fn hosts(connection: &Connection) -> Result<Vec<Host>, Failure> {
-    Ok(connection.answer(connection.hosts().list_hosts(ListHostsRequest::default())).await?.hosts)
+    Ok(connection.call(connection.hosts().list_hosts(ListHostsRequest::default())).await?.hosts)
 }
 
 /// Shows the rollout of one type.
@@ -115,13 +115,13 @@ pub(super) async fn show(
     for Version { version, .. } in
         rollout.versions.iter().filter(|it| it.hosts == 0 && is_wanted(it))
     {
-        global
-            .talk()
-            .note(&format!("no host of version {version} is connected: other versions run its actors"));
+        global.reporter().note(&format!(
+            "no host of version {version} is connected: other versions run its actors"
+        ));
     }
     let mut connected = rollout.versions.iter().filter(|it| it.hosts > 0).peekable();
     if connected.peek().is_some() && connected.all(|it| it.percent == Some(0)) {
-        global.talk().note("only hosts with weight 0 are connected: they run all actors");
+        global.reporter().note("only hosts with weight 0 are connected: they run all actors");
     }
     Ok(global.printer().one(&rollout)?)
 }
@@ -134,7 +134,7 @@ pub(super) async fn list(global: &Global, connection: &Connection) -> Result<(),
     let rollouts: Vec<_> =
         all.into_iter().map(|of| Rollout::new(&global.system, of, &hosts)).collect();
     if rollouts.is_empty() {
-        global.talk().note("no type has a rollout; start one with `callboard rollout set`");
+        global.reporter().note("no type has a rollout; start one with `callboard rollout set`");
     }
     Ok(global.printer().list(&rollouts, false)?)
 }

@@ -3,7 +3,7 @@
 use callboard_proto::control::v1::ListSchedulesRequest;
 use clap::Args;
 
-use super::shown::Schedule;
+use super::display::Schedule;
 use crate::{args::Global, failure::Failure};
 
 /// The server's maximum page size.
@@ -37,7 +37,7 @@ impl ListArgs {
                 page_size: u32::try_from(room).unwrap_or(PAGE_SIZE_MAX).min(PAGE_SIZE_MAX),
                 page_token,
             };
-            let page = connection.answer(connection.schedules().list_schedules(request)).await?;
+            let page = connection.call(connection.schedules().list_schedules(request)).await?;
             schedules.extend(page.schedules.into_iter().map(Schedule::from));
             page_token = page.next_page_token;
             if page_token.is_empty() || schedules.len() >= limit {
@@ -46,12 +46,12 @@ impl ListArgs {
         }
         let truncated = !page_token.is_empty();
         if truncated {
-            global.talk().note(&format!(
+            global.reporter().note(&format!(
                 "showing only the first {limit}; narrow the list with --prefix or raise --limit"
             ));
         }
         if schedules.is_empty() {
-            global.talk().note(&match self.prefix.as_str() {
+            global.reporter().note(&match self.prefix.as_str() {
                 "" => format!("no schedules in system {}", global.system),
                 prefix => format!("no schedules whose name begins with \"{prefix}\""),
             });

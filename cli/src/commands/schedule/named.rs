@@ -7,7 +7,7 @@ use callboard_proto::control::v1::{
 use clap::Args;
 use uuid::Uuid;
 
-use super::shown::Schedule;
+use super::display::Schedule;
 use crate::{args::Global, failure::Failure};
 
 /// The arguments of `callboard schedule get`, `pause` and `resume`.
@@ -51,8 +51,8 @@ impl NamedArgs {
         let (system, name) = (global.system.clone(), self.name);
         let connection = global.connect().await?;
         let request = GetScheduleRequest { system, name };
-        let answer = connection.answer(connection.schedules().get_schedule(request)).await?;
-        Ok(global.printer().one(&Schedule::from_answer(answer.schedule)?)?)
+        let answer = connection.call(connection.schedules().get_schedule(request)).await?;
+        Ok(global.printer().one(&Schedule::from_response(answer.schedule)?)?)
     }
 
     /// Pauses the schedule and shows it.
@@ -60,8 +60,8 @@ impl NamedArgs {
         let (system, name) = (global.system.clone(), self.name);
         let connection = global.connect().await?;
         let request = PauseScheduleRequest { system, name };
-        let answer = connection.answer(connection.schedules().pause_schedule(request)).await?;
-        Ok(global.printer().one(&Schedule::from_answer(answer.schedule)?)?)
+        let answer = connection.call(connection.schedules().pause_schedule(request)).await?;
+        Ok(global.printer().one(&Schedule::from_response(answer.schedule)?)?)
     }
 
     /// Resumes the schedule and shows it.
@@ -69,8 +69,8 @@ impl NamedArgs {
         let (system, name) = (global.system.clone(), self.name);
         let connection = global.connect().await?;
         let request = ResumeScheduleRequest { system, name };
-        let answer = connection.answer(connection.schedules().resume_schedule(request)).await?;
-        Ok(global.printer().one(&Schedule::from_answer(answer.schedule)?)?)
+        let answer = connection.call(connection.schedules().resume_schedule(request)).await?;
+        Ok(global.printer().one(&Schedule::from_response(answer.schedule)?)?)
     }
 }
 
@@ -86,9 +86,9 @@ impl DeleteArgs {
             request_id: self.key.unwrap_or_else(|| Uuid::now_v7().to_string()),
         };
         let connection = global.connect().await?;
-        global.talk().detail(&format!("request id {}", request.request_id));
-        connection.answer(connection.schedules().delete_schedule(request)).await?;
-        global.talk().note(&done);
+        global.reporter().detail(&format!("request id {}", request.request_id));
+        connection.call(connection.schedules().delete_schedule(request)).await?;
+        global.reporter().note(&done);
         Ok(())
     }
 }
@@ -104,8 +104,8 @@ impl TriggerArgs {
             request_id: self.key.unwrap_or_else(|| Uuid::now_v7().to_string()),
         };
         let connection = global.connect().await?;
-        global.talk().detail(&format!("request id {}", request.request_id));
-        let answer = connection.answer(connection.schedules().trigger_schedule(request)).await?;
-        Ok(global.printer().one(&Schedule::from_answer(answer.schedule)?)?)
+        global.reporter().detail(&format!("request id {}", request.request_id));
+        let answer = connection.call(connection.schedules().trigger_schedule(request)).await?;
+        Ok(global.printer().one(&Schedule::from_response(answer.schedule)?)?)
     }
 }

@@ -8,7 +8,7 @@ use super::times::{Times, time};
 use crate::{
     args::Global,
     failure::Failure,
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 /// The arguments of `callboard schedule preview`.
@@ -36,7 +36,7 @@ struct Firing {
     time: String,
 }
 
-impl Noun for Firing {
+impl Printable for Firing {
     const KIND: &'static str = "ScheduledTime";
     const COLUMNS: &'static [&'static str] = &["TIME"];
 
@@ -60,14 +60,14 @@ impl PreviewArgs {
             after_ms: self.after.unwrap_or_default(),
         };
         let connection = global.connect().await?;
-        let answer = connection.answer(connection.schedules().preview_schedule(request)).await?;
+        let answer = connection.call(connection.schedules().preview_schedule(request)).await?;
         let firings: Vec<Firing> = answer
             .times_ms
             .into_iter()
             .map(|time_ms| Firing { time_ms, time: output::time(time_ms) })
             .collect();
         if firings.is_empty() {
-            global.talk().note("the schedule would never fire");
+            global.reporter().note("the schedule would never fire");
         }
         Ok(global.printer().list(&firings, false)?)
     }

@@ -164,6 +164,7 @@ fn millis(duration: Duration) -> u64 {
 pub(super) fn time(text: &str) -> Result<i64, String> {
     let time: SystemTime = humantime::parse_rfc3339_weak(text)
         .map_err(|error| format!("expected a time such as 2027-01-31T09:00:00Z: {error}"))?;
-    let since = time.duration_since(UNIX_EPOCH).map_err(|_| "the time is before 1970".to_owned())?;
+    let since =
+        time.duration_since(UNIX_EPOCH).map_err(|_| "the time is before 1970".to_owned())?;
     i64::try_from(since.as_millis()).map_err(|error| error.to_string())
 }

@@ -18,7 +18,7 @@ use crate::{
     commands::types::descriptor_set,
     connection::Connection,
     failure::{Exit, Failure},
-    output::Noun,
+    output::Printable,
     payload,
 };
 
@@ -39,7 +39,7 @@ struct State {
     tags: BTreeMap<String, String>,
 }
 
-impl Noun for State {
+impl Printable for State {
     const KIND: &'static str = "State";
     const COLUMNS: &'static [&'static str] = &["ACTOR", "REVISION", "STATE"];
 
@@ -67,13 +67,13 @@ impl GetArgs {
         let actor = self.actor.in_system(&global.system);
         let request =
             GetStateRequest { actor: Some(actor.clone()), as_json: false, as_json_text: true };
-        let answer = connection.answer(connection.gateway().get_state(request)).await?;
+        let answer = connection.call(connection.gateway().get_state(request)).await?;
         if !answer.exists {
             let message = format!("{} has no committed state", self.actor);
             return Err(Failure::new(Exit::NotFound, "NO_STATE", message)
                 .advice("call it once, or check the key: keys are compared byte for byte"));
         }
-        global.talk().detail(&format!("{} is at revision {}", self.actor, answer.revision));
+        global.reporter().detail(&format!("{} is at revision {}", self.actor, answer.revision));
         let revision = answer.revision;
         let tags = answer.tags.clone().into_iter().collect();
         let state = read(&connection, &actor.system, &actor.r#type, answer).await?;
@@ -99,7 +99,7 @@ async fn read(
     } else {
         Vec::new()
     };
-    Ok(payload::readable(&state, &descriptors))
+    Ok(payload::to_display_json(&state, &descriptors))
 }
 
 #[cfg(test)]
@@ -112,7 +112,7 @@ mod tests {
         let state = State {
             actor: "Counter/u1".into(),
             revision: 4,
-            state: payload::typed(r#"{"total": "12"}"#).expect("JSON"),
+            state: payload::parse_inline(r#"{"total": "12"}"#).expect("JSON"),
             tags: BTreeMap::from([("tier".into(), "gold".into())]),
         };
         let mut out = Vec::new();

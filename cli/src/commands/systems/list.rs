@@ -3,7 +3,7 @@
 use callboard_proto::control::v1::{self as control, ListSystemsRequest};
 use serde::Serialize;
 
-use crate::{args::Global, failure::Failure, output::Noun};
+use crate::{args::Global, failure::Failure, output::Printable};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -18,7 +18,7 @@ impl From<control::System> for System {
     }
 }
 
-impl Noun for System {
+impl Printable for System {
     const KIND: &'static str = "System";
     const COLUMNS: &'static [&'static str] = &["SYSTEM", "TYPES"];
 
@@ -35,7 +35,7 @@ impl Noun for System {
 pub(super) async fn run(global: &Global) -> Result<(), Failure> {
     let connection = global.connect().await?;
     let request = ListSystemsRequest {};
-    let answer = connection.answer(connection.systems().list_systems(request)).await?;
+    let answer = connection.call(connection.systems().list_systems(request)).await?;
     let systems: Vec<System> = answer.systems.into_iter().map(System::from).collect();
     Ok(global.printer().list(&systems, false)?)
 }

@@ -25,7 +25,7 @@ use crate::{
     commands::turn::{Turn, Value},
     connection::Connection,
     failure::{Exit, Failure},
-    output::{Format, Noun, visible},
+    output::{Format, Printable, visible},
     payload,
 };
 
@@ -88,7 +88,7 @@ impl PlayArgs {
         }
         let types = self.prepare(&connection, &turns).await?;
         for ((_, name), _) in types.iter().filter(|(_, of)| !of.stores && of.kind != Kind::Pooled) {
-            global.talk().warn(&format!(
+            global.reporter().warn(&format!(
                 "{name} is volatile, so its actors cannot be given their recorded states; turns may differ \
                      as a result"
             ));
@@ -123,7 +123,7 @@ impl PlayArgs {
         if differ > 0 {
             return Err(Failure::new(Exit::Other, "TURNS_DIFFER", summary));
         }
-        global.talk().note(&summary);
+        global.reporter().note(&summary);
         Ok(())
     }
 
@@ -199,7 +199,7 @@ fn can_be_played(turn: &Turn) -> bool {
 
 async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> {
     let request = GetActorTypeRequest { system: turn.system.clone(), r#type: turn.r#type.clone() };
-    let answer = connection.answer(connection.types().get_actor_type(request)).await?;
+    let answer = connection.call(connection.types().get_actor_type(request)).await?;
     let found = answer.r#type.unwrap_or_default();
     if found.hosts == 0 {
         let text = format!(
@@ -228,7 +228,7 @@ async fn state_of(
         return Ok(None);
     }
     let request = GetStateRequest { actor: Some(id.clone()), ..GetStateRequest::default() };
-    Ok(connection.answer(connection.gateway().get_state(request)).await?.state)
+    Ok(connection.call(connection.gateway().get_state(request)).await?.state)
 }
 
 type Found = Vec<(String, Option<Json>, Option<Json>)>;
@@ -241,12 +241,12 @@ async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, 
         _ if !of.stores => {}
         None => {
             let request = DeleteActorRequest { actor: Some(id.clone()) };
-            connection.answer(connection.actors().delete_actor(request)).await?;
+            connection.call(connection.actors().delete_actor(request)).await?;
         }
         state => {
             let actors = vec![ActorData { actor: Some(id.clone()), state, ..ActorData::default() }];
             let request = ImportActorsRequest { actors, replace: true, validate_only: false };
-            connection.answer(connection.data().import_actors(request)).await?;
+            connection.call(connection.data().import_actors(request)).await?;
         }
     }
     let request = InvokeRequest {
@@ -255,7 +255,7 @@ async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, 
         argument: bytes(&turn.argument).map(Argument::Payload),
         ..InvokeRequest::default()
     };
-    let (outcome, reply) = match connection.answer(connection.gateway().invoke(request)).await {
+    let (outcome, reply) = match connection.call(connection.gateway().invoke(request)).await {
         Ok(answer) => ("ok".to_owned(), answer.reply),
         Err(failure)
             if matches!(failure.exit(), Exit::Unavailable | Exit::Deadline | Exit::Denied) =>
@@ -264,8 +264,9 @@ async fn play(connection: &Connection, turn: &Turn, of: &Type) -> Result<Found, 
         }
         Err(failure) => (failure.reason().to_owned(), None),
     };
-    let json =
-        |it: Option<Payload>| Some(payload::readable(&it.unwrap_or_default(), &of.descriptor_set));
+    let json = |it: Option<Payload>| {
+        Some(payload::to_display_json(&it.unwrap_or_default(), &of.descriptor_set))
+    };
     let (mut found, recorded) =
         (Found::new(), turn.error.as_ref().map_or("ok", |error| &error.reason));
     if outcome != recorded {
@@ -314,7 +315,7 @@ fn is_same(a: &str, b: &str) -> bool {
     a == b || (has_fraction && a.parse::<f64>().is_ok_and(|a| b.parse() == Ok(a)))
 }
 
-impl Noun for Difference {
+impl Printable for Difference {
     const KIND: &'static str = "Difference";
     const COLUMNS: &'static [&'static str] = &["ACTOR", "ACTION", "AT"];
 
@@ -330,12 +331,12 @@ impl Noun for Difference {
         let text =
             |value: &Option<Json>| value.as_ref().map_or_else(|| "nothing".into(), Json::to_string);
         let Self { line, actor, action, at, recorded, played } = self;
-        let said = format!(
+        let text_line = format!(
             "line {line}, {actor} {action}: {at} was {}, is {}",
             text(recorded),
             text(played)
         );
-        writeln!(out, "{}", visible(&said))
+        writeln!(out, "{}", visible(&text_line))
     }
 }
 

@@ -6,7 +6,7 @@ use callboard_proto::{
 };
 use serde::Serialize;
 
-use crate::output::Noun;
+use crate::output::Printable;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -78,7 +78,7 @@ impl From<ActionDefinition> for Action {
     }
 }
 
-impl Noun for ActorType {
+impl Printable for ActorType {
     const KIND: &'static str = "ActorType";
     const COLUMNS: &'static [&'static str] =
         &["TYPE", "KIND", "DURABILITY", "ACTIONS", "HOSTS", "ACTIVE", "SERVICE"];

@@ -19,14 +19,16 @@ use crate::{
     commands::node::child::Child,
     connection::Connection,
     failure::{Exit, Failure},
-    output::Noun,
+    output::Printable,
 };
 
 /// The arguments of `callboard types check`.
 #[derive(Args)]
-#[command(after_help = "Examples:\n  callboard types check Counter -- python counter.py\n  callboard types check Order --all -o \
+#[command(
+    after_help = "Examples:\n  callboard types check Counter -- python counter.py\n  callboard types check Order --all -o \
      jsonl -- node dist/orders.js\n\nThe program must read the node's address from CALLBOARD_SERVER, as the SDKs \
-     do by default.")]
+     do by default."
+)]
 pub(crate) struct CheckArgs {
     /// Name of the type
     #[arg(value_name = "TYPE")]
@@ -60,7 +62,7 @@ impl Unreadable {
     }
 }
 
-impl Noun for Unreadable {
+impl Printable for Unreadable {
     const KIND: &'static str = "UnreadableState";
     const COLUMNS: &'static [&'static str] = &["ACTOR", "REASON", "CAUSE"];
 
@@ -83,7 +85,7 @@ impl CheckArgs {
         let (keys, stored) =
             sample::keys(&connection, &global.system, &self.actor_type, most).await?;
         if keys.is_empty() {
-            global.talk().note(&format!("no actor of type {} is stored", self.actor_type));
+            global.reporter().note(&format!("no actor of type {} is stored", self.actor_type));
             return Ok(global.printer().list::<Unreadable>(&[], false)?);
         }
         let port = HostPort::open().await?;
@@ -104,7 +106,7 @@ impl CheckArgs {
             tried => format!("the {tried} stored states that were tried, of {stored}"),
         };
         if unreadable.is_empty() {
-            global.talk().note(&format!("the program can read {tried}"));
+            global.reporter().note(&format!("the program can read {tried}"));
             return Ok(());
         }
         let text = format!("the program cannot read {} of {tried}", unreadable.len());
@@ -149,7 +151,7 @@ async fn try_states(
         match (actors.get(at), error) {
             (Some(actor), Some(error)) => unreadable.push(Unreadable::new(actor, error)),
             (Some(_), None) => {}
-            (None, _) => return Err(host::odd("answered a turn that it was not given")),
+            (None, _) => return Err(host::misbehaved("answered a turn that it was not given")),
         }
     }
     unreadable.sort_by(|one, other| one.actor.cmp(&other.actor));

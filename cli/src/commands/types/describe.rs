@@ -10,7 +10,7 @@ use crate::{
     args::Global,
     commands::types::actor_type::ActorType,
     failure::{Exit, Failure},
-    output::{self, Noun},
+    output::{self, Printable},
 };
 
 /// The arguments of `callboard types describe`. Settings marked as fixed cannot change until the type is removed. The
@@ -44,7 +44,7 @@ impl From<control::ShardOwner> for ShardOwner {
     }
 }
 
-impl Noun for Described {
+impl Printable for Described {
     const KIND: &'static str = ActorType::KIND;
     const COLUMNS: &'static [&'static str] = ActorType::COLUMNS;
 
@@ -106,7 +106,7 @@ impl DescribeArgs {
         let connection = global.connect().await?;
         let request =
             GetActorTypeRequest { system: global.system.clone(), r#type: self.actor_type.clone() };
-        let answer = connection.answer(connection.types().get_actor_type(request)).await?;
+        let answer = connection.call(connection.types().get_actor_type(request)).await?;
         let item = answer.r#type.ok_or_else(|| {
             let message = format!("there is no type {} in {}", self.actor_type, global.system);
             Failure::new(Exit::NotFound, "UNKNOWN_TYPE", message)

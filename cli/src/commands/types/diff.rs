@@ -4,7 +4,7 @@ mod source;
 
 use std::path::PathBuf;
 
-use callboard_schema::compat::{self, Break, Level};
+use callboard_schema::compat::{self, Level};
 use clap::Args;
 use serde::Serialize;
 
@@ -13,7 +13,7 @@ use super::evolution::{self, PolicyArg};
 use crate::{
     args::Global,
     failure::{Exit, Failure},
-    output::Noun,
+    output::Printable,
 };
 
 /// The argument that selects the cluster's registered types instead of a path.
@@ -58,7 +58,7 @@ struct BreakingChange {
     change: String,
 }
 
-impl Noun for BreakingChange {
+impl Printable for BreakingChange {
     const KIND: &'static str = "BreakingChange";
     const COLUMNS: &'static [&'static str] = &["TYPE", "LEVEL", "VERDICT", "CHANGE"];
 
@@ -92,12 +92,12 @@ impl DiffArgs {
             return Err(Failure::usage(format!("the protos have no service{which} to compare")));
         }
         for name in new.keys().filter(|name| !old.contains_key(*name)) {
-            global.talk().note(&format!("type {name} is new"));
+            global.reporter().note(&format!("type {name} is new"));
         }
         let changes = old.iter().flat_map(|(name, old)| self.compare(name, old, new.get(name)));
         let changes: Vec<BreakingChange> = changes.collect();
         if changes.is_empty() {
-            global.talk().note("no breaking changes");
+            global.reporter().note("no breaking changes");
         }
         global.printer().list(&changes, false)?;
         let refused = changes.iter().filter(|change| change.refused).count();
@@ -136,19 +136,24 @@ impl DiffArgs {
                 }
                 compat::diff((&before, &old.pool), (&interface, &new.pool)).breaks
             }
-            None => {
-                [Break { level: Level::Removal, subject: name.into(), change: "is removed".into() }]
-                    .into()
-            }
+            None => [compat::BreakingChange {
+                level: Level::Removal,
+                subject: name.into(),
+                change: "is removed".into(),
+            }]
+            .into(),
         };
         let policy = self.policy.map_or(old.policy, |policy| evolution::policy(policy.into()));
-        let changes = breaks.into_iter().map(|Break { level, subject, change }| BreakingChange {
-            r#type: name.to_owned(),
-            level: level.name(),
-            refused: level.is_refused_by(policy),
-            subject,
-            change,
-        });
+        let changes =
+            breaks.into_iter().map(|compat::BreakingChange { level, subject, change }| {
+                BreakingChange {
+                    r#type: name.to_owned(),
+                    level: level.name(),
+                    refused: level.is_refused_by(policy),
+                    subject,
+                    change,
+                }
+            });
         changes.collect()
     }
 }

@@ -8,7 +8,7 @@ use callboard_types::evolution::Policy;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use crate::{args::Global, connection::Connection, failure::Failure, output::Noun};
+use crate::{args::Global, connection::Connection, failure::Failure, output::Printable};
 
 /// A compatibility policy, which selects the breaking changes to reject.
 #[derive(Clone, Copy, ValueEnum)]
@@ -75,7 +75,7 @@ impl From<Evolution> for Compatibility {
     }
 }
 
-impl Noun for Compatibility {
+impl Printable for Compatibility {
     const KIND: &'static str = "Compatibility";
     const COLUMNS: &'static [&'static str] = &["TYPE", "POLICY", "REMOVED, STILL DESCRIBED"];
 
@@ -108,7 +108,7 @@ impl PruneArgs {
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let (connection, name) = (global.connect().await?, self.actor_type);
         let request = PruneActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
-        connection.answer(connection.evolution().prune_actor_type(request)).await?;
+        connection.call(connection.evolution().prune_actor_type(request)).await?;
         let left = get(&connection, &global.system, &name).await?;
         Ok(global.printer().one(&Compatibility::from(left))?)
     }
@@ -121,7 +121,7 @@ pub(crate) async fn list(
     name: &str,
 ) -> Result<Vec<Evolution>, Failure> {
     let request = ListEvolutionsRequest { system: system.to_owned(), r#type: name.to_owned() };
-    Ok(connection.answer(connection.evolution().list_evolutions(request)).await?.evolutions)
+    Ok(connection.call(connection.evolution().list_evolutions(request)).await?.evolutions)
 }
 
 /// Fetches the policy and rollout of one type.
@@ -143,6 +143,6 @@ pub(crate) async fn update(
 ) -> Result<Evolution, Failure> {
     let request =
         UpdateEvolutionRequest { system: system.to_owned(), r#type: name, change: Some(change) };
-    let answer = connection.answer(connection.evolution().update_evolution(request)).await?;
+    let answer = connection.call(connection.evolution().update_evolution(request)).await?;
     Ok(answer.evolution.unwrap_or_default())
 }

@@ -22,17 +22,17 @@ impl RemoveArgs {
         let name = self.actor_type;
         let system = global.system.clone();
         let request = RemoveActorTypeRequest { system, r#type: name.clone() };
-        let removed =
-            connection.answer(connection.types().remove_actor_type(request.clone())).await;
+        let removed = connection.call(connection.types().remove_actor_type(request.clone())).await;
         if let Err(failure) = removed {
             // The error may redirect to the node that had the type's last host. Retry there.
-            let Some(other) = failure.fact("address").filter(|other| !other.is_empty()) else {
+            let Some(other) = failure.metadata_value("address").filter(|other| !other.is_empty())
+            else {
                 return Err(failure);
             };
-            let connection = connection.to(other).await?;
-            connection.answer(connection.types().remove_actor_type(request)).await?;
+            let connection = connection.connect_to(other).await?;
+            connection.call(connection.types().remove_actor_type(request)).await?;
         }
-        global.talk().note(&format!("removed type {name}; its name can be reused"));
+        global.reporter().note(&format!("removed type {name}; its name can be reused"));
         Ok(())
     }
 }

@@ -1,9 +1,9 @@
 //! Generates `XActor`, the base class that an actor implementation extends.
 
-use super::{Unit, names, scope::Scope};
+use super::{ServiceGenerator, names, scope::Scope};
 use crate::printer::{CommentStyle, Printer};
 
-pub(super) fn print(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
+pub(super) fn print(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let class = unit.class("Actor");
     let def = unit.class("Def");
     let state = unit.state(scope);

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::{Unit, names, scope::Scope};
+use super::{ServiceGenerator, names, scope::Scope};
 use crate::{
     model::{ActorKind, Method},
     printer::{CommentStyle, Printer},
 };
 
-pub(super) fn print_client(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
+pub(super) fn print_client(
+    unit: &ServiceGenerator<'_>,
+    scope: &mut Scope<'_>,
+    printer: &mut Printer,
+) {
     let class = unit.class("Client");
     let caller = scope.sdk("Caller");
     unit.document_class(
@@ -22,7 +26,10 @@ pub(super) fn print_client(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut
             printer.line("this.caller = caller;");
         });
         printer.blank();
-        printer.comment(CommentStyle::JavaDoc, &["Returns a client that makes its calls through the given caller."]);
+        printer.comment(
+            CommentStyle::JavaDoc,
+            &["Returns a client that makes its calls through the given caller."],
+        );
         let open = format!("public static {class} of({caller} caller) {{");
         printer.block(open, "}", |printer| {
             printer.line(format!("return new {class}(caller);"));
@@ -31,12 +38,15 @@ pub(super) fn print_client(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut
     });
 }
 
-fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
+fn references(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let (reference, def) = (unit.class("Ref"), unit.class("Def"));
     let (string, id) = (scope.lang("String"), scope.sdk("ActorId"));
     printer.blank();
     if unit.settings.kind == ActorKind::Named {
-        printer.comment(CommentStyle::JavaDoc, &["Returns a reference to the only actor of this type."]);
+        printer.comment(
+            CommentStyle::JavaDoc,
+            &["Returns a reference to the only actor of this type."],
+        );
         printer.block(format!("public {reference} ref() {{"), "}", |printer| {
             printer
                 .line(format!("return new {reference}(caller, {id}.of({def}.TYPE, {def}.TYPE));"));
@@ -44,7 +54,10 @@ fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
         return;
     }
     if unit.settings.kind == ActorKind::Pooled {
-        printer.comment(CommentStyle::JavaDoc, &["Returns a reference that calls any instance in the pool."]);
+        printer.comment(
+            CommentStyle::JavaDoc,
+            &["Returns a reference that calls any instance in the pool."],
+        );
         printer.block(format!("public {reference} ref() {{"), "}", |printer| {
             printer.line(format!("return new {reference}(caller, {id}.of({def}.TYPE));"));
         });
@@ -56,7 +69,10 @@ fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
         printer.line(format!("return new {reference}(caller, {id}.of({def}.TYPE, key));"));
     });
     printer.blank();
-    printer.comment(CommentStyle::JavaDoc, &["Returns a reference to the actor with this key in another system."]);
+    printer.comment(
+        CommentStyle::JavaDoc,
+        &["Returns a reference to the actor with this key in another system."],
+    );
     let open = format!("public {reference} ref({string} system, {string} key) {{");
     printer.block(open, "}", |printer| {
         printer.line(format!("return new {reference}(caller, new {id}(system, {def}.TYPE, key));"));
@@ -68,7 +84,10 @@ fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
             continue;
         };
         printer.blank();
-        printer.comment(CommentStyle::JavaDoc, &["Returns a reference to the actor whose key is in the request."]);
+        printer.comment(
+            CommentStyle::JavaDoc,
+            &["Returns a reference to the actor whose key is in the request."],
+        );
         let input = scope.message(&method.input);
         let open = format!("public {reference} ref({input} request) {{");
         printer.block(open, "}", |printer| {
@@ -77,7 +96,7 @@ fn references(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     }
 }
 
-pub(super) fn print_ref(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
+pub(super) fn print_ref(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let class = unit.class("Ref");
     let (caller, id) = (scope.sdk("Caller"), scope.sdk("ActorId"));
     let base = scope.sdk("ActorRef");
@@ -95,7 +114,12 @@ pub(super) fn print_ref(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Pr
 }
 
 /// Prints the methods for an action: blocking and async, or streaming. Each has an overload with call options.
-fn calls(unit: &Unit<'_>, method: &Method, scope: &mut Scope<'_>, printer: &mut Printer) {
+fn calls(
+    unit: &ServiceGenerator<'_>,
+    method: &Method,
+    scope: &mut Scope<'_>,
+    printer: &mut Printer,
+) {
     let (input, output) = (scope.message(&method.input), scope.message(&method.output));
     let options = scope.sdk("CallOptions");
     let name = names::method(&method.name);
@@ -104,7 +128,12 @@ fn calls(unit: &Unit<'_>, method: &Method, scope: &mut Scope<'_>, printer: &mut 
     let deprecated = scope.lang("Deprecated");
     let variants = if method.server_streaming {
         let stream = format!("{}<{output}>", scope.sdk("ActionStream"));
-        vec![(name, stream, "stream", "Returns the stream of messages. Closing it early cancels the action.")]
+        vec![(
+            name,
+            stream,
+            "stream",
+            "Returns the stream of messages. Closing it early cancels the action.",
+        )]
     } else {
         let future = scope.class("java.util.concurrent", "CompletableFuture");
         vec![

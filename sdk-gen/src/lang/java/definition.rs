@@ -1,14 +1,17 @@
 //! Generates `XDef`, the constants used to register and call an actor type.
 
-use super::{Unit, names, scope::Scope};
+use super::{ServiceGenerator, names, scope::Scope};
 use crate::{
     model::{ActorKind, Durability},
     printer::{CommentStyle, Printer},
 };
 
-pub(super) fn print(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
+pub(super) fn print(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let class = unit.class("Def");
-    unit.document_class(printer, "The actor type's names, actions and settings, shared by hosts and callers.");
+    unit.document_class(
+        printer,
+        "The actor type's names, actions and settings, shared by hosts and callers.",
+    );
     unit.suppress(scope, printer);
     printer.block(format!("public final class {class} {{"), "}", |printer| {
         let string = scope.lang("String");
@@ -34,7 +37,7 @@ pub(super) fn print(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printe
 }
 
 fn actions(
-    unit: &Unit<'_>,
+    unit: &ServiceGenerator<'_>,
     method: &crate::model::Method,
     scope: &mut Scope<'_>,
     printer: &mut Printer,
@@ -58,7 +61,7 @@ fn actions(
     });
 }
 
-fn definition(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
+fn definition(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let actor = unit.class("Actor");
     let definition = scope.sdk("ActorDefinition");
     let codecs = scope.sdk("Codecs");
@@ -66,7 +69,10 @@ fn definition(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
     let steps = steps(unit, scope);
     if unit.settings.state_type.is_none() {
         let type_class = scope.lang("Class");
-        printer.comment(CommentStyle::JavaDoc, &["Returns the actor type's definition for the given state class."]);
+        printer.comment(
+            CommentStyle::JavaDoc,
+            &["Returns the actor type's definition for the given state class."],
+        );
         let open = format!(
             "public static <{state}> {definition}<{actor}<{state}>, {state}> definition({type_class}<{state}> stateClass) {{"
         );
@@ -86,7 +92,7 @@ fn definition(unit: &Unit<'_>, scope: &mut Scope<'_>, printer: &mut Printer) {
 }
 
 /// Returns the builder calls for the definition. Settings that have the server's default value are omitted.
-fn steps(unit: &Unit<'_>, scope: &mut Scope<'_>) -> Vec<String> {
+fn steps(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>) -> Vec<String> {
     let actor = unit.class("Actor");
     let file = scope.class(&unit.file.java.package, &names::outer_class(unit.file));
     let settings = unit.settings;
@@ -149,7 +155,7 @@ fn steps(unit: &Unit<'_>, scope: &mut Scope<'_>) -> Vec<String> {
 
 /// Returns a single builder call with all comments. A chain of thousands of calls would overflow the Java compiler's
 /// stack.
-fn comments(unit: &Unit<'_>) -> Vec<String> {
+fn comments(unit: &ServiceGenerator<'_>) -> Vec<String> {
     let comments = unit.model.actor_comments(unit.service, unit.settings);
     if comments.is_empty() {
         return Vec::new();

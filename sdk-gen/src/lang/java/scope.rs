@@ -40,7 +40,7 @@ impl<'a> Scope<'a> {
     }
 
     /// Returns `name`, with underscores appended until it differs from every class in the package.
-    pub(super) fn free(&self, name: &str) -> String {
+    pub(super) fn unused_name(&self, name: &str) -> String {
         let mut free = name.to_owned();
         while self.declared.contains(&free) {
             free.push('_');
@@ -50,7 +50,7 @@ impl<'a> Scope<'a> {
 
     /// Reserves an unused name for the file's own class, so that no import uses it.
     pub(super) fn declare(&mut self, name: &str) -> String {
-        let free = self.free(name);
+        let free = self.unused_name(name);
         self.declared.insert(free.clone());
         free
     }

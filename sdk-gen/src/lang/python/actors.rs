@@ -147,7 +147,12 @@ impl Actors<'_> {
                 });
             }
         });
-        super::doc(p, &empty(), false, &format!("The definition of actor type {}.", settings.type_name));
+        super::doc(
+            p,
+            &empty(),
+            false,
+            &format!("The definition of actor type {}.", settings.type_name),
+        );
     }
 
     fn settings(&mut self, settings: &ActorSettings) -> String {
@@ -158,9 +163,9 @@ impl Actors<'_> {
         }
         if settings.kind == ActorKind::Pooled {
             let bounds = [("min", settings.pool_min), ("max", settings.pool_max)];
-            let said = bounds.iter().filter(|(_, bound)| *bound != 0);
-            let said: Vec<String> = said.map(|(name, n)| format!("{name}={n}")).collect();
-            given.push(format!("pooled={}({})", self.sdk("Pooled"), said.join(", ")));
+            let explicit = bounds.iter().filter(|(_, bound)| *bound != 0);
+            let explicit: Vec<String> = explicit.map(|(name, n)| format!("{name}={n}")).collect();
+            given.push(format!("pooled={}({})", self.sdk("Pooled"), explicit.join(", ")));
         }
         let durability = match settings.durability {
             _ if settings.kind == ActorKind::Pooled => None,
@@ -223,8 +228,9 @@ impl Actors<'_> {
         let accepted = self.sdk_type("Accepted");
         let name = &service.name;
         p.blanks(2).line(format!("class {name}Send({base}):")).indent(|p| {
-            let about =
-                format!("A reference to one {name} actor. Each call waits only until it is accepted.");
+            let about = format!(
+                "A reference to one {name} actor. Each call waits only until it is accepted."
+            );
             doc(p, &empty(), false, &about);
             p.blank().line("__slots__ = ()").blank();
             constructor(p, "sender", &sender, settings);

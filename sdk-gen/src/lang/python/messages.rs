@@ -128,12 +128,15 @@ fn register(p: &mut Printer, file: &File) {
     p.blank().line("_pool = _descriptor_pool.Default()");
     if let Some(official) = modules::official(file) {
         p.line("try:").indent(|p| {
-            p.line("# Import the official module first, if any: it fails to load after another copy.");
+            p.line(
+                "# Import the official module first, if any: it fails to load after another copy.",
+            );
             p.line(format!("_importlib.import_module({})", literal(&official)));
         });
-        p.line("except Exception:  # Not installed, or built for another protobuf version.").indent(|p| {
-            p.line("pass");
-        });
+        p.line("except Exception:  # Not installed, or built for another protobuf version.")
+            .indent(|p| {
+                p.line("pass");
+            });
     }
     p.line("try:").indent(|p| {
         p.block("_pool.AddSerializedFile(", ")", |p| {

@@ -233,10 +233,12 @@ impl<'a> Stub<'a> {
             p.line(format!("{me},")).line("*,");
             for field in fields {
                 let taken = match &field.shape {
-                    Shape::Singular(value) => self.given(value),
-                    Shape::Repeated(value) => format!("_abc.Iterable[{}]", self.given(value)),
+                    Shape::Singular(value) => self.argument_type(value),
+                    Shape::Repeated(value) => {
+                        format!("_abc.Iterable[{}]", self.argument_type(value))
+                    }
                     Shape::Map(key, value) => {
-                        format!("_abc.Mapping[{}, {}]", scalar(*key), self.given(value))
+                        format!("_abc.Mapping[{}, {}]", scalar(*key), self.argument_type(value))
                     }
                 };
                 p.line(format!("{}: {taken} | None = ...,", field.name));
@@ -287,7 +289,7 @@ impl<'a> Stub<'a> {
     }
 
     /// Returns the type that a constructor accepts for a value.
-    fn given(&mut self, value: &ValueType) -> String {
+    fn argument_type(&mut self, value: &ValueType) -> String {
         match value {
             ValueType::Enum(name) => format!("{} | _builtins.int", self.type_of(name)),
             other => self.value(other),

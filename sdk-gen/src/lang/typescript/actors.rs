@@ -194,7 +194,7 @@ impl Writer<'_> {
         for method in &service.methods {
             let suffix = if method.is_read_only() { "ReadCtx" } else { "Ctx" };
             let request = self.message_type(&method.input);
-            let answer = self.answer(method, &request);
+            let answer = self.return_type(method, &request);
             let note = method.deprecated.then_some("@deprecated");
             body.blank()
                 .doc(CommentStyle::JsDoc, &method.comments, note)
@@ -212,7 +212,7 @@ impl Writer<'_> {
     }
 
     /// Returns the return type of the method that implements an action.
-    fn answer(&mut self, method: &Method, request: &str) -> String {
+    fn return_type(&mut self, method: &Method, request: &str) -> String {
         let mut reply = self.init_type(&method.output);
         if method.server_streaming {
             return format!("AsyncIterable<{reply}>");
@@ -272,11 +272,17 @@ impl Writer<'_> {
         let invoker = self.sdk_type("Invoker");
         let type_name = quoted(&actor.settings.type_name);
         let (doc, parameter) = match actor.settings.kind {
-            ActorKind::Named => {
-                ("Returns a reference to the only actor of this type.", format!("key: string = {type_name}"))
+            ActorKind::Named => (
+                "Returns a reference to the only actor of this type.",
+                format!("key: string = {type_name}"),
+            ),
+            ActorKind::Unnamed => {
+                ("Returns a reference to the actor with this key.", "key: string".to_owned())
             }
-            ActorKind::Unnamed => ("Returns a reference to the actor with this key.", "key: string".to_owned()),
-            ActorKind::Pooled => ("Returns a reference that calls any instance in the pool.", "key: string = \"\"".to_owned()),
+            ActorKind::Pooled => (
+                "Returns a reference that calls any instance in the pool.",
+                "key: string = \"\"".to_owned(),
+            ),
         };
         self.out.blank().comment(
             CommentStyle::JsDoc,

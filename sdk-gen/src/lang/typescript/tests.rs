@@ -76,7 +76,7 @@ fn the_examples_are_up_to_date() {
 }
 
 #[test]
-fn everything_that_a_proto_may_hold_is_printed_as_before() {
+fn output_for_all_proto_features_is_up_to_date() {
     up_to_date(
         "sdks/typescript/typetests/gen",
         "all",
@@ -105,7 +105,7 @@ fn actor(rpc: &str) -> String {
 }
 
 #[test]
-fn an_action_that_the_base_class_needs_the_name_of_is_refused_with_its_place() {
+fn a_reserved_action_name_is_rejected_with_its_position() {
     for (rpc, name) in [("Initial", "initial"), ("Then", "then")] {
         let refused =
             print(&actor(rpc), &Options::default()).expect_err("the name is taken").to_string();
@@ -115,7 +115,7 @@ fn an_action_that_the_base_class_needs_the_name_of_is_refused_with_its_place() {
 }
 
 #[test]
-fn imports_end_as_asked() {
+fn imports_use_the_requested_extension() {
     for (extension, import) in [("js", "./a_pb.js"), ("ts", "./a_pb.ts"), ("none", "./a_pb")] {
         let mut options = Options { layer: Layer::Actor, ..Options::default() };
         options.parameters.insert("import_extension".to_owned(), extension.to_owned());

@@ -15,7 +15,7 @@ use crate::{
     rest::{channels::RESUME, response::LAST_EVENT_ID},
     services::{
         parameter::Parameter,
-        rule::{FIELD_DEPTH_MAX, FieldPath, Rule, dotted, held_by, is_text},
+        rule::{FIELD_DEPTH_MAX, FieldPath, Rule, dotted, is_text, singular_message},
     },
 };
 
@@ -40,7 +40,7 @@ pub(super) fn add_description(schema: &mut Value, text: &str) {
 }
 
 /// Restricts a string to a valid actor key or channel name. JSON Schema counts characters, not bytes.
-pub(super) fn name_of_bytes(mut schema: Value, bytes_max: usize) -> Value {
+pub(super) fn constrain_name(mut schema: Value, bytes_max: usize) -> Value {
     (schema["minLength"], schema["maxLength"]) = (1.into(), bytes_max.into());
     schema["pattern"] = r"^[^\x00]*$".into();
     add_description(&mut schema, &format!("At most {bytes_max} bytes in UTF-8."));
@@ -49,7 +49,7 @@ pub(super) fn name_of_bytes(mut schema: Value, bytes_max: usize) -> Value {
 
 pub(super) fn channel_name() -> Value {
     let schema = json!({ "type": "string", "description": "The name of the channel." });
-    let mut schema = name_of_bytes(schema, limits::NAME_BYTES_MAX);
+    let mut schema = constrain_name(schema, limits::NAME_BYTES_MAX);
     schema["pattern"] = r"^[^\x00-\x1f\x7f-\x9f]*$".into();
     schema
 }
@@ -130,7 +130,7 @@ impl<'a> Fields<'a> {
             let Some(field) = path.last().filter(|_| self.is_free(&path)) else { continue };
             if let Some(parameter) = self.query_parameter(&path, schemas) {
                 parameters.push(parameter);
-            } else if let Some(inner) = held_by(field)
+            } else if let Some(inner) = singular_message(field)
                 && WellKnown::of(&inner).is_none()
                 && path.len() < FIELD_DEPTH_MAX
                 && path.iter().all(|outer| *outer.parent_message() != inner)
@@ -165,7 +165,7 @@ impl<'a> Fields<'a> {
                 };
                 let values = schemas.text(&value);
                 let map = json!({ "type": "object", "propertyNames": keys, "additionalProperties": values });
-                super::schemas::described(map, &field.parent_file(), field.path())
+                super::schemas::with_description(map, &field.parent_file(), field.path())
             }
             kind if !is_text(&kind) => return None,
             _ if field.is_list() => {
@@ -186,7 +186,7 @@ impl<'a> Fields<'a> {
         }
         let is_key = self.key == Some(path);
         if is_key {
-            schema = name_of_bytes(schema, limits::KEY_BYTES_MAX);
+            schema = constrain_name(schema, limits::KEY_BYTES_MAX);
         }
         let mut parameter = parameter("query", &name, is_key, schema);
         if field.is_map() {
@@ -200,7 +200,7 @@ impl<'a> Fields<'a> {
     pub(super) fn constrain_body(&self, body: &[FieldDescriptor], schema: &mut Value) {
         let mut constraints = Vec::new();
         if let Some(key) = self.key.and_then(|key| key.strip_prefix(body)) {
-            let text = name_of_bytes(json!({ "type": "string" }), limits::KEY_BYTES_MAX);
+            let text = constrain_name(json!({ "type": "string" }), limits::KEY_BYTES_MAX);
             constraints.push(containing(key, text));
         }
         for bound in self.bound.iter().filter_map(|bound| bound.strip_prefix(body)) {

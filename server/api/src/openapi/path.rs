@@ -74,7 +74,7 @@ impl Path {
                 _ => (format!("{before}Id"), json!({ "type": "string" })),
             };
             if variable.is_some_and(|(_, fields)| Some(fields) == rule.method.key.as_ref()) {
-                schema = parameters::name_of_bytes(schema, limits::KEY_BYTES_MAX);
+                schema = parameters::constrain_name(schema, limits::KEY_BYTES_MAX);
             }
             path = path.variable(&name, schema);
         }
@@ -104,7 +104,10 @@ impl Shapes {
             .fold(shape, |text, name| text.replacen(VARIABLE, &format!("{{{name}}}"), 1));
         let parameters = names.iter().zip(variables).map(|(name, (own, mut schema))| {
             if *name != own {
-                add_description(&mut schema, &format!("In this operation, the parameter sets `{own}`."));
+                add_description(
+                    &mut schema,
+                    &format!("In this operation, the parameter sets `{own}`."),
+                );
             }
             parameter("path", name, true, schema)
         });

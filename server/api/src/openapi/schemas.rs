@@ -9,7 +9,7 @@ use prost_reflect::{
 use serde_json::{Map, Value, json};
 
 use super::{
-    declared,
+    json_actors,
     scalars::{self, scalar, well_known},
 };
 
@@ -34,7 +34,7 @@ pub(super) struct Schemas {
     named: Map<String, Value>,
     /// The messages that are referenced but not written yet. A work list replaces recursion, because a chain of
     /// messages could overflow the stack.
-    waiting: Vec<(MessageDescriptor, Side)>,
+    pending: Vec<(MessageDescriptor, Side)>,
     /// The name prefix for the current actor type's schemas. Empty unless its protos conflict with those of an earlier
     /// type.
     prefix: String,
@@ -46,7 +46,7 @@ impl Schemas {
     /// Starts the schemas of an actor type. Uses a name prefix if an earlier type registered a different version of the
     /// same message.
     pub(super) fn begin_type(&mut self, name: &str, pool: &DescriptorPool) {
-        self.write_waiting();
+        self.write_pending();
         let outlines = outlines(pool);
         let differs =
             |(name, own): &(String, String)| self.outlines.get(name).is_some_and(|it| it != own);
@@ -65,7 +65,7 @@ impl Schemas {
         let name = self.name(message, side);
         if !self.named.contains_key(&name) {
             self.named.insert(name.clone(), Value::Null);
-            self.waiting.push((message.clone(), side));
+            self.pending.push((message.clone(), side));
         }
         reference(&name)
     }
@@ -73,7 +73,7 @@ impl Schemas {
     /// Returns a reference to the JSON Schema that a host declared, or a schema that allows any value if the host
     /// declared none.
     pub(super) fn declared(&mut self, name: &str, text: &str) -> Value {
-        declared::add(&mut self.named, name, text)
+        json_actors::add(&mut self.named, name, text)
             .map_or_else(|| json!({}), |name| reference(&name))
     }
 
@@ -90,7 +90,7 @@ impl Schemas {
             kind if field.is_list() => json!({ "type": "array", "items": self.kind(&kind, side) }),
             kind => self.kind(&kind, side),
         };
-        described(schema, &field.parent_file(), field.path())
+        with_description(schema, &field.parent_file(), field.path())
     }
 
     /// Returns the schema of a single field value in a path or query, where every value is text.
@@ -104,7 +104,7 @@ impl Schemas {
             }
             kind => self.kind(&kind, Side::Request),
         };
-        described(schema, &field.parent_file(), field.path())
+        with_description(schema, &field.parent_file(), field.path())
     }
 
     fn kind(&mut self, kind: &Kind, side: Side) -> Value {
@@ -116,7 +116,7 @@ impl Schemas {
                 self.named.entry(&name).or_insert_with(|| {
                     let names: Value = one.values().map(|value| value.name().to_owned()).collect();
                     let schema = json!({ "type": "string", "enum": names });
-                    described(schema, &one.parent_file(), one.path())
+                    with_description(schema, &one.parent_file(), one.path())
                 });
                 reference(&name)
             }
@@ -129,10 +129,10 @@ impl Schemas {
         format!("{}{}{suffix}", self.prefix, message.full_name())
     }
 
-    fn write_waiting(&mut self) {
-        while let Some((message, side)) = self.waiting.pop() {
+    fn write_pending(&mut self) {
+        while let Some((message, side)) = self.pending.pop() {
             let schema = self.object(&message, side);
-            let schema = described(schema, &message.parent_file(), message.path());
+            let schema = with_description(schema, &message.parent_file(), message.path());
             self.named.insert(self.name(&message, side), schema);
         }
     }
@@ -168,7 +168,7 @@ impl Schemas {
 
     /// Adds the schemas to a document. A message that is only used in replies gets its plain name.
     pub(super) fn finish(mut self, document: &mut Value) {
-        self.write_waiting();
+        self.write_pending();
         let status = json!({ "type": "object", "required": ["code", "message", "details"], "properties": {
             "code": { "type": "integer", "description": "The gRPC code." },
             "message": { "type": "string" },
@@ -232,7 +232,7 @@ pub(super) fn status() -> Value {
 }
 
 /// Sets the description of `object` to the proto comment of the element at `path` in `file`.
-pub(super) fn described(mut object: Value, file: &FileDescriptor, path: &[i32]) -> Value {
+pub(super) fn with_description(mut object: Value, file: &FileDescriptor, path: &[i32]) -> Value {
     let source = file.file_descriptor_proto().source_code_info.iter();
     let place = source.flat_map(|source| &source.location).find(|place| place.path == path);
     let comment =

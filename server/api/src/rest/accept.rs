@@ -95,12 +95,12 @@ impl<'a> Range<'a> {
 /// Splits at each separator that is not inside a quoted string, and trims the parts.
 fn split_unquoted(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let (mut quoted, mut escaped) = (false, false);
-    let parts = text.split(move |letter| {
-        match letter {
+    let parts = text.split(move |character| {
+        match character {
             _ if escaped => escaped = false,
             '\\' if quoted => escaped = true,
             '"' => quoted = !quoted,
-            _ => return letter == separator && !quoted,
+            _ => return character == separator && !quoted,
         }
         false
     });

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use callboard_data_plane::{budget::Part, transcode};
+use callboard_data_plane::{budget::MemoryCategory, transcode};
 use callboard_proto::{
     gateway::v1::{
         GetStateRequest, InvokeMode, InvokeRequest, InvokeResponse, invoke_request::Argument,
@@ -17,26 +17,31 @@ use serde_json::json;
 use tonic::body::Body;
 
 use super::{
-    Answer,
+    HttpResult,
     accept::Accept,
     fields, no_such_path, not_allowed,
-    request::Asked,
+    request::RestRequest,
     response::{Content, EVENTS, LINES},
     stream::{self, Framing},
 };
 use crate::{
-    failure::{Failure, invalid},
-    headers::{self, Attached},
+    error::{HttpError, invalid},
+    headers::{self, ReplyMetadata},
     services::{System, rule::Rule},
 };
 
 /// Serves a request under `/v1/SYSTEM/TYPE`. `path` is the remainder: the key, if the type is keyed, and the action.
 /// Without an action, it returns the actor's state.
-pub(super) async fn serve(asked: &Asked, view: &TypeView, path: &[&str], body: Body) -> Answer {
+pub(super) async fn serve(
+    req: &RestRequest,
+    view: &TypeView,
+    path: &[&str],
+    body: Body,
+) -> HttpResult {
     let has_keys = view.definition.kind == Kind::Unnamed;
     let (key, action) = match *path {
         [] => ("", None),
-        [key] if has_keys || (key == &*view.name && asked.is("GET")) => (key, None),
+        [key] if has_keys || (key == &*view.name && req.matches_method("GET")) => (key, None),
         [action] => ("", Some(action)),
         [key, action] => (key, Some(action)),
         _ => return Err(no_such_path().into()),
@@ -46,11 +51,11 @@ pub(super) async fn serve(asked: &Asked, view: &TypeView, path: &[&str], body: B
         r#type: view.name.to_string(),
         key: key.to_owned(),
     };
-    let Some(action) = action else { return state(asked, actor).await };
-    let look = |system: &System| system.types.get(&view.name)?.methods.get(action).cloned();
+    let Some(action) = action else { return state(req, actor).await };
+    let lookup = |system: &System| system.types.get(&view.name)?.methods.get(action).cloned();
     let typed = match view.definition.service.as_str() {
         "" => None,
-        _ => asked.api.services.find(&view.system, look).await,
+        _ => req.api.services.find(&view.system, lookup).await,
     };
     let reads = match (&typed, view.definition.actions.get(action)) {
         (Some(method), _) => method.read_only,
@@ -58,14 +63,14 @@ pub(super) async fn serve(asked: &Asked, view: &TypeView, path: &[&str], body: B
         (None, None) => view.definition.is_default_read(action),
     };
     let methods: &[&str] = if reads { &["GET", "POST"] } else { &["POST"] };
-    if !methods.iter().any(|method| asked.is(method)) {
+    if !methods.iter().any(|method| req.matches_method(method)) {
         return Err(not_allowed(methods));
     }
     if let Some(method) = typed {
-        let rule = Arc::new(Rule::plain(method, asked.is("POST")));
-        return call_typed(asked, rule, Vec::new(), Some(key), body).await;
+        let rule = Arc::new(Rule::plain(method, req.matches_method("POST")));
+        return call_typed(req, rule, Vec::new(), Some(key), body).await;
     }
-    if !asked.query.is_empty() {
+    if !req.query.is_empty() {
         return Err(invalid(
             "an action without a proto takes its argument as JSON in the body, not in the query",
         )
@@ -73,25 +78,26 @@ pub(super) async fn serve(asked: &Asked, view: &TypeView, path: &[&str], body: B
     }
     // The body is kept, and counted against the memory budget, because the call is repeated if the action turns out to
     // be streaming.
-    let body = asked.api.gateway.router().budget().hold(Part::Calls, asked.bytes(body).await?);
+    let body =
+        req.api.gateway.router().budget().hold(MemoryCategory::Calls, req.bytes(body).await?);
     let call = || {
-        Ok::<_, Failure>(InvokeRequest {
+        Ok::<_, HttpError>(InvokeRequest {
             actor: Some(actor.clone()),
             action: action.to_owned(),
-            argument: Some(Argument::JsonText(asked.json(&body)?.to_owned())),
-            ..headers::call(asked.head.headers())?
+            argument: Some(Argument::JsonText(req.json(&body)?.to_owned())),
+            ..headers::call(req.head.headers())?
         })
     };
-    match answer(asked, call()?, None).await {
+    match call_result(req, call()?, None).await {
         // Only the actor's owner can detect that an action without a proto is streaming. It has not run the call.
-        Err(Failure { mut error, .. }) if is_unread_stream(&error) => {
-            let Some(framing) = Accept::of(asked.head.headers()).choose(&Framing::OFFERS) else {
+        Err(HttpError { mut error, .. }) if is_unread_stream(&error) => {
+            let Some(framing) = Accept::of(req.head.headers()).choose(&Framing::OFFERS) else {
                 error.message = format!(
                     "the action returns a stream and was not run; set the Accept header to {LINES} or {EVENTS}"
                 );
                 return Err(error.into());
             };
-            Ok(stream::respond(asked, call()?, None, framing).await?)
+            Ok(stream::respond(req, call()?, None, framing).await?)
         }
         answer => answer,
     }
@@ -106,55 +112,64 @@ fn is_unread_stream(error: &CallError) -> bool {
 /// Calls a method through an HTTP rule. `values` are the values of the rule's variables. `key` is the actor's key, if
 /// the path gives it separately.
 pub(super) async fn call_typed(
-    asked: &Asked,
+    req: &RestRequest,
     rule: Arc<Rule>,
     values: Vec<String>,
     key: Option<&str>,
     body: Body,
-) -> Answer {
+) -> HttpResult {
     let method = Arc::clone(&rule.method);
     let key_field = method.key.as_ref().zip(key.map(str::to_owned));
     let bound: Vec<_> = rule.variables.iter().zip(values).chain(key_field).collect();
-    let body = asked.bytes(body).await?;
-    let message = fields::request(asked, &rule, &bound, body)?;
-    let call = method.call(asked.head.headers(), key, message.encode_to_vec().into())?;
+    let body = req.bytes(body).await?;
+    let message = fields::request(req, &rule, &bound, body)?;
+    let call = method.call(req.head.headers(), key, message.encode_to_vec().into())?;
     drop(message);
-    let answer = answer(asked, call, Some(rule)).await;
+    let answer = call_result(req, call, Some(rule)).await;
     Ok(answer.unwrap_or_else(|failure| failure.response(Some(method.input.parent_pool()))))
 }
 
-async fn answer(asked: &Asked, mut call: InvokeRequest, rule: Option<Arc<Rule>>) -> Answer {
-    let api = &asked.api;
-    if asked.header("prefer").split(',').any(|wish| transcode::is(wish, "respond-async")) {
+async fn call_result(
+    req: &RestRequest,
+    mut call: InvokeRequest,
+    rule: Option<Arc<Rule>>,
+) -> HttpResult {
+    let api = &req.api;
+    if req
+        .header("prefer")
+        .split(',')
+        .any(|preference| transcode::has_content_type(preference, "respond-async"))
+    {
         call.set_mode(InvokeMode::Async);
-        let accepted = api.gateway.call(&asked.visitor, call).await?;
+        let accepted = api.gateway.call(&req.auth, call).await?;
         let json = json!({ "requestId": accepted.request_id, "durable": accepted.durable });
-        let mut response = Content::of(&json).response(api, Attached::to(&accepted).into_headers());
+        let mut response =
+            Content::of(&json).response(api, ReplyMetadata::from_reply(&accepted).into_headers());
         *response.status_mut() = StatusCode::ACCEPTED;
         return Ok(response);
     }
-    let mut response = match negotiate(asked, rule.as_deref())? {
-        Some(framing) => stream::respond(asked, call, rule, framing).await?,
+    let mut response = match negotiate(req, rule.as_deref())? {
+        Some(framing) => stream::respond(req, call, rule, framing).await?,
         None => {
-            let reply = api.gateway.call(&asked.visitor, call).await?;
-            let headers = Attached::to(&reply).into_headers();
+            let reply = api.gateway.call(&req.auth, call).await?;
+            let headers = ReplyMetadata::from_reply(&reply).into_headers();
             content(rule.as_deref(), reply)?.response(api, headers)
         }
     };
     // An action can enable caching through its reply metadata.
-    if asked.is("GET") {
+    if req.matches_method("GET") {
         response.headers_mut().append(VARY, HeaderValue::from_static("accept"));
     }
     Ok(response)
 }
 
 /// Chooses the response framing from the `Accept` header. `None` means a single reply without framing.
-fn negotiate(asked: &Asked, rule: Option<&Rule>) -> Result<Option<Framing>, Failure> {
-    let accept = Accept::of(asked.head.headers());
+fn negotiate(req: &RestRequest, rule: Option<&Rule>) -> Result<Option<Framing>, HttpError> {
+    let accept = Accept::of(req.head.headers());
     let streams = rule.is_some_and(|rule| rule.method.descriptor.is_server_streaming());
     let [lines, jsonl, events] = Framing::OFFERS.map(|(name, framing)| (name, Some(framing)));
     let offers = [(transcode::JSON, None), lines, jsonl, events];
-    if rule.is_some_and(Rule::answers_bytes) {
+    if rule.is_some_and(Rule::returns_bytes) {
         // The action chooses the content type, so a wildcard selects its raw bytes.
         let named: Vec<_> = offers.into_iter().filter(|(name, _)| accept.names(name)).collect();
         return Ok(if streams { Some(Framing::Bytes) } else { accept.choose(&named).flatten() });
@@ -166,7 +181,7 @@ fn negotiate(asked: &Asked, rule: Option<&Rule>) -> Result<Option<Framing>, Fail
     accept.choose(offers).or((!accept.excludes(name)).then_some(default)).ok_or_else(|| {
         let names = offers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
         let text = format!("the Accept header allows none of {names}; the action was not run");
-        Failure { status: StatusCode::NOT_ACCEPTABLE, error: invalid(text) }
+        HttpError { status: StatusCode::NOT_ACCEPTABLE, error: invalid(text) }
     })
 }
 
@@ -181,17 +196,16 @@ pub(super) fn content(rule: Option<&Rule>, reply: InvokeResponse) -> Result<Cont
     })
 }
 
-async fn state(asked: &Asked, actor: ActorId) -> Answer {
-    if !asked.is("GET") {
+async fn state(req: &RestRequest, actor: ActorId) -> HttpResult {
+    if !req.matches_method("GET") {
         let mut failure = not_allowed(&["GET"]);
-        failure.error.message +=
-            ", because it reads an actor's state. To call an action, use /v1/SYSTEM/TYPE/KEY/ACTION";
+        failure.error.message += ", because it reads an actor's state. To call an action, use /v1/SYSTEM/TYPE/KEY/ACTION";
         return Err(failure);
     }
-    let mut visitor = asked.visitor.clone();
-    visitor.needs = Permission::View;
+    let mut auth = req.auth.clone();
+    auth.needs = Permission::View;
     let request = GetStateRequest { actor: Some(actor), as_json: false, as_json_text: true };
-    let read = asked.api.gateway.read_state(&visitor, request).await?;
+    let read = req.api.gateway.read_state(&auth, request).await?;
     let content = match read.state {
         _ if !read.exists => {
             return Err(
@@ -204,5 +218,5 @@ async fn state(asked: &Asked, actor: ActorId) -> Answer {
     };
     let mut headers = HeaderMap::new();
     headers.insert(headers::REVISION, read.revision.into());
-    Ok(content.response(&asked.api, headers))
+    Ok(content.response(&req.api, headers))
 }

@@ -18,13 +18,13 @@ use serde_json::json;
 use tonic::body::Body;
 
 use super::{
-    Answer, not_allowed,
-    request::Asked,
+    HttpResult, not_allowed,
+    request::RestRequest,
     response::{self, COMMENT, Content, EVENTS, LAST_EVENT_ID, event},
 };
 use crate::{
     api::Api,
-    failure::{self, invalid},
+    error::{self, invalid},
     headers,
 };
 
@@ -43,35 +43,35 @@ struct Subscriber {
 }
 
 /// Serves `/v1/channels?channel=A&channel=B`: many channels over one connection.
-pub(super) fn serve_many(asked: &Asked) -> Answer {
-    if !asked.is("GET") {
+pub(super) fn serve_many(req: &RestRequest) -> HttpResult {
+    if !req.matches_method("GET") {
         return Err(not_allowed(&["GET"]));
     }
-    let channels: BTreeSet<_> = asked.parameters(CHANNEL).map(str::to_owned).collect();
+    let channels: BTreeSet<_> = req.parameters(CHANNEL).map(str::to_owned).collect();
     if channels.is_empty() {
         return Err(
             invalid("no channel was specified; use /v1/channels?channel=A&channel=B").into()
         );
     }
-    subscribe(asked, channels.into_iter().collect(), true)
+    subscribe(req, channels.into_iter().collect(), true)
 }
 
 /// Serves `/v1/channels/CHANNEL`.
-pub(super) async fn serve(asked: &Asked, channel: &str, body: Body) -> Answer {
-    if asked.parameters(CHANNEL).next().is_some() {
+pub(super) async fn serve(req: &RestRequest, channel: &str, body: Body) -> HttpResult {
+    if req.parameters(CHANNEL).next().is_some() {
         let text = "both the path and the query specify a channel; to subscribe to several, use \
              /v1/channels?channel=A&channel=B";
         return Err(invalid(text).into());
     }
-    let (system, channel) = (asked.system()?, channel.to_owned());
-    if asked.is("GET") {
-        return subscribe(asked, vec![channel], false);
+    let (system, channel) = (req.system()?, channel.to_owned());
+    if req.matches_method("GET") {
+        return subscribe(req, vec![channel], false);
     }
-    if !asked.is("POST") {
+    if !req.matches_method("POST") {
         return Err(not_allowed(&["GET", "POST"]));
     }
-    let text = asked.json(&asked.bytes(body).await?)?.to_owned();
-    let call = headers::call(asked.head.headers())?;
+    let text = req.json(&req.bytes(body).await?)?.to_owned();
+    let call = headers::call(req.head.headers())?;
     let request = PublishRequest {
         system,
         channel,
@@ -82,43 +82,44 @@ pub(super) async fn serve(asked: &Asked, channel: &str, body: Body) -> Answer {
         age_ms: call.age_ms,
         ..PublishRequest::default()
     };
-    let said = asked.api.gateway.channels().publish(&asked.visitor, request).await?;
-    Ok(Content::of(&json!({ "requestId": said.request_id })).response(&asked.api, HeaderMap::new()))
+    let published = req.api.gateway.channels().publish(&req.auth, request).await?;
+    Ok(Content::of(&json!({ "requestId": published.request_id }))
+        .response(&req.api, HeaderMap::new()))
 }
 
 /// Opens an event stream. The gateway authorizes each channel, and rejects the whole subscription if any channel is
 /// denied.
-fn subscribe(asked: &Asked, channels: Vec<String>, names_channel: bool) -> Answer {
-    let system = asked.system()?;
+fn subscribe(req: &RestRequest, channels: Vec<String>, names_channel: bool) -> HttpResult {
+    let system = req.system()?;
     // `EventSource` reconnects with its original URL, so the header is more recent than the query.
-    let header = Some(asked.header(LAST_EVENT_ID)).filter(|id| !id.is_empty());
-    let last_id = header.or_else(|| asked.parameters(RESUME).next()).unwrap_or_default();
+    let header = Some(req.header(LAST_EVENT_ID)).filter(|id| !id.is_empty());
+    let last_id = header.or_else(|| req.parameters(RESUME).next()).unwrap_or_default();
     let resume_token = last_id.split('/').next().unwrap_or_default().to_owned();
     let request = SubscribeRequest { system, channels, resume_token, as_json_text: true };
-    let heard = match asked.api.gateway.channels().subscribe(&asked.visitor, &request) {
-        Ok(heard) => asked.api.while_welcome(asked.visitor.clone(), heard),
-        Err(error) if asked.wants_events() => return refuse(&asked.api, error),
+    let received = match req.api.gateway.channels().subscribe(&req.auth, &request) {
+        Ok(received) => req.api.while_authorized(req.auth.clone(), received),
+        Err(error) if req.wants_events() => return refuse(&req.api, error),
         Err(error) => return Err(error.into()),
     };
-    let api = Arc::clone(&asked.api);
+    let api = Arc::clone(&req.api);
     let subscriber = Arc::new(Subscriber { api, system: request.system, names_channel });
     // The future is boxed, so that a subscriber uses its memory only while a message is being converted.
-    let events = heard.then(move |heard| {
+    let events = received.then(move |received| {
         let subscriber = Arc::clone(&subscriber);
         Box::pin(async move {
-            Ok(match heard {
-                Ok(heard) => to_event(&subscriber, heard).await,
+            Ok(match received {
+                Ok(received) => to_event(&subscriber, received).await,
                 Err(error) => error_event(&error),
             })
         })
     });
-    let events = response::kept_alive(events.boxed(), COMMENT);
-    Ok(response::streamed(&asked.api, EVENTS, HeaderMap::new(), events))
+    let events = response::with_keep_alive(events.boxed(), COMMENT);
+    Ok(response::streamed(&req.api, EVENTS, HeaderMap::new(), events))
 }
 
 /// Rejects a subscription. `EventSource` stops for good at any status other than 200, but reconnects when a stream
 /// ends. A retryable error is therefore sent as an event.
-pub(super) fn refuse(api: &Arc<Api>, error: CallError) -> Answer {
+pub(super) fn refuse(api: &Arc<Api>, error: CallError) -> HttpResult {
     if error.retry() == Retry::Never {
         return Err(error.into());
     }
@@ -127,12 +128,12 @@ pub(super) fn refuse(api: &Arc<Api>, error: CallError) -> Answer {
 }
 
 fn error_event(error: &CallError) -> Vec<u8> {
-    event("error", "", Content::Json(failure::as_json(error, None)))
+    event("error", "", Content::Json(error::as_json(error, None)))
 }
 
-async fn to_event(subscriber: &Subscriber, heard: SubscribeResponse) -> Vec<u8> {
+async fn to_event(subscriber: &Subscriber, received: SubscribeResponse) -> Vec<u8> {
     let Subscriber { api, system, names_channel } = subscriber;
-    match heard.item {
+    match received.item {
         Some(Item::Subscribed(from)) => {
             event("subscribed", &from.resume_token, Content::of(&json!({})))
         }
@@ -142,7 +143,9 @@ async fn to_event(subscriber: &Subscriber, heard: SubscribeResponse) -> Vec<u8> 
         Some(Item::Message(message)) => {
             let mut content = match message.body {
                 Some(channel_message::Body::JsonText(text)) => Content::Json(text.into()),
-                Some(channel_message::Body::Payload(payload)) => shown(api, system, payload).await,
+                Some(channel_message::Body::Payload(payload)) => {
+                    payload_content(api, system, payload).await
+                }
                 Some(channel_message::Body::Json(_)) | None => Content::of(&json!(null)),
             };
             if *names_channel {
@@ -159,7 +162,7 @@ async fn to_event(subscriber: &Subscriber, heard: SubscribeResponse) -> Vec<u8> 
 }
 
 /// Converts a protobuf message to JSON if a service in the system describes its type. Otherwise returns the raw bytes.
-async fn shown(api: &Api, system: &str, payload: Payload) -> Content {
+async fn payload_content(api: &Api, system: &str, payload: Payload) -> Content {
     let (payload, services) =
         (convert::payload_from_proto(Some(payload)), api.services.of(system).await);
     let mut pools = services.types.values().map(|service| service.descriptor.parent_pool());

@@ -10,11 +10,11 @@ use callboard_types::CallError;
 use http::header::CONTENT_TYPE;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, Value};
 
-use super::{request::Asked, response::Content};
+use super::{request::RestRequest, response::Content};
 use crate::{
-    failure::{Failure, invalid},
+    error::{HttpError, invalid},
     services::{
-        method::reply_lost,
+        method::reply_conversion_error,
         parameter::Parameter,
         rule::{self, FieldPath, Rule, dotted},
     },
@@ -22,18 +22,18 @@ use crate::{
 
 /// Builds the request message. `bound` has the fields that the path sets, with their values.
 pub(super) fn request(
-    asked: &Asked,
+    req: &RestRequest,
     rule: &Rule,
     bound: &[(&FieldPath, String)],
     body: Bytes,
-) -> Result<DynamicMessage, Failure> {
-    let mut message = from_body(asked, rule, body)?;
+) -> Result<DynamicMessage, HttpError> {
+    let mut message = from_body(req, rule, body)?;
     // Path values override the body, because `google.api.http` maps only the remaining fields to the body.
     for (path, text) in bound {
         set_text(&mut message, path, None, text.clone())?;
     }
-    let mut given = Given::default();
-    for (name, text) in &asked.query {
+    let mut given = QueryFields::default();
+    for (name, text) in &req.query {
         let parameter = Parameter::resolve(&rule.method.input, name)
             .map_err(|why| invalid(format!("invalid query parameter: {why}")))?;
         let path = &parameter.path;
@@ -55,24 +55,27 @@ pub(super) fn request(
     Ok(message)
 }
 
-fn from_body(asked: &Asked, rule: &Rule, body: Bytes) -> Result<DynamicMessage, Failure> {
+fn from_body(req: &RestRequest, rule: &Rule, body: Bytes) -> Result<DynamicMessage, HttpError> {
     let input = &rule.method.input;
     let mut message = DynamicMessage::new(input.clone());
     match rule.body.as_deref() {
         Some(path) if rule.takes_bytes() => {
-            let content_type = Value::String(asked.header(CONTENT_TYPE).to_owned());
+            let content_type = Value::String(req.header(CONTENT_TYPE).to_owned());
             for (name, value) in [("content_type", content_type), ("data", Value::Bytes(body))] {
-                let set = within(&mut message, path)?.try_set_field_by_name(name, value);
+                let set = nested_message(&mut message, path)?.try_set_field_by_name(name, value);
                 set.map_err(|_| {
                     invalid(format!("the registered google.api.HttpBody has no {name}"))
                 })?;
             }
         }
-        Some([]) => message = transcode::message_from_text(input, asked.json(&body)?)?,
-        Some(path) => set(&mut message, path, transcode::parsed(asked.json(&body)?)?)?,
+        Some([]) => message = transcode::message_from_text(input, req.json(&body)?)?,
+        Some(path) => set(&mut message, path, transcode::parsed(req.json(&body)?)?)?,
         None if matches!(body.trim_ascii(), b"" | b"{}") => {}
         None => {
-            return Err(invalid("this request must not have a body; pass its fields as query parameters").into());
+            return Err(invalid(
+                "this request must not have a body; pass its fields as query parameters",
+            )
+            .into());
         }
     }
     Ok(message)
@@ -86,18 +89,18 @@ fn overlap(one: &[FieldDescriptor], other: &[FieldDescriptor]) -> bool {
 /// The singular fields that the query has set. They are tracked by field number, so that a field's JSON name and proto
 /// name are treated as the same field.
 #[derive(Default)]
-struct Given {
+struct QueryFields {
     fields: HashSet<Vec<u32>>,
     /// The messages that contain those fields.
     parents: HashSet<Vec<u32>>,
 }
 
-impl Given {
+impl QueryFields {
     fn add(&mut self, name: &str, path: &[FieldDescriptor]) -> Result<(), CallError> {
         let numbers: Vec<u32> = path.iter().map(FieldDescriptor::number).collect();
         let prefixes = || (1..=numbers.len()).map(|end| &numbers[..end]);
         if self.parents.contains(&numbers) || prefixes().any(|it| self.fields.contains(it)) {
-            return Err(twice(name));
+            return Err(duplicate_error(name));
         }
         self.parents.extend(prefixes().take(numbers.len() - 1).map(<[u32]>::to_vec));
         if path.last().is_some_and(|field| !field.is_list() && !field.is_map()) {
@@ -107,7 +110,7 @@ impl Given {
     }
 }
 
-fn twice(name: &str) -> CallError {
+fn duplicate_error(name: &str) -> CallError {
     invalid(format!("the query sets {name} more than once"))
 }
 
@@ -120,11 +123,11 @@ fn check_subscript(
 ) -> Result<(), CallError> {
     let Some((field, parents)) = path.split_last() else { return Ok(()) };
     match *subscript {
-        None if field.is_map() => {
-            Err(invalid(format!("invalid query parameter: {name} is a map; write {name}[KEY]=VALUE")))
-        }
+        None if field.is_map() => Err(invalid(format!(
+            "invalid query parameter: {name} is a map; write {name}[KEY]=VALUE"
+        ))),
         Some(index) if field.is_list() && !index.is_empty() => {
-            let list = within(message, parents)?.get_field(field);
+            let list = nested_message(message, parents)?.get_field(field);
             if index == list.as_list().map_or(0, <[Value]>::len).to_string() {
                 return Ok(());
             }
@@ -138,7 +141,7 @@ fn check_subscript(
 }
 
 /// Returns the nested message at `path`, which must consist of singular message fields.
-fn within<'a>(
+fn nested_message<'a>(
     message: &'a mut DynamicMessage,
     path: &[FieldDescriptor],
 ) -> Result<&'a mut DynamicMessage, CallError> {
@@ -172,16 +175,19 @@ fn set(
 ) -> Result<(), CallError> {
     let Some((field, parents)) = path.split_last() else { return Ok(()) };
     let value = json::read_field(field, json).map_err(|error| {
-        invalid(format!("the argument is not a valid {}: {error}", field.parent_message().full_name()))
+        invalid(format!(
+            "the argument is not a valid {}: {error}",
+            field.parent_message().full_name()
+        ))
     })?;
-    let parent = within(message, parents)?;
+    let parent = nested_message(message, parents)?;
     let Some(value) = value else { return Ok(()) };
     match (field_mut(parent, field)?, value) {
         (Value::List(list), Value::List(more)) => list.extend(more),
         (Value::Map(map), Value::Map(more)) => {
             for (key, value) in more {
                 if map.insert(key, value).is_some() {
-                    return Err(twice(&format!("a key of {}", dotted(path))));
+                    return Err(duplicate_error(&format!("a key of {}", dotted(path))));
                 }
             }
         }
@@ -233,7 +239,7 @@ fn scalar(kind: &Kind, text: String) -> Json {
 
 /// Converts a reply to the response body.
 pub(super) fn response(rule: &Rule, reply: InvokeResponse) -> Result<Content, CallError> {
-    if rule.answers_bytes() {
+    if rule.returns_bytes() {
         let message = rule.method.message(reply)?;
         let inner = rule.response_body.as_ref().map(|field| message.get_field(field));
         let body = inner.as_deref().and_then(Value::as_message).unwrap_or(&message);
@@ -248,5 +254,7 @@ pub(super) fn response(rule: &Rule, reply: InvokeResponse) -> Result<Content, Ca
     if rule::is_null_when_unset(field) && !message.has_field(field) {
         return Ok(Content::Json("null".into()));
     }
-    json::write_field(&message, field).map(Content::Json).map_err(|error| reply_lost(&error))
+    json::write_field(&message, field)
+        .map(Content::Json)
+        .map_err(|error| reply_conversion_error(&error))
 }

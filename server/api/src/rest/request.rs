@@ -4,7 +4,7 @@ use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use callboard_data_plane::transcode;
-use callboard_transport::door::{AUDIT, Visitor, secret};
+use callboard_transport::auth::{AUDIT, AuthContext, api_key};
 use callboard_types::{CallError, ErrorKind, limits};
 use connectrpc::{CompressionRegistry, ErrorCode};
 use http::{
@@ -17,7 +17,7 @@ use tonic::body::Body;
 use super::{accept::Accept, response::EVENTS};
 use crate::{
     api::{Api, too_large},
-    failure::{Failure, invalid},
+    error::{HttpError, invalid},
     headers::{self, decoded},
 };
 
@@ -27,20 +27,20 @@ pub(crate) const TOKEN: &str = "access_token";
 static COMPRESSIONS: LazyLock<CompressionRegistry> = LazyLock::new(CompressionRegistry::default);
 
 /// An authenticated HTTP/JSON request, without its body.
-pub(super) struct Asked {
+pub(super) struct RestRequest {
     pub(super) api: Arc<Api>,
-    pub(super) visitor: Visitor,
+    pub(super) auth: AuthContext,
     pub(super) head: Request<()>,
     pub(super) query: Vec<(String, String)>,
 }
 
-impl Asked {
+impl RestRequest {
     pub(super) fn new(api: &Arc<Api>, head: Parts) -> Result<Self, CallError> {
         let mut head = Request::from_parts(head, ());
         let mut query = query(head.uri().query().unwrap_or_default())?;
         if query.iter().any(|(name, _)| name == TOKEN) && wants_events(head.headers()) {
             for (_, token) in query.extract_if(.., |(name, _)| name == TOKEN) {
-                if secret::is_key(&token) || token.split('.').count() != 3 {
+                if api_key::is_key(&token) || token.split('.').count() != 3 {
                     let method = head.uri().path();
                     tracing::info!(target: AUDIT, outcome = "denied", method, reason = "KEY_IN_URL");
                     return Err(invalid(
@@ -49,18 +49,20 @@ impl Asked {
                     ));
                 }
                 let value = format!("Bearer {token}").parse();
-                head.headers_mut()
-                    .insert(AUTHORIZATION, value.map_err(|_| invalid("access_token is not a valid token"))?);
+                head.headers_mut().insert(
+                    AUTHORIZATION,
+                    value.map_err(|_| invalid("access_token is not a valid token"))?,
+                );
             }
         }
-        let visitor = api.door.let_in(&head, "http").map_err(|mut refusal| {
+        let auth = api.authenticator.authenticate(&head, "http").map_err(|mut refusal| {
             let is_unread = query.iter().any(|(name, _)| name == TOKEN);
             if is_unread && refusal.kind == ErrorKind::Unauthenticated {
                 refusal.message += ". access_token is accepted only with `Accept: text/event-stream`; use the Authorization header";
             }
             refusal
         })?;
-        Ok(Self { api: Arc::clone(api), visitor, head, query })
+        Ok(Self { api: Arc::clone(api), auth, head, query })
     }
 
     pub(super) fn header(&self, name: impl AsHeaderName) -> &str {
@@ -69,7 +71,7 @@ impl Asked {
 
     /// Returns true if the request matches the HTTP method of a rule. `*` matches any method, and `GET` also matches
     /// `HEAD`.
-    pub(super) fn is(&self, method: &str) -> bool {
+    pub(super) fn matches_method(&self, method: &str) -> bool {
         let own = self.head.method();
         own == method || method == "*" || (own == Method::HEAD && method == "GET")
     }
@@ -102,8 +104,8 @@ impl Asked {
     }
 
     /// Reads and decompresses the body.
-    pub(super) async fn bytes(&self, body: Body) -> Result<Bytes, Failure> {
-        let data = self.api.read(body).await?;
+    pub(super) async fn bytes(&self, body: Body) -> Result<Bytes, HttpError> {
+        let data = self.api.read_body(body).await?;
         let encoding = self.header(CONTENT_ENCODING).to_ascii_lowercase();
         if matches!(encoding.as_str(), "" | "identity") {
             return Ok(data);
@@ -112,24 +114,27 @@ impl Asked {
             COMPRESSIONS.decompress_with_limit(&encoding, data, limits::MESSAGE_BYTES_MAX);
         unpacked.map_err(|error| match error.code {
             ErrorCode::ResourceExhausted => too_large().into(),
-            ErrorCode::Unimplemented => {
-                unsupported(format!("unsupported Content-Encoding {encoding:?}; only gzip is supported"))
-            }
-            _ => invalid(format!("the body is not valid {encoding} data, although Content-Encoding specifies it")).into(),
+            ErrorCode::Unimplemented => unsupported(format!(
+                "unsupported Content-Encoding {encoding:?}; only gzip is supported"
+            )),
+            _ => invalid(format!(
+                "the body is not valid {encoding} data, although Content-Encoding specifies it"
+            ))
+            .into(),
         })
     }
 
     /// Returns the body as JSON text. A body that looks like JSON is accepted with any Content-Type, because `curl -d`
     /// labels it as a form and `fetch` as plain text.
-    pub(super) fn json<'a>(&self, body: &'a [u8]) -> Result<&'a str, Failure> {
-        let (text, said) = (json_text(body)?, self.header(CONTENT_TYPE));
-        if said.is_empty() || transcode::is(said, transcode::JSON) {
+    pub(super) fn json<'a>(&self, body: &'a [u8]) -> Result<&'a str, HttpError> {
+        let (text, content_type) = (json_text(body)?, self.header(CONTENT_TYPE));
+        if content_type.is_empty() || transcode::has_content_type(content_type, transcode::JSON) {
             return Ok(text);
         }
         if text.trim_start().starts_with(['{', '[']) || transcode::parsed(text).is_ok() {
             return Ok(text);
         }
-        Err(unsupported(format!("the body must be JSON, but its Content-Type is {said}")))
+        Err(unsupported(format!("the body must be JSON, but its Content-Type is {content_type}")))
     }
 }
 
@@ -146,7 +151,7 @@ fn query(text: &str) -> Result<Vec<(String, String)>, CallError> {
 }
 
 /// Returns a JSON body as text, without the byte order mark that Windows tools add. An empty body becomes `null`.
-pub(crate) fn json_text(body: &[u8]) -> Result<&str, Failure> {
+pub(crate) fn json_text(body: &[u8]) -> Result<&str, HttpError> {
     if matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, _, ..] | [_, 0, ..]) {
         return Err(unsupported("the body is in UTF-16; send it in UTF-8".to_owned()));
     }
@@ -157,6 +162,6 @@ pub(crate) fn json_text(body: &[u8]) -> Result<&str, Failure> {
     Ok(if text.trim_start().is_empty() { "null" } else { text })
 }
 
-fn unsupported(text: String) -> Failure {
-    Failure { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, error: invalid(text) }
+fn unsupported(text: String) -> HttpError {
+    HttpError { status: StatusCode::UNSUPPORTED_MEDIA_TYPE, error: invalid(text) }
 }

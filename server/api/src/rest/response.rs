@@ -24,7 +24,7 @@ pub(crate) const LAST_EVENT_ID: &str = "last-event-id";
 /// The keep-alive frame for server-sent events. It is a comment, which clients ignore.
 pub(super) const COMMENT: &[u8] = b":\n\n";
 /// How long a stream may be idle before a keep-alive is sent. Proxies close idle connections after 30 to 60 seconds.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The content of a reply, an actor's state or a channel message.
 pub(super) enum Content {
@@ -49,9 +49,11 @@ impl Content {
         match self {
             Self::Json(mut text) => {
                 text.push(b'\n');
-                whole(transcode::JSON, headers, api.hold(text))
+                buffered(transcode::JSON, headers, api.charge_reply(text))
             }
-            Self::Bytes(content_type, data) => whole(&content_type, headers, api.hold(data)),
+            Self::Bytes(content_type, data) => {
+                buffered(&content_type, headers, api.charge_reply(data))
+            }
         }
     }
 
@@ -83,14 +85,14 @@ pub(super) fn event(name: &str, id: &str, data: Content) -> Vec<u8> {
 }
 
 /// Inserts `keep_alive` into a stream whenever it has been idle for `KEEP_ALIVE_INTERVAL`.
-pub(super) fn kept_alive(frames: Items<Vec<u8>>, keep_alive: &'static [u8]) -> Items<Vec<u8>> {
+pub(super) fn with_keep_alive(frames: Items<Vec<u8>>, keep_alive: &'static [u8]) -> Items<Vec<u8>> {
     Box::pin(stream::unfold(frames, move |mut frames| async move {
-        let next = tokio::time::timeout(SILENCE_MAX, frames.next()).await;
+        let next = tokio::time::timeout(KEEP_ALIVE_INTERVAL, frames.next()).await;
         Some((next.unwrap_or_else(|_| Some(Ok(keep_alive.to_vec())))?, frames))
     }))
 }
 
-pub(crate) fn whole(content_type: &str, mut headers: HeaderMap, data: Bytes) -> Response<Body> {
+pub(crate) fn buffered(content_type: &str, mut headers: HeaderMap, data: Bytes) -> Response<Body> {
     headers.insert(CONTENT_LENGTH, data.len().into());
     with_headers(content_type, headers, Body::new(Full::new(data)))
 }
@@ -104,7 +106,7 @@ pub(super) fn streamed(
     // Without this header, nginx buffers the response until it ends.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     let api = Arc::clone(api);
-    let frames = frames.map_ok(move |frame| Frame::data(api.hold(frame)));
+    let frames = frames.map_ok(move |frame| Frame::data(api.charge_reply(frame)));
     with_headers(content_type, headers, Body::new(StreamBody::new(frames)))
 }
 

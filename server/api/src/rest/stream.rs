@@ -13,10 +13,10 @@ use tonic::body::Body;
 
 use super::{
     actors::content,
-    request::Asked,
-    response::{self, Content, EVENTS, LAST_EVENT_ID, LINES, event, kept_alive},
+    request::RestRequest,
+    response::{self, Content, EVENTS, LAST_EVENT_ID, LINES, event, with_keep_alive},
 };
-use crate::{failure, headers::Attached, services::rule::Rule};
+use crate::{error, headers::ReplyMetadata, services::rule::Rule};
 
 /// How long to delay the response headers for the first message. An error within this time gets its own HTTP status.
 /// After it, the response starts, so that proxies do not time out.
@@ -45,19 +45,19 @@ struct Frames {
 
 /// Calls an action and streams its messages.
 pub(super) async fn respond(
-    asked: &Asked,
+    req: &RestRequest,
     call: InvokeRequest,
     rule: Option<Arc<Rule>>,
     framing: Framing,
 ) -> Result<Response<Body>, CallError> {
     // `EventSource` reconnects after the end of a stream until it gets this status.
-    if asked.header(LAST_EVENT_ID) == ACTION_EVENT_ID {
+    if req.header(LAST_EVENT_ID) == ACTION_EVENT_ID {
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NO_CONTENT;
         return Ok(response);
     }
-    let (api, visitor) = (Arc::clone(&asked.api), asked.visitor.clone());
-    let mut opening = async move { api.stream(visitor, call).await }.boxed();
+    let (api, auth) = (Arc::clone(&req.api), req.auth.clone());
+    let mut opening = async move { api.stream(auth, call).await }.boxed();
     let opened = match framing {
         // The first message supplies the content type, and a raw byte stream cannot carry a keep-alive.
         Framing::Bytes => Some((&mut opening).await),
@@ -66,7 +66,7 @@ pub(super) async fn respond(
     let mut content_type = if framing == Framing::Events { EVENTS } else { LINES }.to_owned();
     let (headers, frames) = match opened.transpose()? {
         Some((head, messages)) => {
-            let headers = Attached::to(&head).into_headers();
+            let headers = ReplyMetadata::from_reply(&head).into_headers();
             if framing == Framing::Bytes {
                 content(rule.as_deref(), head)?.content_type().clone_into(&mut content_type);
             }
@@ -86,14 +86,14 @@ pub(super) async fn respond(
         }
     };
     let frames = match framing.keep_alive() {
-        Some(frame) => kept_alive(frames, frame),
+        Some(frame) => with_keep_alive(frames, frame),
         None => frames,
     };
-    Ok(response::streamed(&asked.api, &content_type, headers, frames))
+    Ok(response::streamed(&req.api, &content_type, headers, frames))
 }
 
 fn late_metadata(head: &InvokeResponse) -> Option<Content> {
-    let headers = Attached::new(&head.metadata).into_headers();
+    let headers = ReplyMetadata::new(&head.metadata).into_headers();
     let entries =
         headers.iter().map(|(name, it)| (name.as_str(), String::from_utf8_lossy(it.as_bytes())));
     (!headers.is_empty()).then(|| Content::of(&json!(entries.collect::<BTreeMap<_, _>>())))
@@ -131,7 +131,7 @@ impl Frames {
                 }
                 (Some(Err(error)), Framing::Bytes) => Err(error),
                 (Some(Err(error)), _) => {
-                    let status = failure::as_json(&error, frames.protos());
+                    let status = error::as_json(&error, frames.protos());
                     Ok(frames.frame("error", Content::Json(status)))
                 }
                 (None, Framing::Events) => Ok(frames.frame("end", Content::of(&json!({})))),

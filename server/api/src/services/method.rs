@@ -19,7 +19,7 @@ use prost_reflect::{
 };
 
 use super::rule::{FieldPath, dotted};
-use crate::{failure::invalid, headers};
+use crate::{error::invalid, headers};
 use callboard_schema::key_field::is_key;
 
 #[derive(Debug)]
@@ -91,7 +91,12 @@ impl Method {
             wire::text_field(data, &path.iter().map(FieldDescriptor::number).collect::<Vec<_>>())
         });
         let key = match field {
-            None => return Err(invalid(format!("the request is not a valid {}", self.input.full_name()))),
+            None => {
+                return Err(invalid(format!(
+                    "the request is not a valid {}",
+                    self.input.full_name()
+                )));
+            }
             Some("") => headers::actor_key(headers)?.into_owned(),
             Some(key) => key.to_owned(),
         };
@@ -111,13 +116,14 @@ impl Method {
     /// to a JSON actor.
     pub(crate) fn response(&self, reply: InvokeResponse) -> Result<Payload, CallError> {
         let Some(Reply::Payload(payload)) = reply.reply else { return Ok(Payload::default()) };
-        if !transcode::is(&payload.content_type, transcode::JSON) {
+        if !transcode::has_content_type(&payload.content_type, transcode::JSON) {
             return Ok(convert::payload_from_proto(Some(payload)));
         }
         let read =
             transcode::message_from_text(&self.output, &String::from_utf8_lossy(&payload.data));
         read.map(|message| transcode::encoded(&message)).map_err(|_| {
-            let text = format!("the call ran, but its reply is not a valid {}", self.output.full_name());
+            let text =
+                format!("the call ran, but its reply is not a valid {}", self.output.full_name());
             CallError::new(ErrorKind::InvalidHostAnswer, text)
         })
     }
@@ -125,17 +131,18 @@ impl Method {
     /// Returns the reply as a decoded message.
     pub(crate) fn message(&self, reply: InvokeResponse) -> Result<DynamicMessage, CallError> {
         transcode::decoded(self.output.clone(), &self.response(reply)?)
-            .map_err(|it| reply_lost(&it.message))
+            .map_err(|it| reply_conversion_error(&it.message))
     }
 
     /// Returns the reply as JSON.
     pub(crate) fn json(&self, reply: InvokeResponse) -> Result<Vec<u8>, CallError> {
-        transcode::message_text(&self.message(reply)?).map_err(|it| reply_lost(&it.message))
+        transcode::message_text(&self.message(reply)?)
+            .map_err(|it| reply_conversion_error(&it.message))
     }
 }
 
 /// Returns the error for a reply that cannot be converted. A retry would not help.
-pub(crate) fn reply_lost(why: &impl std::fmt::Display) -> CallError {
+pub(crate) fn reply_conversion_error(why: &impl std::fmt::Display) -> CallError {
     CallError::new(
         ErrorKind::InvalidHostAnswer,
         format!("the call ran, but its reply could not be converted: {why}"),

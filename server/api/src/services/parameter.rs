@@ -3,7 +3,7 @@
 
 use prost_reflect::{FieldDescriptor, MessageDescriptor};
 
-use super::rule::{FIELD_DEPTH_MAX, FieldPath, held_by};
+use super::rule::{FIELD_DEPTH_MAX, FieldPath, singular_message};
 
 /// The field that a query parameter sets.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl<'a> Parameter<'a> {
             let Some(inner) = after.strip_prefix('.') else {
                 return Ok(Self { path, subscript: Some(subscript(&field, name, after)?) });
             };
-            within = held_by(&field).ok_or_else(|| {
+            within = singular_message(&field).ok_or_else(|| {
                 format!("{name:?} passes through a field that is not a singular message")
             })?;
             rest = inner;

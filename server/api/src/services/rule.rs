@@ -106,18 +106,21 @@ impl Rule {
     }
 
     /// Returns true if the response body is raw bytes (`google.api.HttpBody`).
-    pub(crate) fn answers_bytes(&self) -> bool {
+    pub(crate) fn returns_bytes(&self) -> bool {
         is_http_body(&self.method.output, self.response_body.as_ref())
     }
 }
 
 fn is_http_body(whole: &MessageDescriptor, part: Option<&FieldDescriptor>) -> bool {
     let is_it = |message: &MessageDescriptor| message.full_name() == "google.api.HttpBody";
-    part.map_or_else(|| is_it(whole), |part| held_by(part).is_some_and(|held| is_it(&held)))
+    part.map_or_else(
+        || is_it(whole),
+        |part| singular_message(part).is_some_and(|held| is_it(&held)),
+    )
 }
 
 /// Returns the message type of a singular message field, or `None` for any other field.
-pub(crate) fn held_by(field: &FieldDescriptor) -> Option<MessageDescriptor> {
+pub(crate) fn singular_message(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     match field.kind() {
         Kind::Message(message) if !field.is_list() && !field.is_map() => Some(message),
         _ => None,
@@ -157,10 +160,11 @@ pub(crate) fn field_path(message: &MessageDescriptor, names: &str) -> Result<Fie
         if path.len() == FIELD_DEPTH_MAX {
             return Err(format!("a field can be nested at most {FIELD_DEPTH_MAX} messages deep"));
         }
-        let message = within
-            .ok_or_else(|| format!("{names:?} passes through a field that is not a singular message"))?;
+        let message = within.ok_or_else(|| {
+            format!("{names:?} passes through a field that is not a singular message")
+        })?;
         let found = field(&message, name)?;
-        within = held_by(&found);
+        within = singular_message(&found);
         path.push(found);
     }
     Ok(path)

@@ -1,5 +1,5 @@
 //! Parses and matches the path template of an HTTP rule, as defined by `google/api/http.proto`:
-//! `/v1/{name=shelves/*}/books/{id}:lend`.
+//! `/v1/{name=shelves/*}/results/{id}:lend`.
 
 use std::ops::Range;
 
@@ -96,7 +96,7 @@ impl Template {
     }
 
     /// Returns true if the template matches `path`, whose segments are still percent-encoded.
-    pub(crate) fn fits(&self, path: &[&str]) -> bool {
+    pub(crate) fn matches(&self, path: &[&str]) -> bool {
         let (count, own) = (path.len(), self.segments.len());
         (count == own || (self.many.is_some() && count + 1 >= own))
             && path.last().unwrap_or(&"").ends_with(&self.verb)
@@ -154,7 +154,7 @@ mod tests {
     fn read(template: &str, path: &str) -> Option<String> {
         let template = Template::parse(template).expect("a template");
         let path: Vec<&str> = path.split_terminator('/').skip(1).collect();
-        template.fits(&path).then(|| template.values(&path).expect("text").join(" | "))
+        template.matches(&path).then(|| template.values(&path).expect("text").join(" | "))
     }
 
     #[test]
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_template_is_refused() {
+    fn invalid_templates_are_rejected() {
         for text in
             ["", "a", "/a//b", "/{x", "/{x}y", "/y{x}", "/**/**", "/{x={y}}", "/{x=}", "/a?b"]
         {

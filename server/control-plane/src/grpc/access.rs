@@ -12,7 +12,7 @@ use callboard_proto::control::v1::{
     access_service_server::AccessService,
 };
 use callboard_transport::{
-    door::{Visitor, secret},
+    auth::{AuthContext, api_key},
     status::to_status,
 };
 use callboard_types::{
@@ -43,79 +43,80 @@ impl AccessControl {
         self.handle.change_access(vec![change]).await
     }
 
-    fn known(&self) -> Arc<Access> {
+    fn current_access(&self) -> Arc<Access> {
         self.handle.access_rules().get()
     }
 
     /// Checks that the caller may manage access. `about` names the subject in the audit log.
-    fn admit(&self, visitor: &Visitor, about: &str) -> Result<(), CallError> {
-        visitor.check_cluster(about)
+    fn admit(&self, auth: &AuthContext, about: &str) -> Result<(), CallError> {
+        auth.check_cluster(about)
     }
 
     async fn create(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: CreateApiKeyRequest,
     ) -> Result<CreateApiKeyResponse, CallError> {
         let CreateApiKeyRequest { name, lasts_ms, rules } = request;
         check_name("key", &name)?;
-        self.admit(visitor, &format!("{KEY}{name}"))?;
+        self.admit(auth, &format!("{KEY}{name}"))?;
         let rules = rules_of(&name, rules)?;
         let created_at = self.handle.now()?;
-        let expires_at = end(created_at, lasts_ms)?;
-        let secret = secret::draw();
-        let key = ApiKey { name, hash: secret::hash_of(&secret), created_at, expires_at };
+        let expires_at = expiry_time(created_at, lasts_ms)?;
+        let secret = api_key::generate();
+        let key = ApiKey { name, hash: api_key::hash_of(&secret), created_at, expires_at };
         let shown = convert::key(&key);
         self.change(AccessChange::AddKey { key, rules }).await?;
         Ok(CreateApiKeyResponse { secret, key: Some(shown) })
     }
 
-    async fn revoke(&self, visitor: &Visitor, name: String) -> Result<(), CallError> {
-        if secret::is_pasted(&name) {
-            let text = "this is the key's secret; specify its name, as shown by `callboard keys list`";
+    async fn revoke(&self, auth: &AuthContext, name: String) -> Result<(), CallError> {
+        if api_key::is_pasted(&name) {
+            let text =
+                "this is the key's secret; specify its name, as shown by `callboard keys list`";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
         }
         check_name("key", &name)?;
-        self.admit(visitor, &format!("{KEY}{name}"))?;
+        self.admit(auth, &format!("{KEY}{name}"))?;
         let is_there = |access: &Access| access.keys().any(|key| key.name == name);
-        self.check_there(is_there, || format!("API key {name}")).await?;
+        self.check_exists(is_there, || format!("API key {name}")).await?;
         self.change(AccessChange::RevokeKey { name }).await
     }
 
-    async fn add(&self, visitor: &Visitor, rule: Option<pb::Rule>) -> Result<(), CallError> {
+    async fn add(&self, auth: &AuthContext, rule: Option<pb::Rule>) -> Result<(), CallError> {
         let rule = convert::parsed(rule)?;
-        self.admit(visitor, &rule.line())?;
+        self.admit(auth, &rule.line())?;
         self.change(AccessChange::AddRule(rule)).await
     }
 
-    async fn remove(&self, visitor: &Visitor, rule: Option<pb::Rule>) -> Result<(), CallError> {
+    async fn remove(&self, auth: &AuthContext, rule: Option<pb::Rule>) -> Result<(), CallError> {
         // A rule stored by an earlier release can be removed with the same text that created it.
         let literal = convert::parsed(rule.clone().map(|rule| pb::Rule { literal: true, ..rule }))?;
-        let is_stored = |rule: &Rule| self.known().rules().any(|known| **known == *rule);
+        let is_stored = |rule: &Rule| self.current_access().rules().any(|known| **known == *rule);
         let rule = match convert::parsed(rule) {
             Ok(parsed) if is_stored(&parsed) => parsed,
             _ if is_stored(&literal) => literal,
             parsed => parsed?,
         };
-        self.admit(visitor, &rule.line())?;
+        self.admit(auth, &rule.line())?;
         let is_there = |access: &Access| access.rules().any(|known| **known == rule);
-        self.check_there(is_there, || format!("rule \"{}\"", rule.line())).await?;
+        self.check_exists(is_there, || format!("rule \"{}\"", rule.line())).await?;
         self.change(AccessChange::RemoveRule(rule)).await
     }
 
     /// Fails if the key or rule to remove does not exist, so that a typo is not mistaken for a revocation. The state
     /// machine itself ignores missing entries, so that commands are idempotent.
-    async fn check_there(
+    async fn check_exists(
         &self,
         is_there: impl Fn(&Access) -> bool,
         what: impl Fn() -> String,
     ) -> Result<(), CallError> {
-        if is_there(&self.known()) {
+        if is_there(&self.current_access()) {
             return Ok(());
         }
         // It may have just been created through another node.
         self.handle.catch_up_on_access().await?;
-        if is_there(&self.known()) {
+        if is_there(&self.current_access()) {
             return Ok(());
         }
         let text = format!("there is no {}; nothing was changed", what());
@@ -129,7 +130,7 @@ impl AccessControl {
         let caller = convert::caller(request)?;
         let view = Arc::clone(&self.handle.view().borrow());
         let target = convert::target(request, &view)?;
-        let access = self.known();
+        let access = self.current_access();
         let Decision { allowed, by } = access.decide(&caller, permission, &target);
         let rule = by.map(|rule| convert::rule(&rule));
         let is_internal = view.is_internal(&request.system, &request.r#type, &request.action);
@@ -154,8 +155,7 @@ fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     let who = format!("{KEY}{name}");
     let rules = rules.into_iter().map(|mut rule| {
         if !rule.who.is_empty() && rule.who != who {
-            let text =
-                format!("the rules of a new key can apply only to {who}");
+            let text = format!("the rules of a new key can apply only to {who}");
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
         rule.who.clone_from(&who);
@@ -165,7 +165,7 @@ fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
 }
 
 /// Returns the expiry time of a key created at `now`.
-fn end(now: Millis, lasts_ms: u64) -> Result<Millis, CallError> {
+fn expiry_time(now: Millis, lasts_ms: u64) -> Result<Millis, CallError> {
     match i64::try_from(lasts_ms) {
         Ok(0) => Ok(Millis(0)),
         Ok(lasts) if lasts_ms <= limits::API_KEY_LASTS_MS_MAX => Ok(now.plus(lasts)),
@@ -199,23 +199,23 @@ impl AccessService for AccessControl {
         &self,
         request: Request<GetIdentityRequest>,
     ) -> Result<Response<GetIdentityResponse>, Status> {
-        Ok(Response::new(identity(&Visitor::of(&request).caller)))
+        Ok(Response::new(identity(&AuthContext::of(&request).caller)))
     }
 
     async fn create_api_key(
         &self,
         request: Request<CreateApiKeyRequest>,
     ) -> Result<Response<CreateApiKeyResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        self.create(&visitor, request.into_inner()).await.map(Response::new).map_err(status)
+        let auth = AuthContext::of(&request);
+        self.create(&auth, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn list_api_keys(
         &self,
         request: Request<ListApiKeysRequest>,
     ) -> Result<Response<ListApiKeysResponse>, Status> {
-        let known = self.known();
-        Visitor::of(&request).check(&Target::CLUSTER).map_err(status)?;
+        let known = self.current_access();
+        AuthContext::of(&request).check(&Target::CLUSTER).map_err(status)?;
         let keys = known.keys().map(convert::key).collect();
         Ok(Response::new(ListApiKeysResponse { keys }))
     }
@@ -224,8 +224,8 @@ impl AccessService for AccessControl {
         &self,
         request: Request<RevokeApiKeyRequest>,
     ) -> Result<Response<RevokeApiKeyResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        self.revoke(&visitor, request.into_inner().name).await.map_err(status)?;
+        let auth = AuthContext::of(&request);
+        self.revoke(&auth, request.into_inner().name).await.map_err(status)?;
         Ok(Response::new(RevokeApiKeyResponse {}))
     }
 
@@ -233,8 +233,8 @@ impl AccessService for AccessControl {
         &self,
         request: Request<AddRuleRequest>,
     ) -> Result<Response<AddRuleResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        self.add(&visitor, request.into_inner().rule).await.map_err(status)?;
+        let auth = AuthContext::of(&request);
+        self.add(&auth, request.into_inner().rule).await.map_err(status)?;
         Ok(Response::new(AddRuleResponse {}))
     }
 
@@ -242,8 +242,8 @@ impl AccessService for AccessControl {
         &self,
         request: Request<RemoveRuleRequest>,
     ) -> Result<Response<RemoveRuleResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        self.remove(&visitor, request.into_inner().rule).await.map_err(status)?;
+        let auth = AuthContext::of(&request);
+        self.remove(&auth, request.into_inner().rule).await.map_err(status)?;
         Ok(Response::new(RemoveRuleResponse {}))
     }
 
@@ -251,8 +251,8 @@ impl AccessService for AccessControl {
         &self,
         request: Request<ListRulesRequest>,
     ) -> Result<Response<ListRulesResponse>, Status> {
-        let known = self.known();
-        Visitor::of(&request).check(&Target::CLUSTER).map_err(status)?;
+        let known = self.current_access();
+        AuthContext::of(&request).check(&Target::CLUSTER).map_err(status)?;
         let rules = known.rules().map(|rule| convert::rule(rule)).collect();
         Ok(Response::new(ListRulesResponse { rules }))
     }
@@ -261,7 +261,7 @@ impl AccessService for AccessControl {
         &self,
         request: Request<ExplainAccessRequest>,
     ) -> Result<Response<ExplainAccessResponse>, Status> {
-        Visitor::of(&request).check(&Target::CLUSTER).map_err(status)?;
+        AuthContext::of(&request).check(&Target::CLUSTER).map_err(status)?;
         self.explain(request.get_ref()).map(Response::new).map_err(status)
     }
 }

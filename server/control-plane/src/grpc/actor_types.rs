@@ -10,7 +10,7 @@ use callboard_proto::{
     },
     types::v1::{self as pb, ActionDefinition, ActorTypeDefinition},
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
     CallError, ClusterView, Durability, ErrorKind, Kind, Target, TypeDefinition, TypeView, limits,
     settings::{Deliver, Subscription, Timer},
@@ -65,17 +65,17 @@ impl ActorTypes {
     fn list(
         &self,
         view: &ClusterView,
-        visitor: &Visitor,
+        auth: &AuthContext,
         system: &str,
     ) -> Result<ListActorTypesResponse, CallError> {
         // Only callers that may view a system learn that it does not exist.
-        let sees = || visitor.sees(&Target::system(system));
+        let sees = || auth.sees(&Target::system(system));
         if !system.is_empty() && !view.has_system(system) && sees() {
             return Err(unknown_system(system));
         }
         let wanted = |found: &&Arc<TypeView>| {
             (system.is_empty() || *found.system == *system)
-                && visitor.sees(&Target::of_type(&found.system, &found.name))
+                && auth.sees(&Target::of_type(&found.system, &found.name))
         };
         let types = view.types.iter().filter(wanted).map(|found| self.encode(view, found));
         Ok(ListActorTypesResponse { types: types.collect() })
@@ -84,14 +84,14 @@ impl ActorTypes {
     fn get(
         &self,
         view: &ClusterView,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: &GetActorTypeRequest,
     ) -> Result<GetActorTypeResponse, CallError> {
         let system = match request.system.as_str() {
             "" => DEFAULT_SYSTEM,
             system => system,
         };
-        visitor.check(&Target::of_type(system, &request.r#type))?;
+        auth.check(&Target::of_type(system, &request.r#type))?;
         let (cluster, view) = (view, require_type(view, system, &request.r#type)?);
         let shards = (0_u32..).zip(view.shards.iter()).map(|(shard, owner)| ShardOwner {
             shard,
@@ -228,11 +228,10 @@ impl ActorTypesService for ActorTypes {
         &self,
         request: Request<RemoveActorTypeRequest>,
     ) -> Result<Response<RemoveActorTypeResponse>, Status> {
-        let visitor = Visitor::of(&request);
+        let auth = AuthContext::of(&request);
         let RemoveActorTypeRequest { system, r#type } = request.into_inner();
         let system = if system.is_empty() { DEFAULT_SYSTEM.to_owned() } else { system };
-        let admitted =
-            visitor.check(&Target::of_type(&system, &r#type));
+        let admitted = auth.check(&Target::of_type(&system, &r#type));
         admitted.map_err(|error| to_status(&error))?;
         let removed = (self.remove)(system, r#type).await;
         removed.map_err(|error| to_status(&error))?;
@@ -243,8 +242,8 @@ impl ActorTypesService for ActorTypes {
         &self,
         request: Request<ListActorTypesRequest>,
     ) -> Result<Response<ListActorTypesResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        let answer = self.list(&current(&self.view), &visitor, &request.get_ref().system);
+        let auth = AuthContext::of(&request);
+        let answer = self.list(&current(&self.view), &auth, &request.get_ref().system);
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -252,8 +251,8 @@ impl ActorTypesService for ActorTypes {
         &self,
         request: Request<GetActorTypeRequest>,
     ) -> Result<Response<GetActorTypeResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        let answer = self.get(&current(&self.view), &visitor, request.get_ref());
+        let auth = AuthContext::of(&request);
+        let answer = self.get(&current(&self.view), &auth, request.get_ref());
         answer.map(Response::new).map_err(|error| to_status(&error))
     }
 }

@@ -15,7 +15,7 @@ use callboard_proto::control::v1::{
     TransferLeaderRequest, TransferLeaderResponse, UndrainNodeRequest, UndrainNodeResponse,
     WatchClusterStatusRequest, WatchClusterStatusResponse, cluster_service_server::ClusterService,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, ClusterView, NodeId, Target, Tick};
 use futures::{Stream, StreamExt};
 use tonic::{Request, Response, Status};
@@ -31,7 +31,7 @@ const BACKUP_CHUNK_BYTES: usize = 1024 * 1024;
 /// How long [`ClusterService::remove_node`] waits for a drain if the call has no deadline of its own.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
-type Sent<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The service for cluster status and operations.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl Cluster {
 
     async fn status(&self, view: &ClusterView) -> GetClusterStatusResponse {
         let leases = self.handle.leases().await;
-        let held = self.handle.lease().holds_at(Tick::now());
+        let held = self.handle.lease().is_valid_at(Tick::now());
         let mut status = status::of(view, self.handle.cluster_version(), held, leases.as_deref());
         for (shown, node) in status.nodes.iter_mut().zip(&view.nodes) {
             shown.unresponsive = self.handle.is_unresponsive(node, leases.as_deref());
@@ -58,16 +58,16 @@ impl Cluster {
 
     /// Checks that the caller has the method's permission for the whole cluster.
     fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
-        Visitor::of(request).check(&Target::CLUSTER).map_err(refused)
+        AuthContext::of(request).check(&Target::CLUSTER).map_err(refused)
     }
 
     /// Like `admit`, and names the affected node in the audit log.
     fn admit_for<T>(&self, request: &Request<T>, node: NodeId) -> Result<(), Status> {
-        Visitor::of(request).check_cluster(&format!("node {node}")).map_err(refused)
+        AuthContext::of(request).check_cluster(&format!("node {node}")).map_err(refused)
     }
 
     /// Converts a requested node id. 0 means this node.
-    fn named(&self, node: u64) -> NodeId {
+    fn node_or_self(&self, node: u64) -> NodeId {
         if node == 0 { self.handle.node() } else { NodeId(node) }
     }
 }
@@ -84,17 +84,17 @@ impl Watcher {
     async fn next(mut self) -> (Result<WatchClusterStatusResponse, Status>, Self) {
         let handle = self.cluster.handle.clone();
         let Some((before, seen)) = self.before.take() else {
-            let (view, seen) = handle.proposer.publisher.counted();
+            let (view, seen) = handle.proposer.publisher.current_with_count();
             let status = Some(self.cluster.status(&view).await);
             self.before = Some((view, seen));
             return (Ok(WatchClusterStatusResponse { status, events: vec![], changes: 0 }), self);
         };
         tokio::time::sleep(WATCH_PAUSE).await;
         let mut views = handle.view();
-        let news = views.wait_for(|view| !Arc::ptr_eq(view, &before));
+        let changed = views.wait_for(|view| !Arc::ptr_eq(view, &before));
         // On a timeout, send the status anyway.
-        let _ = tokio::time::timeout(WATCH_INTERVAL, news).await;
-        let (view, count) = handle.proposer.publisher.counted();
+        let _ = tokio::time::timeout(WATCH_INTERVAL, changed).await;
+        let (view, count) = handle.proposer.publisher.current_with_count();
         let changes = u32::try_from(count - seen).unwrap_or(u32::MAX);
         let events = events::between(&before, &view);
         let status = Some(self.cluster.status(&view).await);
@@ -110,8 +110,8 @@ fn refused(error: CallError) -> Status {
 
 #[tonic::async_trait]
 impl ClusterService for Cluster {
-    type WatchClusterStatusStream = Sent<WatchClusterStatusResponse>;
-    type BackupControlPlaneStream = Sent<BackupControlPlaneResponse>;
+    type WatchClusterStatusStream = ResponseStream<WatchClusterStatusResponse>;
+    type BackupControlPlaneStream = ResponseStream<BackupControlPlaneResponse>;
 
     async fn get_cluster_status(
         &self,
@@ -138,7 +138,7 @@ impl ClusterService for Cluster {
         &self,
         request: Request<DrainNodeRequest>,
     ) -> Result<Response<DrainNodeResponse>, Status> {
-        let node = self.named(request.get_ref().node_id);
+        let node = self.node_or_self(request.get_ref().node_id);
         self.admit_for(&request, node)?;
         self.handle.set_draining(node, true).await.map_err(refused)?;
         let shards_owned = self.handle.shards_of(node);
@@ -149,7 +149,7 @@ impl ClusterService for Cluster {
         &self,
         request: Request<UndrainNodeRequest>,
     ) -> Result<Response<UndrainNodeResponse>, Status> {
-        let node = self.named(request.get_ref().node_id);
+        let node = self.node_or_self(request.get_ref().node_id);
         self.admit_for(&request, node)?;
         self.handle.set_draining(node, false).await.map_err(refused)?;
         Ok(Response::new(UndrainNodeResponse {}))

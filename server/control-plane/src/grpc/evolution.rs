@@ -7,7 +7,7 @@ use callboard_proto::control::v1::{
     PruneActorTypeRequest, PruneActorTypeResponse, UpdateEvolutionRequest, UpdateEvolutionResponse,
     evolution_service_server::EvolutionService, update_evolution_request::Change,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
     CallError, ClusterView, ErrorKind, Target, TypeView,
     actor_id::check_name,
@@ -49,25 +49,25 @@ impl Evolutions {
         Self { control, prune }
     }
 
-    fn admit(&self, visitor: &Visitor, system: &str, name: &str) -> Result<(), CallError> {
+    fn admit(&self, auth: &AuthContext, system: &str, name: &str) -> Result<(), CallError> {
         check_name("system", system)?;
         check_name("type", name)?;
-        visitor.check(&Target::of_type(system, name))
+        auth.check(&Target::of_type(system, name))
     }
 
     fn one(&self, system: &str, name: &str) -> Result<pb::Evolution, CallError> {
         let view = current(&self.control.view());
-        Ok(shown(&view, require_type(&view, system, name)?))
+        Ok(to_proto(&view, require_type(&view, system, name)?))
     }
 
     fn list(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         system: &str,
         name: &str,
     ) -> Result<Vec<pb::Evolution>, CallError> {
         if !name.is_empty() {
-            self.admit(visitor, system, name)?;
+            self.admit(auth, system, name)?;
             return Ok(vec![self.one(system, name)?]);
         }
         let view = current(&self.control.view());
@@ -75,20 +75,20 @@ impl Evolutions {
         let types = view.types.iter().filter(|found| {
             *found.system == *system
                 && view.evolutions.get(&found.id).is_some_and(is_set)
-                && visitor.sees(&Target::of_type(system, &found.name))
+                && auth.sees(&Target::of_type(system, &found.name))
         });
         Ok(types
-            .map(|found| pb::Evolution { removed: Vec::new(), ..shown(&view, found) })
+            .map(|found| pb::Evolution { removed: Vec::new(), ..to_proto(&view, found) })
             .collect())
     }
 
     async fn update(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: UpdateEvolutionRequest,
     ) -> Result<pb::Evolution, CallError> {
         let (system, name) = (or_default(&request.system), &request.r#type);
-        self.admit(visitor, system, name)?;
+        self.admit(auth, system, name)?;
         let change = request.change.and_then(read).ok_or_else(|| {
             CallError::new(
                 ErrorKind::InvalidArgument,
@@ -125,7 +125,7 @@ fn read(change: Change) -> Option<EvolutionChange> {
     })
 }
 
-fn shown(view: &ClusterView, of: &TypeView) -> pb::Evolution {
+fn to_proto(view: &ClusterView, of: &TypeView) -> pb::Evolution {
     let evolution = view.evolutions.get(&of.id).cloned().unwrap_or_default();
     let Evolution { policy, rollout, history } = &*evolution;
     let policy = match policy {
@@ -158,7 +158,7 @@ impl EvolutionService for Evolutions {
         request: Request<ListEvolutionsRequest>,
     ) -> Result<Response<ListEvolutionsResponse>, Status> {
         let ListEvolutionsRequest { system, r#type } = request.get_ref();
-        let listed = self.list(&Visitor::of(&request), or_default(system), r#type);
+        let listed = self.list(&AuthContext::of(&request), or_default(system), r#type);
         let evolutions = listed.map_err(|error| to_status(&error))?;
         Ok(Response::new(ListEvolutionsResponse { evolutions }))
     }
@@ -167,7 +167,7 @@ impl EvolutionService for Evolutions {
         &self,
         request: Request<UpdateEvolutionRequest>,
     ) -> Result<Response<UpdateEvolutionResponse>, Status> {
-        let updated = self.update(&Visitor::of(&request), request.into_inner()).await;
+        let updated = self.update(&AuthContext::of(&request), request.into_inner()).await;
         let evolution = Some(updated.map_err(|error| to_status(&error))?);
         Ok(Response::new(UpdateEvolutionResponse { evolution }))
     }
@@ -176,10 +176,10 @@ impl EvolutionService for Evolutions {
         &self,
         request: Request<PruneActorTypeRequest>,
     ) -> Result<Response<PruneActorTypeResponse>, Status> {
-        let visitor = Visitor::of(&request);
+        let auth = AuthContext::of(&request);
         let PruneActorTypeRequest { system, r#type } = request.into_inner();
         let system = or_default(&system);
-        self.admit(&visitor, system, &r#type).map_err(|error| to_status(&error))?;
+        self.admit(&auth, system, &r#type).map_err(|error| to_status(&error))?;
         (self.prune)(system.to_owned(), r#type).await.map_err(|error| to_status(&error))?;
         Ok(Response::new(PruneActorTypeResponse {}))
     }

@@ -11,10 +11,10 @@ use tonic::{Request, Response, Status};
 
 use super::peer::check;
 use crate::{
-    entrance::Entrance,
+    leader_reconciler::transfer_leadership,
     lease::Timings,
     machine::{Command, command::AllocateNode},
-    steward::hand_over,
+    peer_context::PeerContext,
 };
 
 /// The maximum message size. Messages contain only names and addresses.
@@ -25,13 +25,13 @@ const NAME_BYTES_MAX: usize = 512;
 /// The membership service. Until this node is a member, it handles only greetings.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    entrance: Entrance,
+    peer_context: PeerContext,
     timings: Timings,
 }
 
 impl Membership {
-    pub(crate) fn new(entrance: Entrance, timings: Timings) -> Self {
-        Self { entrance, timings }
+    pub(crate) fn new(peer_context: PeerContext, timings: Timings) -> Self {
+        Self { peer_context, timings }
     }
 
     /// Returns the server for the peer listener, with its size limit. The listener must be guarded by
@@ -43,7 +43,7 @@ impl Membership {
 
     /// Assigns a node id to the joining node's data directory.
     async fn admit(&self, request: JoinRequest) -> Result<JoinResponse, CallError> {
-        let member = self.entrance.member()?;
+        let member = self.peer_context.member()?;
         let names = [&request.folder_id, &request.address, &request.peer_address];
         if names.iter().any(|name| name.is_empty() || name.len() > NAME_BYTES_MAX) {
             return Err(CallError::new(
@@ -53,21 +53,20 @@ impl Membership {
             ));
         }
         if member.proposer.replicated.read().machine.cluster_id().is_empty() {
-            let text =
-                "the cluster is still being created, or this node has not received its metadata yet; try again";
+            let text = "the cluster is still being created, or this node has not received its metadata yet; try again";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
         }
-        let folder_id = request.folder_id.clone();
+        let data_dir_id = request.folder_id.clone();
         let command = Command::AllocateNode(AllocateNode {
-            folder_id: request.folder_id,
+            data_dir_id: request.folder_id,
             address: request.address,
             peer_address: request.peer_address,
             commands_min: request.commands_min,
             commands_max: request.commands_max,
         });
         member.proposer.propose(&command).await?;
-        let node = member.proposer.replicated.read().machine.node_of_folder(&folder_id);
-        let (Some(node), Some(own)) = (node, self.entrance.peers().myself()) else {
+        let node = member.proposer.replicated.read().machine.node_of_data_dir(&data_dir_id);
+        let (Some(node), Some(own)) = (node, self.peer_context.peers().identity()) else {
             // The node was removed immediately after it was added.
             let text = "the node was removed while it joined; try again";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
@@ -93,7 +92,7 @@ impl MembershipService for Membership {
         request: Request<RenewLeaseRequest>,
     ) -> Result<Response<RenewLeaseResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let (node, member) = check(&self.entrance, request.envelope.as_ref(), &extensions)?;
+        let (node, member) = check(&self.peer_context, request.envelope.as_ref(), &extensions)?;
         Ok(Response::new(member.confirmer.renew(node, request).await))
     }
 
@@ -107,7 +106,7 @@ impl MembershipService for Membership {
             let text = "the greeting's node id does not match the authenticated node";
             return Err(to_status(&CallError::new(ErrorKind::PeerRefused, text)));
         }
-        Ok(Response::new(self.entrance.greet(&request, Tick::now())))
+        Ok(Response::new(self.peer_context.greet(&request, Tick::now())))
     }
 
     async fn list_leases(
@@ -115,7 +114,7 @@ impl MembershipService for Membership {
         request: Request<ListLeasesRequest>,
     ) -> Result<Response<ListLeasesResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let (_, member) = check(&self.entrance, request.envelope.as_ref(), &extensions)?;
+        let (_, member) = check(&self.peer_context, request.envelope.as_ref(), &extensions)?;
         if member.proposer.leadership().is_none() {
             return Ok(Response::new(ListLeasesResponse::default()));
         }
@@ -126,7 +125,7 @@ impl MembershipService for Membership {
                 None => return Ok(Response::new(ListLeasesResponse::default())),
             }
         }
-        let leases = member.confirmer.roll().leases(&self.timings, Tick::now());
+        let leases = member.confirmer.registry().leases(&self.timings, Tick::now());
         Ok(Response::new(ListLeasesResponse { leading: true, leases, applied_at_least }))
     }
 
@@ -135,8 +134,8 @@ impl MembershipService for Membership {
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let (_, member) = check(&self.entrance, request.envelope.as_ref(), &extensions)?;
-        match hand_over(&member.proposer, request.to_node).await {
+        let (_, member) = check(&self.peer_context, request.envelope.as_ref(), &extensions)?;
+        match transfer_leadership(&member.proposer, request.to_node).await {
             Ok(to_node) => Ok(Response::new(HandOverResponse { leading: true, to_node })),
             Err(error) if error.kind == ErrorKind::NotOwner => {
                 Ok(Response::new(HandOverResponse::default()))

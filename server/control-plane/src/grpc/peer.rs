@@ -15,7 +15,7 @@ use openraft::raft;
 use tonic::{Extensions, Request, Response, Status, Streaming};
 
 use crate::{
-    entrance::{Entrance, Member},
+    peer_context::{PeerContext, PeerHandlers},
     peers::PEER_MESSAGE_BYTES_MAX,
     propose::stopped,
     raft::{
@@ -31,11 +31,11 @@ const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
 /// Serves the other nodes of the cluster, once this node is a member.
 #[derive(Clone, Debug)]
-pub struct PeerService(Entrance);
+pub struct PeerService(PeerContext);
 
 impl PeerService {
-    pub(crate) fn new(entrance: Entrance) -> Self {
-        Self(entrance)
+    pub(crate) fn new(peer_context: PeerContext) -> Self {
+        Self(peer_context)
     }
 
     /// Returns the server for the peer listener, with its size limits. The listener must be guarded by
@@ -48,7 +48,7 @@ impl PeerService {
     }
 
     /// Rejects a vote whose term is too high to have been reached by elections.
-    fn check_term(member: &Member, vote: &Vote) -> Result<(), Status> {
+    fn check_term(member: &PeerHandlers, vote: &Vote) -> Result<(), Status> {
         let own = member.proposer.term();
         if vote.leader_id.term > own.saturating_add(TERMS_AHEAD_MAX) {
             let text = format!(
@@ -64,10 +64,10 @@ impl PeerService {
 
 /// Checks a message's sender and recipient. Returns the sender and the components that serve it.
 pub(super) fn check<'a>(
-    entrance: &'a Entrance,
+    peer_context: &'a PeerContext,
     envelope: Option<&Envelope>,
     extensions: &Extensions,
-) -> Result<(NodeId, &'a Member), Status> {
+) -> Result<(NodeId, &'a PeerHandlers), Status> {
     let refuse = |kind, text: String| Err(to_status(&CallError::new(kind, text)));
     let Some(envelope) = envelope else {
         return refuse(ErrorKind::InvalidArgument, "the envelope is missing".into());
@@ -76,8 +76,8 @@ pub(super) fn check<'a>(
         let text = format!("this node uses peer format {FORMAT}, not {}", envelope.format);
         return refuse(ErrorKind::ProtocolVersion, text);
     }
-    let member = entrance.member().map_err(|error| to_status(&error))?;
-    let Some(own) = entrance.peers().myself() else {
+    let member = peer_context.member().map_err(|error| to_status(&error))?;
+    let Some(own) = peer_context.peers().identity() else {
         return refuse(ErrorKind::ShuttingDown, "this node has no identity yet".into());
     };
     if envelope.cluster_id != own.cluster_id || envelope.group != own.group {
@@ -153,7 +153,7 @@ impl RaftService for PeerService {
             }
         }
         let snapshot: std::sync::Arc<[u8]> = bytes.into();
-        if snapshot.len() != length || !crate::raft::state_machine::is_whole(&snapshot) {
+        if snapshot.len() != length || !crate::raft::state_machine::is_valid_snapshot(&snapshot) {
             return Err(malformed("a snapshot that is cut off or damaged"));
         }
         let snapshot = Snapshot { meta, snapshot };

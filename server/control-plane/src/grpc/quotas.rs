@@ -6,7 +6,7 @@ use callboard_proto::control::v1::{
     self as pb, DeleteQuotaRequest, DeleteQuotaResponse, ListQuotasRequest, ListQuotasResponse,
     SetQuotaRequest, SetQuotaResponse, quotas_service_server::QuotasService,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{Amounts, CallError, ErrorKind, Target, actor_id::check_name};
 use futures::future::BoxFuture;
 use tonic::{Request, Response, Status};
@@ -39,28 +39,28 @@ impl Quotas {
 
     /// Checks that the caller may change quotas. A role for one system is not enough, because its quota protects the
     /// other systems.
-    fn admit(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
+    fn admit(&self, auth: &AuthContext, system: &str) -> Result<(), CallError> {
         check_name("system", system)?;
-        visitor.check_cluster(&format!("quota of {system}"))
+        auth.check_cluster(&format!("quota of {system}"))
     }
 
     async fn set(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: SetQuotaRequest,
     ) -> Result<SetQuotaResponse, CallError> {
         let SetQuotaRequest { system, limits } = request;
-        self.admit(visitor, &system)?;
-        let limits = read(limits.unwrap_or_default());
+        self.admit(auth, &system)?;
+        let limits = amounts_from_proto(limits.unwrap_or_default());
         limits.check_limits()?;
         self.control.change_quota(&system, Some(limits)).await?;
         let system_exists = current(&self.control.view()).has_system(&system);
-        let quota = Some(self.shown(&system, &limits, &(self.usage)().await));
+        let quota = Some(self.quota_to_proto(&system, &limits, &(self.usage)().await));
         Ok(SetQuotaResponse { quota, system_exists })
     }
 
-    async fn delete(&self, visitor: &Visitor, system: &str) -> Result<(), CallError> {
-        self.admit(visitor, system)?;
+    async fn delete(&self, auth: &AuthContext, system: &str) -> Result<(), CallError> {
+        self.admit(auth, system)?;
         let is_there = || current(&self.control.view()).quotas.contains_key(system);
         if !is_there() {
             // The quota may have just been set through another node.
@@ -73,7 +73,7 @@ impl Quotas {
         self.control.change_quota(system, None).await
     }
 
-    fn shown(
+    fn quota_to_proto(
         &self,
         system: &str,
         limits: &Amounts,
@@ -83,13 +83,13 @@ impl Quotas {
         let used = Amounts { schedules, ..usage.get(system).copied().unwrap_or_default() };
         pb::Quota {
             system: system.to_owned(),
-            limits: Some(written(limits)),
-            used: Some(written(&used)),
+            limits: Some(amounts_to_proto(limits)),
+            used: Some(amounts_to_proto(&used)),
         }
     }
 }
 
-fn read(amounts: pb::Amounts) -> Amounts {
+fn amounts_from_proto(amounts: pb::Amounts) -> Amounts {
     let pb::Amounts {
         calls_per_second,
         concurrent_calls,
@@ -101,7 +101,7 @@ fn read(amounts: pb::Amounts) -> Amounts {
     Amounts { calls_per_second, concurrent_calls, actors, stored_bytes, schedules, streams }
 }
 
-fn written(amounts: &Amounts) -> pb::Amounts {
+fn amounts_to_proto(amounts: &Amounts) -> pb::Amounts {
     let Amounts { calls_per_second, concurrent_calls, actors, stored_bytes, schedules, streams } =
         *amounts;
     pb::Amounts { calls_per_second, concurrent_calls, actors, stored_bytes, schedules, streams }
@@ -118,16 +118,16 @@ impl QuotasService for Quotas {
         &self,
         request: Request<SetQuotaRequest>,
     ) -> Result<Response<SetQuotaResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        self.set(&visitor, request.into_inner()).await.map(Response::new).map_err(status)
+        let auth = AuthContext::of(&request);
+        self.set(&auth, request.into_inner()).await.map(Response::new).map_err(status)
     }
 
     async fn delete_quota(
         &self,
         request: Request<DeleteQuotaRequest>,
     ) -> Result<Response<DeleteQuotaResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        self.delete(&visitor, &request.get_ref().system).await.map_err(status)?;
+        let auth = AuthContext::of(&request);
+        self.delete(&auth, &request.get_ref().system).await.map_err(status)?;
         Ok(Response::new(DeleteQuotaResponse {}))
     }
 
@@ -135,14 +135,12 @@ impl QuotasService for Quotas {
         &self,
         request: Request<ListQuotasRequest>,
     ) -> Result<Response<ListQuotasResponse>, Status> {
-        let visitor = Visitor::of(&request);
+        let auth = AuthContext::of(&request);
         let usage = (self.usage)().await;
         let view = current(&self.control.view());
-        let seen = view
-            .quotas
-            .iter()
-            .filter(|(system, _)| visitor.sees(&Target::system(system)));
-        let quotas = seen.map(|(system, limits)| self.shown(system, limits, &usage)).collect();
+        let seen = view.quotas.iter().filter(|(system, _)| auth.sees(&Target::system(system)));
+        let quotas =
+            seen.map(|(system, limits)| self.quota_to_proto(system, limits, &usage)).collect();
         Ok(Response::new(ListQuotasResponse { quotas }))
     }
 }

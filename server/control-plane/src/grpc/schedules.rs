@@ -11,17 +11,14 @@ use callboard_proto::control::v1::{
     TriggerScheduleResponse, UpdateScheduleRequest, UpdateScheduleResponse,
     schedules_service_server::SchedulesService,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, ErrorKind, Millis, Permission, Target, access::PRINCIPAL_ENTRY};
 use tonic::{Request, Response, Status};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     Handle,
-    machine::{
-        DEFAULT_SYSTEM,
-        schedules::{Spec},
-    },
+    machine::{DEFAULT_SYSTEM, schedules::Spec},
     schedules,
 };
 
@@ -48,7 +45,7 @@ impl Schedules {
     /// Converts the requested spec, authorizes it, and records the caller as its principal.
     fn spec(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         system: &str,
         name: &str,
         spec: Option<ScheduleSpec>,
@@ -61,9 +58,9 @@ impl Schedules {
             let target = view.type_of(target, &spec.actor_type);
             spec.key = convert::key(target.map(|target| &target.definition), &spec, name);
         }
-        self.admit(visitor, system, &spec)?;
+        self.admit(auth, system, &spec)?;
         spec.metadata.retain(|(entry, _)| entry != PRINCIPAL_ENTRY);
-        let principal = visitor.caller.name();
+        let principal = auth.caller.name();
         if !principal.is_empty() {
             spec.metadata.push((PRINCIPAL_ENTRY.to_owned(), principal.to_owned()));
             spec.metadata.sort();
@@ -72,28 +69,28 @@ impl Schedules {
     }
 
     /// Checks that the caller has the method's permission for the schedule's target.
-    fn admit(&self, visitor: &Visitor, own: &str, spec: &Spec) -> Result<(), CallError> {
-        access::check(visitor, &super::current(&self.0.view()), own, spec)
+    fn admit(&self, auth: &AuthContext, own: &str, spec: &Spec) -> Result<(), CallError> {
+        access::check(auth, &super::current(&self.0.view()), own, spec)
     }
 
     /// Authorizes the caller for the named schedule's target, if the schedule exists.
-    async fn admit_named(&self, visitor: &Visitor, of: &str, name: &str) -> Result<(), CallError> {
+    async fn admit_named(&self, auth: &AuthContext, of: &str, name: &str) -> Result<(), CallError> {
         let own = system(of)?;
         let mut found = self.all().get(own, name);
-        if found.is_none() && !visitor.sees(&Target::system(own)) {
-            visitor.check_within(own)?;
+        if found.is_none() && !auth.sees(&Target::system(own)) {
+            auth.check_within(own)?;
             // The schedule may have just been created through another node, with a target that the caller may not
             // access.
             self.all().catch_up().await?;
             found = self.all().get(own, name);
         }
-        let admitted = found.map_or(Ok(()), |found| self.admit(visitor, own, &found.spec()));
+        let admitted = found.map_or(Ok(()), |found| self.admit(auth, own, &found.spec()));
         admitted.map_err(|refusal| access::without_target(refusal, name))
     }
 
     async fn create(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: CreateScheduleRequest,
     ) -> Result<CreateScheduleResponse, CallError> {
         let system = system(&request.system)?;
@@ -104,7 +101,7 @@ impl Schedules {
             "" => format!("request-{:032x}", xxh3_128(id.as_bytes())),
             given => given.to_owned(),
         };
-        let spec = self.spec(visitor, system, &name, request.spec)?;
+        let spec = self.spec(auth, system, &name, request.spec)?;
         let asked = spec.clone();
         let made = if request.replace {
             self.all().set(system, &name, spec, request.paused, id).await?
@@ -113,26 +110,26 @@ impl Schedules {
         };
         let gone = made.is_none();
         let schedule = match made {
-            Some(made) => access::response(visitor, &made, Some(&asked)),
-            None => convert::gone(system, name, Some(asked)),
+            Some(made) => access::response(auth, &made, Some(&asked)),
+            None => convert::from_request(system, name, Some(asked)),
         };
         Ok(CreateScheduleResponse { schedule: Some(schedule), gone })
     }
 
     async fn update(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: UpdateScheduleRequest,
     ) -> Result<Schedule, CallError> {
         let (system, name) = (system(&request.system)?, &request.name);
-        let spec = self.spec(visitor, system, name, request.spec)?;
+        let spec = self.spec(auth, system, name, request.spec)?;
         let updated = self.all().update(system, name, spec.clone(), request.if_generation).await?;
-        Ok(access::response(visitor, &updated, Some(&spec)))
+        Ok(access::response(auth, &updated, Some(&spec)))
     }
 
     fn list(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: &ListSchedulesRequest,
     ) -> Result<ListSchedulesResponse, CallError> {
         let size = match request.page_size {
@@ -140,7 +137,7 @@ impl Schedules {
             asked => usize::try_from(asked).unwrap_or(usize::MAX),
         };
         let system = system(&request.system)?;
-        visitor.check(&Target::system(system))?;
+        auth.check(&Target::system(system))?;
         let page = self.all().list(system, &request.name_prefix, &request.page_token, size);
         Ok(ListSchedulesResponse {
             schedules: page.schedules.iter().map(|one| convert::schedule(one)).collect(),
@@ -174,8 +171,8 @@ fn preview(request: PreviewScheduleRequest) -> Result<PreviewScheduleResponse, C
 }
 
 /// Returns the auth context of a request that changes a schedule.
-fn scheduler<T>(request: &Request<T>) -> Visitor {
-    Visitor::of(request).needing(Permission::Schedule)
+fn scheduler<T>(request: &Request<T>) -> AuthContext {
+    AuthContext::of(request).needing(Permission::Schedule)
 }
 
 /// Validates a request's system name. Empty means the default system.
@@ -197,12 +194,12 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<CreateScheduleRequest>,
     ) -> Result<Response<CreateScheduleResponse>, Status> {
-        let visitor = scheduler(&request);
+        let auth = scheduler(&request);
         if request.get_ref().replace {
             let CreateScheduleRequest { system, name, .. } = request.get_ref();
-            self.admit_named(&visitor, system, name).await.map_err(status)?;
+            self.admit_named(&auth, system, name).await.map_err(status)?;
         }
-        let made = self.create(&visitor, request.into_inner()).await;
+        let made = self.create(&auth, request.into_inner()).await;
         made.map(Response::new).map_err(status)
     }
 
@@ -210,10 +207,10 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<UpdateScheduleRequest>,
     ) -> Result<Response<UpdateScheduleResponse>, Status> {
-        let visitor = scheduler(&request);
+        let auth = scheduler(&request);
         let UpdateScheduleRequest { system, name, .. } = request.get_ref();
-        self.admit_named(&visitor, system, name).await.map_err(status)?;
-        let schedule = Some(self.update(&visitor, request.into_inner()).await.map_err(status)?);
+        self.admit_named(&auth, system, name).await.map_err(status)?;
+        let schedule = Some(self.update(&auth, request.into_inner()).await.map_err(status)?);
         Ok(Response::new(UpdateScheduleResponse { schedule }))
     }
 
@@ -222,7 +219,7 @@ impl SchedulesService for Schedules {
         request: Request<GetScheduleRequest>,
     ) -> Result<Response<GetScheduleResponse>, Status> {
         let GetScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&Visitor::of(&request), of, name).await.map_err(status)?;
+        self.admit_named(&AuthContext::of(&request), of, name).await.map_err(status)?;
         let schedule = Some(self.get(request.get_ref()).map_err(status)?);
         Ok(Response::new(GetScheduleResponse { schedule }))
     }
@@ -231,21 +228,21 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<ListSchedulesRequest>,
     ) -> Result<Response<ListSchedulesResponse>, Status> {
-        self.list(&Visitor::of(&request), request.get_ref()).map(Response::new).map_err(status)
+        self.list(&AuthContext::of(&request), request.get_ref()).map(Response::new).map_err(status)
     }
 
     async fn pause_schedule(
         &self,
         request: Request<PauseScheduleRequest>,
     ) -> Result<Response<PauseScheduleResponse>, Status> {
-        let visitor = scheduler(&request);
+        let auth = scheduler(&request);
         let PauseScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&visitor, of, name).await.map_err(status)?;
+        self.admit_named(&auth, of, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let paused = self.all().pause(system, &request.name).await.map_err(status)?;
         Ok(Response::new(PauseScheduleResponse {
-            schedule: Some(access::response(&visitor, &paused, None)),
+            schedule: Some(access::response(&auth, &paused, None)),
         }))
     }
 
@@ -253,14 +250,14 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<ResumeScheduleRequest>,
     ) -> Result<Response<ResumeScheduleResponse>, Status> {
-        let visitor = scheduler(&request);
+        let auth = scheduler(&request);
         let ResumeScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&visitor, of, name).await.map_err(status)?;
+        self.admit_named(&auth, of, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let resumed = self.all().resume(system, &request.name).await.map_err(status)?;
         Ok(Response::new(ResumeScheduleResponse {
-            schedule: Some(access::response(&visitor, &resumed, None)),
+            schedule: Some(access::response(&auth, &resumed, None)),
         }))
     }
 
@@ -268,14 +265,14 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<TriggerScheduleRequest>,
     ) -> Result<Response<TriggerScheduleResponse>, Status> {
-        let visitor = scheduler(&request);
+        let auth = scheduler(&request);
         let TriggerScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&visitor, of, name).await.map_err(status)?;
+        self.admit_named(&auth, of, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let triggered = self.all().trigger(system, &request.name, &request.request_id).await;
         let triggered = triggered.map_err(status)?;
-        let schedule = Some(access::response(&visitor, &triggered, None));
+        let schedule = Some(access::response(&auth, &triggered, None));
         Ok(Response::new(TriggerScheduleResponse { schedule }))
     }
 
@@ -283,9 +280,9 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<DeleteScheduleRequest>,
     ) -> Result<Response<DeleteScheduleResponse>, Status> {
-        let visitor = scheduler(&request);
+        let auth = scheduler(&request);
         let DeleteScheduleRequest { system: of, name, .. } = request.get_ref();
-        self.admit_named(&visitor, of, name).await.map_err(status)?;
+        self.admit_named(&auth, of, name).await.map_err(status)?;
         let request = request.into_inner();
         let system = system(&request.system).map_err(status)?;
         let deleted = self.all().delete(system, &request.name, &request.request_id).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use callboard_proto::control::v1::{
     ListSystemsRequest, ListSystemsResponse, System, systems_service_server::SystemsService,
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{ClusterView, Target};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
@@ -27,8 +27,8 @@ impl Systems {
 }
 
 /// Lists the systems that the caller may view.
-fn list(view: &ClusterView, visitor: &Visitor) -> ListSystemsResponse {
-    let seen = view.systems.iter().filter(|name| visitor.sees(&Target::system(name)));
+fn list(view: &ClusterView, auth: &AuthContext) -> ListSystemsResponse {
+    let seen = view.systems.iter().filter(|name| auth.sees(&Target::system(name)));
     let systems = seen.map(|name| {
         let types = view.types.iter().filter(|view| view.system == *name).count();
         System { name: name.to_string(), types: u32::try_from(types).unwrap_or(u32::MAX) }
@@ -42,6 +42,6 @@ impl SystemsService for Systems {
         &self,
         request: Request<ListSystemsRequest>,
     ) -> Result<Response<ListSystemsResponse>, Status> {
-        Ok(Response::new(list(&current(&self.view), &Visitor::of(&request))))
+        Ok(Response::new(list(&current(&self.view), &AuthContext::of(&request))))
     }
 }

@@ -73,7 +73,7 @@ async fn systems_are_listed_with_the_number_of_their_types() {
 }
 
 #[tokio::test]
-async fn types_are_listed_with_what_this_node_knows_of_them() {
+async fn types_are_listed_with_their_activity_on_this_node() {
     let list = async |system: &str| {
         let request = trusted(ListActorTypesRequest { system: system.into() });
         types().list_actor_types(request).await.map(|answer| answer.into_inner().types)

@@ -21,7 +21,7 @@ impl Handle {
         let mut is_annotated = false;
         let groups = groups.into_iter().map(|group| {
             let (mut types, histories): (Vec<_>, _) = group.types.into_iter().unzip();
-            is_annotated |= self.keep_annotations(&mut types);
+            is_annotated |= self.retain_supported_annotations(&mut types);
             (
                 TypesOfferedWith::new(self.registration(system, types, &group.descriptor_set)),
                 histories,
@@ -32,7 +32,7 @@ impl Handle {
             true => Command::TypesAnnotated(TypesAnnotated::new(types)),
             false => Command::TypesEvolved(types),
         };
-        self.propose_unless_so(command).await
+        self.propose_if_needed(command).await
     }
 
     /// Changes the policy or the rollout of a type. On return, this node's view contains the change.

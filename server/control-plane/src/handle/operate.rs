@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Handle;
 use crate::{
+    leader_reconciler::transfer_leadership,
     machine::{
         Command,
         command::{PlanMoves, RemoveNode, RemoveType, SetNodeState},
@@ -18,7 +19,6 @@ use crate::{
     propose::{PROPOSAL_TIMEOUT, stopped},
     raft::types::LogId,
     recover,
-    steward::hand_over,
 };
 
 /// The timeout for querying the leader about leases. After it, the status is returned without lease data.
@@ -48,7 +48,7 @@ impl Handle {
     /// Returns how many shards `node` owns according to this node's view.
     #[must_use]
     pub fn shards_of(&self, node: NodeId) -> u32 {
-        owned(&self.proposer.publisher.current(), node)
+        count_owned_shards(&self.proposer.publisher.current(), node)
     }
 
     /// Returns the leader's record of every node's lease, or `None` if no leader responds.
@@ -57,7 +57,7 @@ impl Handle {
         let (leader, address) = self.proposer.leader()?;
         if leader == self.node.0 {
             self.proposer.leadership()?;
-            return Some(self.confirmer.roll().leases(&self.timings, Tick::now()));
+            return Some(self.confirmer.registry().leases(&self.timings, Tick::now()));
         }
         let answer = self.proposer.peers.list_leases(leader, &address, false, LEASES_TIMEOUT).await;
         answer.ok().filter(|answer| answer.leading).map(|answer| answer.leases)
@@ -76,11 +76,11 @@ impl Handle {
     ///
     /// Returns true if the node owns no shards afterwards. Returns false if no other node can take the shards or
     /// `timeout` elapses. The remaining shards then move when the node's lease expires.
-    pub async fn drain_self(&self, patience: Duration) -> bool {
+    pub async fn drain_self(&self, timeout: Duration) -> bool {
         if !self.has_peers() {
             return self.shards_of(self.node) == 0;
         }
-        let drained = tokio::time::timeout(patience, async {
+        let drained = tokio::time::timeout(timeout, async {
             if let Err(error) = self.set_draining(self.node, true).await {
                 tracing::warn!(%error, "failed to start draining this node before shutdown");
                 return false;
@@ -105,7 +105,8 @@ impl Handle {
         }
         let view = self.proposer.publisher.current();
         let voters = view.nodes.iter().filter(|node| node.voter);
-        let mut answers: FuturesUnordered<_> = voters.map(|voter| self.answers(voter.id)).collect();
+        let mut answers: FuturesUnordered<_> =
+            voters.map(|voter| self.is_reachable(voter.id)).collect();
         let mut missing = answers.len() / 2 + 1;
         while missing > 0
             && let Some(answered) = answers.next().await
@@ -115,7 +116,7 @@ impl Handle {
         missing == 0
     }
 
-    async fn answers(&self, node: NodeId) -> bool {
+    async fn is_reachable(&self, node: NodeId) -> bool {
         let view = self.proposer.publisher.current();
         let Some(known) = view.node_of(node) else { return false };
         // Every member responds to this request immediately, including members that run older releases.
@@ -127,8 +128,10 @@ impl Handle {
     /// Waits until the node owns no shards or no other node can take them. Returns true if it owns none.
     async fn until_drained(&self, node: NodeId) -> bool {
         let mut view = self.view();
-        let ended = view.wait_for(|view| owned(view, node) == 0 || !others_take_shards(view, node));
-        ended.await.is_ok_and(|view| owned(&view, node) == 0)
+        let ended = view.wait_for(|view| {
+            count_owned_shards(view, node) == 0 || !others_take_shards(view, node)
+        });
+        ended.await.is_ok_and(|view| count_owned_shards(&view, node) == 0)
     }
 
     /// Removes a type, which frees its name for reuse. The caller must first make sure that the store has no data of
@@ -149,14 +152,14 @@ impl Handle {
     /// The node could not be drained in time, it is the last node, or [`ErrorKind::StoreUnavailable`]. The node may
     /// then still be a member, and may still be draining.
     #[boxed]
-    pub async fn remove_node(&self, node: NodeId, patience: Duration) -> Result<(), CallError> {
+    pub async fn remove_node(&self, node: NodeId, timeout: Duration) -> Result<(), CallError> {
         let view = self.proposer.publisher.current();
         let is_up = view.node_of(node).is_some_and(|known| known.state != NodeState::Down);
         if is_up {
             if view.nodes.len() > 1 {
                 self.set_draining(node, true).await?;
             }
-            let drained = tokio::time::timeout(patience, self.until_drained(node)).await;
+            let drained = tokio::time::timeout(timeout, self.until_drained(node)).await;
             if drained != Ok(true) && view.nodes.len() > 1 {
                 let text = format!(
                     "node {node} still owns {} shards: no other node can take them, or its calls have not \
@@ -287,7 +290,7 @@ impl Handle {
     async fn until_transfer_retry(&self, to: NodeId) {
         loop {
             tokio::time::sleep(2 * self.timings.renewal).await;
-            if to == NodeId::ZERO || self.answers(to).await {
+            if to == NodeId::ZERO || self.is_reachable(to).await {
                 return;
             }
         }
@@ -301,7 +304,7 @@ impl Handle {
         to: NodeId,
     ) -> Result<(), CallError> {
         if leader == self.node.0 {
-            return hand_over(&self.proposer, to.0).await.map(drop);
+            return transfer_leadership(&self.proposer, to.0).await.map(drop);
         }
         self.proposer.peers.hand_over(leader, address, to.0, TRANSFER_TIMEOUT).await.map(drop)
     }
@@ -312,14 +315,14 @@ impl Handle {
     /// # Errors
     /// [`ErrorKind::StoreUnavailable`] if a majority of the nodes is unreachable.
     pub async fn backup(&self) -> Result<Vec<u8>, CallError> {
-        self.backup_of(&self.agreed().await?)
+        self.backup_of(&self.committed_metadata().await?)
     }
 
     /// Returns a copy of the cluster metadata that includes everything committed before the call.
     ///
     /// # Errors
     /// The same as for [`backup`](Self::backup).
-    pub async fn agreed(&self) -> Result<recover::Agreed, CallError> {
+    pub async fn committed_metadata(&self) -> Result<recover::MetadataSnapshot, CallError> {
         let unknown = || {
             let text = "cannot read the latest cluster metadata, because the control plane has no leader that can reach \
                  a majority of the nodes; try again";
@@ -339,18 +342,21 @@ impl Handle {
         let caught_up = self.proposer.raft.wait(Some(PROPOSAL_TIMEOUT));
         let caught_up = caught_up.applied_index_at_least(Some(index), "a backup").await;
         caught_up.map_err(|error| {
-            CallError::new(ErrorKind::StoreUnavailable, format!("this node has not caught up with the leader: {error}"))
+            CallError::new(
+                ErrorKind::StoreUnavailable,
+                format!("this node has not caught up with the leader: {error}"),
+            )
         })?;
-        Ok(recover::Agreed(self.proposer.replicated.read().clone()))
+        Ok(recover::MetadataSnapshot(self.proposer.replicated.read().clone()))
     }
 
     /// Builds a [`backup`](Self::backup) from cluster metadata that was read earlier.
     ///
     /// # Errors
     /// The backup cannot be encrypted.
-    pub fn backup_of(&self, agreed: &recover::Agreed) -> Result<Vec<u8>, CallError> {
+    pub fn backup_of(&self, agreed: &recover::MetadataSnapshot) -> Result<Vec<u8>, CallError> {
         let backup = recover::backup(&agreed.0);
-        let sealed = self.cipher.seal(recover::PLACE, backup);
+        let sealed = self.cipher.seal(recover::ENCRYPTION_CONTEXT, backup);
         sealed.map_err(|error| CallError::new(ErrorKind::Internal, error.to_string()))
     }
 
@@ -360,7 +366,7 @@ impl Handle {
     }
 }
 
-fn owned(view: &ClusterView, node: NodeId) -> u32 {
+fn count_owned_shards(view: &ClusterView, node: NodeId) -> u32 {
     let owners = view.types.iter().flat_map(|view| view.shards.iter());
     u32::try_from(owners.filter(|owner| owner.node == node).count()).unwrap_or(u32::MAX)
 }

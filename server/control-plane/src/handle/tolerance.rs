@@ -12,7 +12,7 @@ use crate::{Tolerance, metrics};
 /// Renewals that a node may miss before it counts as unresponsive.
 const RENEWALS_MISSED_MAX: u32 = 3;
 /// The minimum time without a renewal before a node is unresponsive, so that a busy machine is not reported.
-const SILENCE_MIN: Duration = Duration::from_secs(1);
+const UNRESPONSIVE_AFTER_MIN: Duration = Duration::from_secs(1);
 
 impl Handle {
     /// Queries the leader for recent renewals, computes the tolerance, and updates the metric.
@@ -24,14 +24,15 @@ impl Handle {
                 node.state = NodeState::Down;
             }
         }
-        let tolerance = Tolerance::of(&nodes, leases.is_some() && self.lease.holds_at(Tick::now()));
+        let tolerance =
+            Tolerance::of(&nodes, leases.is_some() && self.lease.is_valid_at(Tick::now()));
         metrics::losses_tolerated(tolerance.losses);
         tolerance
     }
 
     /// Returns true if the node is not marked as down, but the leader's `leases` show no recent renewal from it.
     pub(crate) fn is_unresponsive(&self, node: &NodeView, leases: Option<&[NodeLease]>) -> bool {
-        let silence = (self.timings.renewal * RENEWALS_MISSED_MAX).max(SILENCE_MIN);
+        let silence = (self.timings.renewal * RENEWALS_MISSED_MAX).max(UNRESPONSIVE_AFTER_MIN);
         let lease = leases.into_iter().flatten().find(|lease| lease.node_id == node.id.0);
         let renewed_ago = lease.and_then(|lease| lease.renewed_ago_ms).map(Duration::from_millis);
         // A node without a peer address is standalone and sends no renewals.

@@ -11,11 +11,11 @@ const PENDING_MAX: usize = 16;
 
 /// The node's status in its own copy of the state machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum MemberStatus {
     /// The node is up or draining, in this incarnation.
     Member,
     /// The node is down, or its start has not been applied yet, so it must not serve.
-    Out,
+    Inactive,
 }
 
 /// The change to make to the node's [`callboard_types::Lease`].
@@ -42,7 +42,7 @@ pub struct Holder {
     /// Both values increase along the list.
     pending: Vec<(Tick, u64)>,
     applied: u64,
-    standing: Standing,
+    status: MemberStatus,
 }
 
 impl Holder {
@@ -55,14 +55,14 @@ impl Holder {
             in_flight: Vec::new(),
             pending: Vec::new(),
             applied: 0,
-            standing: Standing::Out,
+            status: MemberStatus::Inactive,
         }
     }
 
     /// Records a renewal that is about to be sent, and returns its number for [`Holder::on_confirmed`]. Read `now`
     /// before sending.
-    pub fn sent(&mut self, now: Tick) -> u64 {
-        let served = self.timings.served();
+    pub fn record_sent(&mut self, now: Tick) -> u64 {
+        let served = self.timings.serve_micros();
         self.in_flight.retain(|(_, sent)| now.micros_since(*sent) < served);
         if self.in_flight.len() >= IN_FLIGHT_MAX {
             self.in_flight.remove(0);
@@ -75,7 +75,7 @@ impl Holder {
 
     /// Handles the leader's confirmation of a renewal, with the log index that the node must apply first. Ignores
     /// renewals that are not in flight.
-    pub fn confirmed(&mut self, renewal: u64, applied_at_least: u64) -> Grant {
+    pub fn on_confirmed(&mut self, renewal: u64, applied_at_least: u64) -> Grant {
         let Some(at) = self.in_flight.iter().position(|(number, _)| *number == renewal) else {
             return Grant::Unchanged;
         };
@@ -90,32 +90,34 @@ impl Holder {
         }
         let at = self.pending.partition_point(|(earlier, _)| *earlier < sent);
         self.pending.insert(at, (sent, applied_at_least));
-        self.settle()
+        self.grant_latest()
     }
 
     /// Discards a renewal that failed or was not confirmed.
-    pub fn refused(&mut self, renewal: u64) {
+    pub fn on_rejected(&mut self, renewal: u64) {
         self.in_flight.retain(|(number, _)| *number != renewal);
     }
 
     /// Records that the state machine has applied the log up to `index`, and the node's status at that index.
-    pub fn applied(&mut self, index: u64, standing: Standing) -> Grant {
+    pub fn applied(&mut self, index: u64, status: MemberStatus) -> Grant {
         self.applied = self.applied.max(index);
-        let was = std::mem::replace(&mut self.standing, standing);
-        match (was, standing) {
-            (Standing::Member, Standing::Out) => Grant::Revoke,
-            _ => self.settle(),
+        let was = std::mem::replace(&mut self.status, status);
+        match (was, status) {
+            (MemberStatus::Member, MemberStatus::Inactive) => Grant::Revoke,
+            _ => self.grant_latest(),
         }
     }
 
     /// Grants the latest confirmed renewal whose log index has been applied.
-    fn settle(&mut self) -> Grant {
-        if self.standing == Standing::Out {
+    fn grant_latest(&mut self) -> Grant {
+        if self.status == MemberStatus::Inactive {
             return Grant::Unchanged;
         }
         let ready = self.pending.partition_point(|(_, index)| *index <= self.applied);
         match self.pending.drain(..ready).next_back() {
-            Some((sent, _)) => Grant::Extend(Tick(sent.0.saturating_add(self.timings.served()))),
+            Some((sent, _)) => {
+                Grant::Extend(Tick(sent.0.saturating_add(self.timings.serve_micros())))
+            }
             None => Grant::Unchanged,
         }
     }

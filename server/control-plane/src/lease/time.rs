@@ -30,14 +30,14 @@ const TRIP_UNKNOWN_US: i64 = 2_000_000;
 
 /// A time with an error bound: either microseconds since 1970, or the offset of that time from a monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reading {
+pub struct TimeEstimate {
     /// The lower bound of the true value, in microseconds.
     pub time_us: i64,
     /// The maximum amount by which the true value exceeds `time_us`, in microseconds.
     pub error_us: i64,
 }
 
-impl Reading {
+impl TimeEstimate {
     fn latest(self) -> i64 {
         self.time_us.saturating_add(self.error_us)
     }
@@ -49,7 +49,7 @@ struct Offset(VecDeque<i64>);
 
 impl Offset {
     /// Records that a wall clock read `wall_us` at or before the tick `at`.
-    fn note(&mut self, wall_us: i64, at: Tick) {
+    fn record(&mut self, wall_us: i64, at: Tick) {
         push(&mut self.0, SAMPLES, wall_us.saturating_sub(at.micros()));
     }
 
@@ -68,12 +68,12 @@ struct Clock {
 }
 
 impl Clock {
-    fn read(&self) -> Option<Reading> {
+    fn read(&self) -> Option<TimeEstimate> {
         let error_us = match i64::try_from(self.trip_us) {
             Ok(1..TRIP_UNKNOWN_US) => self.trip_us.cast_signed(),
             _ => TRIP_UNKNOWN_US,
         };
-        self.offset.best().map(|time_us| Reading { time_us, error_us })
+        self.offset.best().map(|time_us| TimeEstimate { time_us, error_us })
     }
 }
 
@@ -84,11 +84,11 @@ pub struct Clocks(BTreeMap<NodeId, Option<Clock>>);
 impl Clocks {
     /// Records a renewal with the sender's wall-clock time (0 if it is not reported) and its [round-trip
     /// time](RoundTrips).
-    pub fn heard(&mut self, node: NodeId, wall_us: i64, trip_us: u64, arrived: Tick) {
+    pub fn record_renewal(&mut self, node: NodeId, wall_us: i64, trip_us: u64, arrived: Tick) {
         let clock = self.0.entry(node).or_default();
         if wall_us != 0 {
             let clock = clock.get_or_insert_default();
-            clock.offset.note(wall_us, arrived);
+            clock.offset.record(wall_us, arrived);
             clock.trip_us = trip_us;
         }
     }
@@ -114,20 +114,20 @@ impl Clocks {
         &self,
         voters: impl IntoIterator<Item = NodeId>,
         at: Tick,
-        before: Option<Reading>,
-    ) -> Option<Reading> {
+        before: Option<TimeEstimate>,
+    ) -> Option<TimeEstimate> {
         let clocks = voters.into_iter().filter_map(|voter| match self.0.get(&voter) {
             Some(clock) => clock.as_ref().map(Clock::read),
             None => Some(None),
         });
-        let all: Vec<Option<Reading>> = clocks.collect();
-        let mut known: Vec<Reading> = all.iter().flatten().copied().collect();
+        let all: Vec<Option<TimeEstimate>> = clocks.collect();
+        let mut known: Vec<TimeEstimate> = all.iter().flatten().copied().collect();
         if known.len() * 2 <= all.len() {
             return None;
         }
         if known.len().is_multiple_of(2) {
-            let offset = |time: Reading| time.time_us.saturating_sub(at.micros());
-            known.extend(before.map(|time| Reading { time_us: offset(time), ..time }));
+            let offset = |time: TimeEstimate| time.time_us.saturating_sub(at.micros());
+            known.extend(before.map(|time| TimeEstimate { time_us: offset(time), ..time }));
         }
         let median = |mut all: Vec<i64>| {
             all.sort_unstable();
@@ -136,62 +136,67 @@ impl Clocks {
         let earliest = median(known.iter().map(|known| known.time_us).collect());
         let latest = median(known.iter().map(|known| known.latest()).collect());
         let time_us = earliest.saturating_add(at.micros());
-        Some(Reading { time_us, error_us: latest.saturating_sub(earliest) })
+        Some(TimeEstimate { time_us, error_us: latest.saturating_sub(earliest) })
     }
 }
 
 /// A node's estimate of cluster time, as lower and upper bounds on its offset from the node's monotonic clock.
 #[derive(Clone, Debug, Default)]
 pub struct Follower {
-    least: Offset,
-    most: VecDeque<i64>,
+    lower: Offset,
+    upper: VecDeque<i64>,
 }
 
 impl Follower {
     /// Records the time in a reply from the leader, unless it is 0 or negative. Returns the current offset of Unix time
     /// from the monotonic clock, in microseconds.
-    pub fn told(&mut self, time: Reading, sent: Tick, arrived: Tick) -> Option<Reading> {
+    pub fn record_reply(
+        &mut self,
+        time: TimeEstimate,
+        sent: Tick,
+        arrived: Tick,
+    ) -> Option<TimeEstimate> {
         if time.time_us > 0 {
-            self.least.note(time.time_us, arrived);
-            push(&mut self.most, SAMPLES, time.latest().saturating_sub(sent.micros()));
+            self.lower.record(time.time_us, arrived);
+            push(&mut self.upper, SAMPLES, time.latest().saturating_sub(sent.micros()));
         }
-        let least = self.least.best()?;
+        let least = self.lower.best()?;
         // If a clock was adjusted between samples, the upper bound can fall below the lower bound.
-        let most = self.most.iter().min().copied().unwrap_or(least).max(least);
-        Some(Reading { time_us: least, error_us: most.saturating_sub(least) })
+        let most = self.upper.iter().min().copied().unwrap_or(least).max(least);
+        Some(TimeEstimate { time_us: least, error_us: most.saturating_sub(least) })
     }
 }
 
 /// The round-trip times of a node's recent renewals.
 #[derive(Clone, Debug, Default)]
-pub struct Trips {
+pub struct RoundTrips {
     leader: u64,
-    took: VecDeque<u64>,
+    samples: VecDeque<u64>,
 }
 
-impl Trips {
+impl RoundTrips {
     /// Records a reply from `leader` that took `took_us` microseconds. Returns true if it is the only sample so far, in
     /// which case the next renewal is the first that can report a round-trip time.
-    pub fn answered(&mut self, leader: u64, took_us: u64) -> bool {
+    pub fn record_reply(&mut self, leader: u64, took_us: u64) -> bool {
         if leader != std::mem::replace(&mut self.leader, leader) || took_us > TRIP_US_MAX {
-            self.took.clear();
+            self.samples.clear();
         }
         if took_us <= TRIP_US_MAX {
-            push(&mut self.took, TRIPS, took_us.max(1));
+            push(&mut self.samples, TRIPS, took_us.max(1));
         }
-        self.took.len() == 1
+        self.samples.len() == 1
     }
 
     /// Discards all samples after an unconfirmed renewal, because it is then unknown which renewals the leader received
     /// last.
-    pub fn failed(&mut self) {
-        self.took.clear();
+    pub fn record_failure(&mut self) {
+        self.samples.clear();
     }
 
     /// Returns the fastest recent round trip in microseconds, or 0 if there is none.
     #[must_use]
     pub fn fastest(&self) -> u64 {
-        self.took.iter().min().copied().unwrap_or_default()
+        self.samples.iter().min().copied().unwrap_or_default()
     }
 }
 
@@ -210,10 +215,10 @@ mod tests {
     const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
     /// Records one renewal per voter, given as (offset from the leader's monotonic clock, message delay).
-    fn heard(clocks: &mut Clocks, at: u64, all: [(i64, u64); 3]) {
+    fn record_renewal(clocks: &mut Clocks, at: u64, all: [(i64, u64); 3]) {
         for (node, (ahead, took)) in VOTERS.into_iter().zip(all) {
             let sent = i64::try_from(at - took).expect("small");
-            clocks.heard(node, sent + ahead, 2 * took, Tick(at));
+            clocks.record_renewal(node, sent + ahead, 2 * took, Tick(at));
         }
     }
 
@@ -221,21 +226,26 @@ mod tests {
         clocks.time(VOTERS, Tick(at), None).map(|time| time.time_us)
     }
 
-    fn exact(time_us: i64) -> Reading {
-        Reading { time_us, error_us: 0 }
+    fn exact(time_us: i64) -> TimeEstimate {
+        TimeEstimate { time_us, error_us: 0 }
     }
 
     #[test]
     fn one_clock_that_is_wrong_moves_nothing() {
         for wrong in [HOUR_US, -HOUR_US] {
             let mut clocks = Clocks::default();
-            heard(&mut clocks, 10_000, [(5_000_000, 7), (5_000_000 + wrong, 7), (5_000_000, 7)]);
-            let three = Reading { time_us: 5_010_493, error_us: 14 };
+            record_renewal(
+                &mut clocks,
+                10_000,
+                [(5_000_000, 7), (5_000_000 + wrong, 7), (5_000_000, 7)],
+            );
+            let three = TimeEstimate { time_us: 5_010_493, error_us: 14 };
             assert_eq!(clocks.time(VOTERS, Tick(10_500), None), Some(three));
             let mut two = clocks.clone();
             two.retain(|node| node != NodeId(3));
-            let before = Some(Reading { time_us: 5_010_491, error_us: 20 });
-            let right = Reading { time_us: if wrong > 0 { 5_010_493 } else { 5_010_491 }, ..three };
+            let before = Some(TimeEstimate { time_us: 5_010_491, error_us: 20 });
+            let right =
+                TimeEstimate { time_us: if wrong > 0 { 5_010_493 } else { 5_010_491 }, ..three };
             let told = two.time(VOTERS, Tick(10_500), before).expect("a majority has reported");
             assert_eq!(told.time_us, right.time_us);
             assert!((right.error_us..=20).contains(&told.error_us), "{told:?}");
@@ -245,123 +255,141 @@ mod tests {
     #[test]
     fn the_time_is_never_ahead_and_slow_messages_count_only_until_a_faster_one() {
         let mut clocks = Clocks::default();
-        heard(
+        record_renewal(
             &mut clocks,
             1_000_000,
             [(5_000_000, 900_000), (5_000_000, 800_000), (5_000_000, 300)],
         );
         assert_eq!(time(&clocks, 1_000_000), Some(6_000_000 - 800_000));
-        heard(&mut clocks, 1_250_000, [(5_000_000, 200), (5_000_000, 900_000), (5_000_000, 500)]);
+        record_renewal(
+            &mut clocks,
+            1_250_000,
+            [(5_000_000, 200), (5_000_000, 900_000), (5_000_000, 500)],
+        );
         assert_eq!(time(&clocks, 1_250_000), Some(6_250_000 - 300));
         for at in 1..=SAMPLES as u64 {
-            heard(&mut clocks, 2_000_000 + at, [(4_000_000, 7), (4_000_000, 7), (4_000_000, 7)]);
+            record_renewal(
+                &mut clocks,
+                2_000_000 + at,
+                [(4_000_000, 7), (4_000_000, 7), (4_000_000, 7)],
+            );
         }
         assert_eq!(time(&clocks, 3_000_000), Some(7_000_000 - 7), "old samples are discarded");
     }
 
     #[test]
-    fn what_slow_messages_hide_is_known() {
+    fn the_error_bound_covers_message_delays() {
         const AHEAD: i64 = 5_000_000;
         // Two of the three voters are far away. However the delay is split between the directions, the true time is
         // within the bounds.
         for (there, back) in [(50_000, 0), (0, 50_000), (25_000, 25_000), (50_000, 50_000)] {
-            let (mut clocks, mut trips) = (Clocks::default(), Trips::default());
+            let (mut clocks, mut trips) = (Clocks::default(), RoundTrips::default());
             for at in [1_000_000, 1_250_000, 1_500_000] {
                 for (node, there, trip) in
                     [(1, 10, 20), (2, there, there + back), (3, there, there + back)]
                 {
                     let known = if at == 1_000_000 { 0 } else { trip };
-                    clocks.heard(NodeId(node), at + AHEAD, known, Tick(at as u64 + there));
+                    clocks.record_renewal(NodeId(node), at + AHEAD, known, Tick(at as u64 + there));
                 }
-                trips.answered(1, there + back);
+                trips.record_reply(1, there + back);
             }
             assert_eq!(trips.fastest(), there + back);
             let now = 2_000_000 + AHEAD;
-            let told = clocks.time(VOTERS, Tick(2_000_000), None).expect("all voters have reported");
+            let told =
+                clocks.time(VOTERS, Tick(2_000_000), None).expect("all voters have reported");
             assert!(told.time_us <= now && now <= told.latest(), "{told:?}");
             assert!(told.error_us <= 100_000, "{told:?}");
             // This follower's monotonic clock equals the leader's.
             let (sent, arrived) = (Tick(2_000_000 - there), Tick(2_000_000 + back));
-            let known = Follower::default().told(told, sent, arrived).expect("told");
+            let known = Follower::default().record_reply(told, sent, arrived).expect("told");
             assert!(known.time_us <= AHEAD && AHEAD <= known.latest(), "{known:?}");
         }
     }
 
     #[test]
-    fn voters_that_cannot_know_yet_how_far_they_are_count_as_far() {
+    fn an_unknown_round_trip_time_gives_the_maximum_error() {
         let mut clocks = Clocks::default();
-        VOTERS.iter().for_each(|voter| clocks.heard(*voter, 7, 0, Tick(1)));
+        VOTERS.iter().for_each(|voter| clocks.record_renewal(*voter, 7, 0, Tick(1)));
         let error = |clocks: &Clocks| clocks.time(VOTERS, Tick(1), None).map(|time| time.error_us);
         assert_eq!(error(&clocks), Some(TRIP_UNKNOWN_US));
-        clocks.heard(NodeId(1), 7, 5, Tick(1));
+        clocks.record_renewal(NodeId(1), 7, 5, Tick(1));
         assert_eq!(error(&clocks), Some(TRIP_UNKNOWN_US));
-        clocks.heard(NodeId(2), 7, 6, Tick(1));
+        clocks.record_renewal(NodeId(2), 7, 6, Tick(1));
         assert_eq!(error(&clocks), Some(6), "a majority knows its round-trip time");
-        clocks.heard(NodeId(2), 7, u64::MAX, Tick(1));
-        assert_eq!(error(&clocks), Some(TRIP_UNKNOWN_US), "an excessive round-trip time counts as unknown");
+        clocks.record_renewal(NodeId(2), 7, u64::MAX, Tick(1));
+        assert_eq!(
+            error(&clocks),
+            Some(TRIP_UNKNOWN_US),
+            "an excessive round-trip time counts as unknown"
+        );
     }
 
     #[test]
-    fn nobody_knows_the_time_before_most_voters_were_heard() {
+    fn the_time_is_unknown_until_a_majority_of_voters_has_reported() {
         let mut clocks = Clocks::default();
-        clocks.heard(NodeId(1), 7, 1, Tick(1));
-        clocks.heard(NodeId(9), 7, 1, Tick(1));
+        clocks.record_renewal(NodeId(1), 7, 1, Tick(1));
+        clocks.record_renewal(NodeId(9), 7, 1, Tick(1));
         assert_eq!(time(&clocks, 1), None);
         let of = |voters: &[NodeId]| {
             clocks.time(voters.iter().copied(), Tick(1), None).map(|time| time.time_us)
         };
         assert_eq!(of(&[NodeId(1)]), Some(7), "a single voter is a majority");
         assert_eq!(of(&[NodeId(1), NodeId(9)]), Some(7));
-        clocks.heard(NodeId(3), 3, 1, Tick(1));
+        clocks.record_renewal(NodeId(3), 3, 1, Tick(1));
         assert_eq!(time(&clocks, 1), Some(3), "late is better than early");
         clocks.retain(|node| node != NodeId(3));
         assert_eq!(time(&clocks, 1), None);
     }
 
     #[test]
-    fn voters_of_a_version_that_does_not_say_are_not_waited_for() {
+    fn voters_that_do_not_report_a_clock_are_ignored() {
         let mut clocks = Clocks::default();
-        clocks.heard(NodeId(1), 7, 1, Tick(1));
-        clocks.heard(NodeId(2), 0, 0, Tick(1));
+        clocks.record_renewal(NodeId(1), 7, 1, Tick(1));
+        clocks.record_renewal(NodeId(2), 0, 0, Tick(1));
         assert_eq!(time(&clocks, 1), None, "only one of two possible clocks has reported");
-        clocks.heard(NodeId(3), 0, 0, Tick(1));
+        clocks.record_renewal(NodeId(3), 0, 0, Tick(1));
         assert_eq!(time(&clocks, 1), Some(7));
         // Nodes 2 and 3 are upgraded and start to report their clocks.
-        clocks.heard(NodeId(2), 9, 1, Tick(1));
-        clocks.heard(NodeId(3), 9, 1, Tick(1));
+        clocks.record_renewal(NodeId(2), 9, 1, Tick(1));
+        clocks.record_renewal(NodeId(3), 9, 1, Tick(1));
         assert_eq!(time(&clocks, 1), Some(9));
     }
 
     #[test]
-    fn a_node_goes_by_the_fastest_of_the_last_answers() {
+    fn a_follower_uses_the_fastest_recent_reply() {
         let mut follower = Follower::default();
-        let mut told =
-            |time_us, sent, arrived| follower.told(exact(time_us), Tick(sent), Tick(arrived));
-        let known = |time_us, error_us| Some(Reading { time_us, error_us });
+        let mut told = |time_us, sent, arrived| {
+            follower.record_reply(exact(time_us), Tick(sent), Tick(arrived))
+        };
+        let known = |time_us, error_us| Some(TimeEstimate { time_us, error_us });
         assert_eq!(told(0, 1, 2), None);
         assert_eq!(told(-1, 1, 2), None);
         assert_eq!(told(5_000, 1, 1_000), known(4_000, 999));
         assert_eq!(told(5_000, 1, 2_000), known(4_000, 999));
         assert_eq!(told(7_500, 2_700, 3_000), known(4_500, 300));
-        assert_eq!(told(9_000, 3_100, 1_900_000), known(4_500, 300), "a slow reply does not change the estimate");
+        assert_eq!(
+            told(9_000, 3_100, 1_900_000),
+            known(4_500, 300),
+            "a slow reply does not change the estimate"
+        );
         assert_eq!(told(9_000, 3_900, 4_000), known(5_000, 0), "a clock was adjusted");
     }
 
     #[test]
-    fn a_node_knows_its_way_to_one_leader_and_only_while_all_is_answered() {
-        let mut trips = Trips::default();
+    fn round_trips_reset_after_a_leader_change_or_a_failure() {
+        let mut trips = RoundTrips::default();
         assert_eq!(trips.fastest(), 0);
-        assert!(trips.answered(1, 0), "the first");
-        assert!(!trips.answered(1, 700));
+        assert!(trips.record_reply(1, 0), "the first");
+        assert!(!trips.record_reply(1, 700));
         assert_eq!(trips.fastest(), 1);
-        (0..TRIPS).for_each(|_| assert!(!trips.answered(1, 700)));
+        (0..TRIPS).for_each(|_| assert!(!trips.record_reply(1, 700)));
         assert_eq!(trips.fastest(), 700, "old samples are discarded");
-        assert!(trips.answered(2, 900), "another leader");
+        assert!(trips.record_reply(2, 900), "another leader");
         assert_eq!(trips.fastest(), 900);
-        trips.failed();
+        trips.record_failure();
         assert_eq!(trips.fastest(), 0);
-        assert!(trips.answered(2, 5));
-        assert!(!trips.answered(2, TRIP_US_MAX + 1));
+        assert!(trips.record_reply(2, 5));
+        assert!(!trips.record_reply(2, TRIP_US_MAX + 1));
         assert_eq!(trips.fastest(), 0, "a very slow reply counts as a failure");
     }
 }

@@ -47,7 +47,7 @@ pub use node_started::NodeStarted;
 pub use node_up::NodeUp;
 pub use nodes_down::NodesDown;
 pub use plan_moves::{Move, PlanMoves};
-pub use raise_epochs::{EPOCH_MAX, RaiseEpochs, Raised};
+pub use raise_epochs::{EPOCH_MAX, EpochRaise, RaiseEpochs};
 pub use register_types::{DescriptorSet, RegisterTypes};
 pub use released::{Release, Released};
 pub use remove_node::RemoveNode;
@@ -265,7 +265,7 @@ pub(super) mod fixtures {
         let bootstrap = BootstrapCluster {
             cluster_id: "c".into(),
             node: NodeId(1),
-            folder_id: "folder 1".into(),
+            data_dir_id: "folder 1".into(),
             address: address.into(),
             peer_address: "a1:2".into(),
             commands_min: 1,
@@ -307,9 +307,9 @@ pub(super) mod fixtures {
         machine
     }
 
-    pub(in crate::machine) fn allocate(folder_id: &str) -> Command {
+    pub(in crate::machine) fn allocate(data_dir_id: &str) -> Command {
         Command::AllocateNode(AllocateNode {
-            folder_id: folder_id.into(),
+            data_dir_id: data_dir_id.into(),
             address: "a:1".into(),
             peer_address: "a:2".into(),
             commands_min: 1,
@@ -317,20 +317,24 @@ pub(super) mod fixtures {
         })
     }
 
-    pub(in crate::machine) fn start(node: u64, previous_life: u64, life: u64) -> Command {
-        started(node, previous_life, life, "a:1")
+    pub(in crate::machine) fn start(
+        node: u64,
+        previous_incarnation: u64,
+        incarnation: u64,
+    ) -> Command {
+        started(node, previous_incarnation, incarnation, "a:1")
     }
 
     pub(in crate::machine) fn started(
         node: u64,
-        previous_life: u64,
-        life: u64,
+        previous_incarnation: u64,
+        incarnation: u64,
         address: &str,
     ) -> Command {
         Command::NodeStarted(NodeStarted {
             node: NodeId(node),
-            life,
-            previous_life,
+            incarnation,
+            previous_incarnation,
             address: address.into(),
             peer_address: "a:2".into(),
             commands_min: 1,
@@ -339,7 +343,7 @@ pub(super) mod fixtures {
     }
 
     pub(in crate::machine) fn down(nodes: &[(u64, u64)]) -> Command {
-        let nodes = nodes.iter().map(|(node, life)| (NodeId(*node), *life)).collect();
+        let nodes = nodes.iter().map(|(node, incarnation)| (NodeId(*node), *incarnation)).collect();
         Command::NodesDown(NodesDown { nodes })
     }
 

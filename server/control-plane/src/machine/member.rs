@@ -12,8 +12,8 @@ pub(super) type Members = BTreeMap<NodeId, Member>;
 pub struct Member {
     pub(super) address: Arc<str>,
     pub(super) peer_address: Arc<str>,
-    pub(super) folder_id: Arc<str>,
-    pub(super) life: u64,
+    pub(super) data_dir_id: Arc<str>,
+    pub(super) incarnation: u64,
     /// False from when the node joins or its lease expires until it reports that it has started or is up again.
     pub(super) up: bool,
     /// True from when a drain is requested until the node restarts or the drain is cancelled.
@@ -36,14 +36,14 @@ impl Member {
 
     /// Returns the id of the node's data directory. It is empty if the record was created by command version 1.
     #[must_use]
-    pub fn folder_id(&self) -> &Arc<str> {
-        &self.folder_id
+    pub fn data_dir_id(&self) -> &Arc<str> {
+        &self.data_dir_id
     }
 
     /// Returns the node's recorded incarnation, or 0 if the node has not started since it joined.
     #[must_use]
-    pub fn life(&self) -> u64 {
-        self.life
+    pub fn incarnation(&self) -> u64 {
+        self.incarnation
     }
 
     /// Returns whether the node is up, draining or down.

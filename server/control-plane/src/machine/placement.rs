@@ -22,8 +22,8 @@ pub fn assign(current: &[ShardOwner], eligible: &BTreeSet<NodeId>, seed: u32) ->
             *shards += 1;
         }
     }
-    let homeless = current.iter().enumerate().filter(|(_, owner)| !eligible.contains(&owner.node));
-    for (shard, _) in homeless {
+    let orphaned = current.iter().enumerate().filter(|(_, owner)| !eligible.contains(&owner.node));
+    for (shard, _) in orphaned {
         let (_, _, node) = load
             .iter()
             .map(|(node, shards)| (*shards, ranks[node], *node))
@@ -82,7 +82,7 @@ mod tests {
         }
 
         #[test]
-        fn orphans_find_a_home_and_nobody_else_moves(
+        fn shards_with_an_eligible_owner_do_not_move(
             current in owners(), eligible in btree_set(node(), 1..6), seed: u32,
         ) {
             let placed = assign(&current, &eligible, seed);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn with_nobody_eligible_ownership_stays() {
+    fn ownership_is_unchanged_without_eligible_nodes() {
         let current = [ShardOwner::new(NodeId(7), Epoch(3))];
         assert_eq!(assign(&current, &BTreeSet::new(), 0), current);
     }

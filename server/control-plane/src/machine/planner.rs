@@ -20,22 +20,22 @@ use super::{Machine, TypeRecord, command::Move};
 pub fn plan(machine: &Machine, budget: usize) -> Vec<Move> {
     let mut planner = Planner::new(machine, budget);
     planner.evacuate();
-    planner.level_types();
-    planner.level_nodes();
+    planner.balance_types();
+    planner.balance_nodes();
     planner.moves
 }
 
 struct Planner<'a> {
     /// All members, sorted by id. The rest of the planner refers to a node by its index in this list.
-    nodes: Vec<Place>,
+    nodes: Vec<NodeLoad>,
     /// The types that have shards, sorted by type id.
-    types: Vec<Spread<'a>>,
+    types: Vec<Distribution<'a>>,
     /// The number of moves that may still be started.
-    left: usize,
+    remaining_moves: usize,
     moves: Vec<Move>,
 }
 
-struct Place {
+struct NodeLoad {
     id: NodeId,
     state: NodeState,
     draining: bool,
@@ -45,10 +45,10 @@ struct Place {
 
 /// The distribution of one type's shards across the nodes, including pending moves. A cluster may have a million
 /// shards, so only counts are stored.
-struct Spread<'a> {
+struct Distribution<'a> {
     view: &'a TypeView,
     /// The nodes that should own this type's shards: they accept shards and have a host of the type.
-    homes: Vec<usize>,
+    eligible: Vec<usize>,
     /// The number of shards that each node owns or is about to receive.
     load: Vec<usize>,
     /// The number of settled shards on each node. A shard is settled if it is neither moving nor part of this plan.
@@ -63,25 +63,25 @@ impl<'a> Planner<'a> {
     fn new(machine: &'a Machine, budget: usize) -> Self {
         let members = machine.members().map(|(id, member)| {
             let (state, draining) = (member.state(), member.is_draining());
-            Place { id, state, draining, total: 0 }
+            NodeLoad { id, state, draining, total: 0 }
         });
-        let mut nodes: Vec<Place> = members.collect();
+        let mut nodes: Vec<NodeLoad> = members.collect();
         let records = machine.systems.values().flat_map(|types| types.values());
         let records = records.filter(|record| !record.view.shards.is_empty());
-        let (mut types, mut moving): (Vec<Spread<'_>>, usize) = (Vec::new(), 0);
+        let (mut types, mut moving): (Vec<Distribution<'_>>, usize) = (Vec::new(), 0);
         for record in records {
-            let spread = Spread::of(record, &nodes, &mut moving);
+            let spread = Distribution::of(record, &nodes, &mut moving);
             for (node, load) in nodes.iter_mut().zip(&spread.load) {
                 node.total += load;
             }
             types.push(spread);
         }
         types.sort_by_key(|spread| spread.view.id);
-        Self { nodes, types, left: budget.saturating_sub(moving), moves: Vec::new() }
+        Self { nodes, types, remaining_moves: budget.saturating_sub(moving), moves: Vec::new() }
     }
 
     /// Plans one move of a settled shard.
-    fn begin(&mut self, at: usize, shard: u32, from: usize, to: usize) {
+    fn add_move(&mut self, at: usize, shard: u32, from: usize, to: usize) {
         let spread = &mut self.types[at];
         spread.planned.insert(shard);
         spread.settled[from] -= 1;
@@ -91,46 +91,47 @@ impl<'a> Planner<'a> {
         self.nodes[to].total += 1;
         let (type_id, epoch) = (spread.view.id, spread.view.shards[shard as usize].epoch);
         self.moves.push(Move { type_id, shard, epoch, to: self.nodes[to].id });
-        self.left -= 1;
+        self.remaining_moves -= 1;
     }
 
     /// Moves shards off nodes that are draining or have no host of the type.
     fn evacuate(&mut self) {
-        let takers: Vec<usize> = self.takers().collect();
+        let takers: Vec<usize> = self.available_nodes().collect();
         for at in 0..self.types.len() {
             for from in 0..self.nodes.len() {
-                while self.left > 0
+                while self.remaining_moves > 0
                     && self.types[at].settled[from] > 0
                     && self.must_leave(&self.types[at], from)
                 {
                     let spread = &self.types[at];
-                    let targets = if spread.homes.is_empty() { &takers } else { &spread.homes };
-                    let Some(to) = self.least(spread, targets) else {
+                    let targets =
+                        if spread.eligible.is_empty() { &takers } else { &spread.eligible };
+                    let Some(to) = self.least_loaded(spread, targets) else {
                         break;
                     };
-                    let shard = spread.first_of(self.nodes[from].id);
-                    self.begin(at, shard, from, to);
+                    let shard = spread.first_settled_shard(self.nodes[from].id);
+                    self.add_move(at, shard, from, to);
                 }
             }
         }
     }
 
     /// Returns the nodes that can be assigned shards.
-    fn takers(&self) -> impl Iterator<Item = usize> {
+    fn available_nodes(&self) -> impl Iterator<Item = usize> {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].state == NodeState::Up)
     }
 
-    fn must_leave(&self, spread: &Spread<'_>, owner: usize) -> bool {
-        if spread.homes.is_empty() {
+    fn must_leave(&self, spread: &Distribution<'_>, owner: usize) -> bool {
+        if spread.eligible.is_empty() {
             return self.nodes[owner].draining;
         }
-        !spread.homes.contains(&owner)
+        !spread.eligible.contains(&owner)
     }
 
     /// Balances the shards of each type separately.
-    fn level_types(&mut self) {
+    fn balance_types(&mut self) {
         for at in 0..self.types.len() {
-            while self.left > 0 {
+            while self.remaining_moves > 0 {
                 let spread = &self.types[at];
                 let Some((from, to)) = self.extremes(spread) else {
                     break;
@@ -138,29 +139,32 @@ impl<'a> Planner<'a> {
                 if spread.load[from] <= spread.load[to] + 1 {
                     break;
                 }
-                let shard = spread.first_of(self.nodes[from].id);
-                self.begin(at, shard, from, to);
+                let shard = spread.first_settled_shard(self.nodes[from].id);
+                self.add_move(at, shard, from, to);
             }
         }
     }
 
     /// Balances the nodes' total shard counts. A shard moves only from a node that has more shards of that type than
     /// the target has, so each type stays balanced.
-    fn level_nodes(&mut self) {
+    fn balance_nodes(&mut self) {
         loop {
-            let before = self.left;
+            let before = self.remaining_moves;
             for at in 0..self.types.len() {
                 let spread = &self.types[at];
                 let Some((from, to)) = self.extremes(spread) else {
                     continue;
                 };
                 let uneven = spread.load[from] > spread.load[to];
-                if self.left > 0 && uneven && self.nodes[from].total > self.nodes[to].total + 1 {
-                    let shard = spread.first_of(self.nodes[from].id);
-                    self.begin(at, shard, from, to);
+                if self.remaining_moves > 0
+                    && uneven
+                    && self.nodes[from].total > self.nodes[to].total + 1
+                {
+                    let shard = spread.first_settled_shard(self.nodes[from].id);
+                    self.add_move(at, shard, from, to);
                 }
             }
-            if self.left == before {
+            if self.remaining_moves == before {
                 return;
             }
         }
@@ -168,13 +172,13 @@ impl<'a> Planner<'a> {
 
     /// Returns the eligible nodes with the most and the fewest shards of a type. The nodes' total shard counts break
     /// ties.
-    fn extremes(&self, spread: &Spread<'_>) -> Option<(usize, usize)> {
-        let homes = spread.homes.iter().copied().filter(|node| spread.settled[*node] > 0);
+    fn extremes(&self, spread: &Distribution<'_>) -> Option<(usize, usize)> {
+        let homes = spread.eligible.iter().copied().filter(|node| spread.settled[*node] > 0);
         let from = homes.max_by_key(|node| (spread.load[*node], self.nodes[*node].total, *node))?;
-        Some((from, self.least(spread, &spread.homes)?))
+        Some((from, self.least_loaded(spread, &spread.eligible)?))
     }
 
-    fn least(&self, spread: &Spread<'_>, nodes: &[usize]) -> Option<usize> {
+    fn least_loaded(&self, spread: &Distribution<'_>, nodes: &[usize]) -> Option<usize> {
         let nodes = nodes.iter().copied();
         nodes.min_by_key(|node| (spread.load[*node], self.nodes[*node].total, *node))
     }
@@ -182,8 +186,8 @@ impl<'a> Planner<'a> {
 
 // === impl Distribution ===
 
-impl<'a> Spread<'a> {
-    fn of(record: &'a TypeRecord, nodes: &[Place], moving: &mut usize) -> Self {
+impl<'a> Distribution<'a> {
+    fn of(record: &'a TypeRecord, nodes: &[NodeLoad], moving: &mut usize) -> Self {
         let (mut load, mut settled) = (vec![0; nodes.len()], vec![0; nodes.len()]);
         let place_of = |id: NodeId| nodes.binary_search_by_key(&id, |place| place.id);
         for shard in &*record.view.shards {
@@ -199,11 +203,11 @@ impl<'a> Spread<'a> {
             nodes[*node].state == NodeState::Up && record.eligible.contains(&nodes[*node].id)
         });
         let (homes, planned) = (homes.collect(), BTreeSet::new());
-        Self { view: &record.view, homes, load, settled, planned }
+        Self { view: &record.view, eligible: homes, load, settled, planned }
     }
 
     /// Returns the node's first shard that is neither moving nor already in this plan.
-    fn first_of(&self, node: NodeId) -> u32 {
+    fn first_settled_shard(&self, node: NodeId) -> u32 {
         let shards = (0_u32..).zip(&*self.view.shards);
         let mut settled = shards.filter(|(_, shard)| shard.node == node && !shard.is_moving());
         let free = settled.find(|(number, _)| !self.planned.contains(number));

@@ -6,10 +6,10 @@
 //! work.
 
 pub mod change;
+mod dedup;
 mod due;
 pub mod later;
 pub mod record;
-mod remembered;
 pub mod requests;
 pub mod spec;
 pub mod stored;
@@ -25,10 +25,10 @@ use super::command::no_system;
 
 pub use change::{Change, ChangeResult};
 pub use due::DueOccurrence;
-pub use record::{Counters, Next, Schedule};
+pub use record::{Counters, NextTime, Schedule};
 pub use spec::{Argument, Overlap, Spec, UNTIL_NEXT, When};
 
-use remembered::Remembered;
+use dedup::DedupSet;
 
 /// The maximum total size of a cluster's schedules, in bytes. Every node keeps all schedules in memory and in
 /// snapshots. Unit tests use a lower limit so that they can reach it quickly.
@@ -37,10 +37,10 @@ pub const SCHEDULES_BYTES_MAX: usize = if cfg!(test) { 64 << 20 } else { 1 << 30
 const RECORD_BYTES: usize = 256;
 /// The number of recent batch ids that are kept for deduplication. It exceeds the number of batches that can be
 /// proposed while one batch is being retried.
-const BATCHES_KNOWN: usize = 4_096;
+const RECENT_BATCHES_MAX: usize = 4_096;
 /// The maximum number of rejections that are stored for recent batches. Above it, the oldest batches are evicted early.
 /// If an evicted batch is retried, its rejected changes are either rejected again or applied once.
-const REFUSALS_KNOWN: usize = 64 * 1_024;
+const RECENT_REFUSALS_MAX: usize = 64 * 1_024;
 
 /// Every schedule of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -56,9 +56,9 @@ pub struct Schedules {
     /// The total number of rejections in `batches`.
     refusals: usize,
     /// Hashes of the delayed calls and one-shot schedules that have fired and been removed.
-    gone: Remembered,
+    removed: DedupSet,
     /// Hashes of the requests that were applied. They are kept even if the schedule has since changed or been deleted.
-    requests: Remembered,
+    requests: DedupSet,
 }
 
 /// The rejected changes of a batch, as (index in the batch, error).
@@ -66,9 +66,9 @@ type Refusals = Vec<(u32, CallError)>;
 
 /// The deduplication state in a snapshot, which makes retried changes idempotent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Memory {
+pub(super) struct DedupState {
     batches: Vec<(u128, Arc<Refusals>)>,
-    gone: Vec<(Millis, u128)>,
+    removed: Vec<(Millis, u128)>,
 }
 
 impl Schedules {
@@ -158,7 +158,7 @@ impl Schedules {
         has_system: impl Fn(&str) -> bool,
     ) -> (bool, Vec<ChangeResult>) {
         if let Some((_, refusals)) = self.batches.iter().rev().find(|(known, _)| *known == id) {
-            return (false, self.results_again(&changes, &Arc::clone(refusals)));
+            return (false, self.results_for_retry(&changes, &Arc::clone(refusals)));
         }
         let mut results = Vec::with_capacity(changes.len());
         for change in changes {
@@ -178,7 +178,7 @@ impl Schedules {
         self.batches.push_back((id, Arc::new(refusals)));
         // Always keep the newest batch.
         while self.batches.len() > 1
-            && (self.batches.len() > BATCHES_KNOWN || self.refusals > REFUSALS_KNOWN)
+            && (self.batches.len() > RECENT_BATCHES_MAX || self.refusals > RECENT_REFUSALS_MAX)
         {
             let forgotten = self.batches.pop_front();
             self.refusals -= forgotten.map_or(0, |(_, refusals)| refusals.len());
@@ -187,12 +187,12 @@ impl Schedules {
 
     /// Returns the results for a retried batch: the original errors for rejected changes, and the current schedules for
     /// the others.
-    fn results_again(&self, changes: &[Change], refusals: &Refusals) -> Vec<ChangeResult> {
+    fn results_for_retry(&self, changes: &[Change], refusals: &Refusals) -> Vec<ChangeResult> {
         let results = (0_u32..).zip(changes).map(|(at, change)| {
             if let Some((_, error)) = refusals.iter().find(|(refused, _)| *refused == at) {
                 return Err(error.clone());
             }
-            Ok(change.named().and_then(|(system, name)| self.get(system, name).cloned()))
+            Ok(change.schedule_name().and_then(|(system, name)| self.get(system, name).cloned()))
         });
         results.collect()
     }
@@ -214,7 +214,7 @@ impl Schedules {
     /// Stores and indexes `after`, replacing its previous version `before`.
     fn put(&mut self, before: Option<&Arc<Schedule>>, after: Schedule) -> Arc<Schedule> {
         if let Some(before) = before {
-            self.unlist(before);
+            self.unindex(before);
         }
         let after = Arc::new(after);
         for one in after.pending() {
@@ -229,19 +229,19 @@ impl Schedules {
         after
     }
 
-    fn remove(&mut self, gone: &Arc<Schedule>) {
-        self.unlist(gone);
-        self.by_number.remove(&gone.number);
-        if let Some(names) = self.names.get_mut(&gone.system) {
-            names.remove(&gone.name);
+    fn remove(&mut self, removed: &Arc<Schedule>) {
+        self.unindex(removed);
+        self.by_number.remove(&removed.number);
+        if let Some(names) = self.names.get_mut(&removed.system) {
+            names.remove(&removed.name);
             if names.is_empty() {
-                self.names.remove(&gone.system);
+                self.names.remove(&removed.system);
             }
         }
     }
 
     /// Undoes the size accounting and the due-time indexing of [`put`](Self::put). The name stays indexed.
-    fn unlist(&mut self, schedule: &Schedule) {
+    fn unindex(&mut self, schedule: &Schedule) {
         for one in schedule.pending() {
             self.due.remove(&(one.due, schedule.number));
         }
@@ -251,7 +251,7 @@ impl Schedules {
 
 impl Schedule {
     fn bytes(&self) -> usize {
-        let more = self.more.as_ref().map_or(0, |more| more.bytes());
+        let more = self.details.as_ref().map_or(0, |more| more.bytes());
         self.name.len() + self.spec.len() + RECORD_BYTES + more
     }
 }
@@ -262,11 +262,11 @@ fn call_hash(system: &str, name: &str) -> u128 {
 
 /// Returns the hash that identifies a one-shot schedule that has fired. A later request with the same hash is treated
 /// as a retry after a lost reply.
-fn shot_hash(system: &str, name: &str, spec: &[u8]) -> u128 {
+fn one_shot_hash(system: &str, name: &str, spec: &[u8]) -> u128 {
     xxh3_128(&[system.as_bytes(), &[0], name.as_bytes(), &[0], spec].concat())
 }
 
-fn unknown(system: &str, name: &str) -> CallError {
+fn unknown_schedule(system: &str, name: &str) -> CallError {
     let text = format!(
         "system {} has no schedule \"{}\"; run `callboard schedule list` to see its schedules",
         system.escape_debug(),

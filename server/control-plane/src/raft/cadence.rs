@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use super::types::Raft;
 
 /// The maximum number of entries between two snapshots, as a multiple of the minimum.
-const ENTRIES_MAX_TIMES: u64 = 100;
+const ENTRIES_MAX_FACTOR: u64 = 100;
 
 /// Tracks the log growth since the last snapshot and triggers the next one. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -25,12 +25,12 @@ pub(crate) struct Cadence(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     entries_min: u64,
-    behind: Mutex<Behind>,
+    since_snapshot: Mutex<SinceSnapshot>,
     due: Notify,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Behind {
+struct SinceSnapshot {
     entries: u64,
     /// The total size of the commands in these entries.
     bytes: usize,
@@ -41,29 +41,29 @@ struct Behind {
 impl Cadence {
     /// Creates a tracker that leaves at least `entries_min` entries between two snapshots.
     pub(crate) fn new(entries_min: u64) -> Self {
-        let (behind, due) = (Mutex::default(), Notify::new());
-        Self(Arc::new(Shared { entries_min, behind, due }))
+        let (since_snapshot, due) = (Mutex::default(), Notify::new());
+        Self(Arc::new(Shared { entries_min, since_snapshot, due }))
     }
 
     /// Records applied entries, and wakes [`run`](Self::run) if a snapshot is due.
-    pub(super) fn applied(&self, entries: u64, bytes: usize) {
-        let mut behind = self.0.behind.lock();
-        behind.entries += entries;
-        behind.bytes += bytes;
-        if behind.is_due(self.0.entries_min) {
+    pub(super) fn record_applied(&self, entries: u64, bytes: usize) {
+        let mut since_snapshot = self.0.since_snapshot.lock();
+        since_snapshot.entries += entries;
+        since_snapshot.bytes += bytes;
+        if since_snapshot.is_due(self.0.entries_min) {
             self.0.due.notify_one();
         }
     }
 
     /// Resets the counters when a snapshot of all applied entries starts.
-    pub(super) fn began(&self) {
-        let mut behind = self.0.behind.lock();
-        (behind.entries, behind.bytes) = (0, 0);
+    pub(super) fn record_snapshot_start(&self) {
+        let mut since_snapshot = self.0.since_snapshot.lock();
+        (since_snapshot.entries, since_snapshot.bytes) = (0, 0);
     }
 
     /// Records the size of the latest snapshot.
-    pub(super) fn written(&self, bytes: usize) {
-        self.0.behind.lock().snapshot = bytes;
+    pub(super) fn record_snapshot_size(&self, bytes: usize) {
+        self.0.since_snapshot.lock().snapshot = bytes;
     }
 
     /// Triggers a snapshot whenever one is due, until Raft stops.
@@ -78,9 +78,9 @@ impl Cadence {
     }
 }
 
-impl Behind {
+impl SinceSnapshot {
     fn is_due(&self, entries_min: u64) -> bool {
-        let most = entries_min.saturating_mul(ENTRIES_MAX_TIMES);
+        let most = entries_min.saturating_mul(ENTRIES_MAX_FACTOR);
         self.entries >= entries_min && (self.bytes >= self.snapshot || self.entries >= most)
     }
 }
@@ -95,13 +95,13 @@ mod tests {
     /// snapshots taken.
     fn snapshots(entries: u64, bytes: usize, snapshot: usize) -> u64 {
         let cadence = Cadence::new(1_000);
-        cadence.written(snapshot);
+        cadence.record_snapshot_size(snapshot);
         let mut count = 0;
         for _ in 0..entries {
-            cadence.applied(1, bytes);
-            if cadence.0.behind.lock().is_due(1_000) {
-                cadence.began();
-                cadence.written(snapshot);
+            cadence.record_applied(1, bytes);
+            if cadence.0.since_snapshot.lock().is_due(1_000) {
+                cadence.record_snapshot_start();
+                cadence.record_snapshot_size(snapshot);
                 count += 1;
             }
         }
@@ -111,17 +111,21 @@ mod tests {
     #[test]
     fn snapshots_come_with_entries_when_small_and_with_bytes_when_large() {
         assert_eq!(snapshots(100_000, 100, 50_000), 100, "a small state: every 1,000 entries");
-        assert_eq!(snapshots(100_000, 100_000, 200_000_000), 50, "a large state: whenever the log reaches the snapshot's size");
+        assert_eq!(
+            snapshots(100_000, 100_000, 200_000_000),
+            50,
+            "a large state: whenever the log reaches the snapshot's size"
+        );
         assert_eq!(snapshots(100_000, 10, 200_000_000), 1, "the entry limit keeps restarts short");
     }
 
     #[test]
-    fn whoever_asks_for_snapshots_is_woken_when_one_is_due() {
+    fn the_snapshot_task_is_woken_when_a_snapshot_is_due() {
         let cadence = Cadence::new(2);
         let woken = || cadence.0.due.notified().now_or_never().is_some();
-        cadence.applied(1, 0);
+        cadence.record_applied(1, 0);
         assert!(!woken());
-        cadence.applied(1, 0);
+        cadence.record_applied(1, 0);
         assert!(woken());
     }
 }

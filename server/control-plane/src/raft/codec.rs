@@ -75,20 +75,20 @@ pub(crate) fn seal_format<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
 
 /// Verifies the checksum and decodes the output of [`seal`].
 pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    decode(checked(bytes)?)
+    decode(verify_checksum(bytes)?)
 }
 
 /// Verifies the checksum of the output of [`seal_format`]. Returns the format number and the bytes to pass to
 /// [`decode_body`].
 pub(crate) fn unseal_format(bytes: &[u8]) -> Result<(u8, &[u8]), CodecError> {
-    let value = checked(bytes)?;
+    let value = verify_checksum(bytes)?;
     let (format, body) =
         value.split_first().ok_or_else(|| CodecError::Malformed("it is empty".into()))?;
     Ok((*format, body))
 }
 
 /// Verifies the checksum and returns the bytes without it.
-fn checked(bytes: &[u8]) -> Result<&[u8], CodecError> {
+fn verify_checksum(bytes: &[u8]) -> Result<&[u8], CodecError> {
     let split = bytes.len().checked_sub(CHECKSUM_BYTES).ok_or(CodecError::Damaged)?;
     let (value, checksum) = bytes.split_at(split);
     if xxh3_64(value).to_le_bytes() == checksum { Ok(value) } else { Err(CodecError::Damaged) }

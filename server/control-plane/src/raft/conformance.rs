@@ -15,24 +15,24 @@ use super::{
 };
 use crate::view::Publisher;
 
-struct InTemporaryFolders;
+struct TempDirStoreBuilder;
 
-impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for InTemporaryFolders {
+impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for TempDirStoreBuilder {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let log = LogStore::open(&folder.path().join("log.redb"), NoCipher::shared())
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let log = LogStore::open(&directory.path().join("log.redb"), NoCipher::shared())
             .expect("an empty log");
         let snapshots =
-            SnapshotStore::open(&folder.path().join("snapshot.redb"), NoCipher::shared())
+            SnapshotStore::open(&directory.path().join("snapshot.redb"), NoCipher::shared())
                 .expect("no snapshot");
         let (publisher, cadence) = (Publisher::new(NodeId(1)), Cadence::new(1_000));
         let machine = StateMachine::new(Arc::default(), snapshots, publisher, cadence);
-        Ok((folder, log, machine))
+        Ok((directory, log, machine))
     }
 }
 
 #[test]
 fn log_and_state_machine_pass_openrafts_suite() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    runtime.expect("a runtime").block_on(Suite::test_all(InTemporaryFolders)).expect("conforming");
+    runtime.expect("a runtime").block_on(Suite::test_all(TempDirStoreBuilder)).expect("conforming");
 }

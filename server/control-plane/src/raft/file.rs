@@ -18,15 +18,15 @@ pub(super) struct File {
 
 /// Waits for a [`File`] to be closed, without keeping it open.
 #[derive(Debug)]
-pub(crate) struct Closed(watch::Receiver<()>);
+pub(crate) struct CloseSignal(watch::Receiver<()>);
 
 impl File {
     pub(super) fn new(database: Database) -> Self {
         Self { database, open: watch::Sender::new(()) }
     }
 
-    pub(super) fn closed(&self) -> Closed {
-        Closed(self.open.subscribe())
+    pub(super) fn closed(&self) -> CloseSignal {
+        CloseSignal(self.open.subscribe())
     }
 }
 
@@ -38,7 +38,7 @@ impl Deref for File {
     }
 }
 
-impl Closed {
+impl CloseSignal {
     pub(crate) async fn wait(mut self) {
         // Nothing is ever sent, so this returns when the sender is dropped.
         let _ = self.0.changed().await;

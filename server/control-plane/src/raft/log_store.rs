@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{
     codec,
-    file::{Closed, File},
+    file::{CloseSignal, File},
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
@@ -108,7 +108,7 @@ impl LogStore {
     }
 
     /// Completes when the store and its readers are dropped, the queued writes are done, and the file is closed.
-    pub(crate) fn closed(&self) -> Closed {
+    pub(crate) fn closed(&self) -> CloseSignal {
         self.shared.database.closed()
     }
 

@@ -57,7 +57,7 @@ impl Peer {
         Some(self.peers.envelope(self.target))
     }
 
-    async fn ask_for_vote(
+    async fn request_vote(
         &self,
         request: &raft::VoteRequest<TypeConfig>,
         pre_vote: bool,
@@ -66,12 +66,12 @@ impl Peer {
         let mut client = self.client()?;
         let body = codec::encode(request).into();
         let request = VoteRequest { envelope: self.envelope(), body, pre_vote };
-        let answer = within(option.hard_ttl(), client.vote(request)).await?;
-        Ok(codec::decode(&answer.body).map_err(garbled)?)
+        let answer = await_response(option.hard_ttl(), client.vote(request)).await?;
+        Ok(codec::decode(&answer.body).map_err(decode_error)?)
     }
 
     /// Splits a snapshot into messages. The first message carries the vote, the metadata and the length.
-    fn pieces(&self, vote: Vote, snapshot: &Snapshot) -> Vec<InstallSnapshotRequest> {
+    fn snapshot_chunks(&self, vote: Vote, snapshot: &Snapshot) -> Vec<InstallSnapshotRequest> {
         let header = (vote, &snapshot.meta, snapshot.snapshot.len());
         let first = InstallSnapshotRequest {
             envelope: self.envelope(),
@@ -97,9 +97,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let mut client = self.client()?;
         let body = codec::encode(&request).into();
         let request = AppendEntriesRequest { envelope: self.envelope(), body };
-        let patience = option.hard_ttl().max(APPEND_TIMEOUT_MIN);
-        let answer = within(patience, client.append_entries(request)).await?;
-        Ok(codec::decode(&answer.body).map_err(garbled)?)
+        let timeout = option.hard_ttl().max(APPEND_TIMEOUT_MIN);
+        let answer = await_response(timeout, client.append_entries(request)).await?;
+        Ok(codec::decode(&answer.body).map_err(decode_error)?)
     }
 
     async fn vote(
@@ -107,7 +107,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: raft::VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<raft::VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(&request, false, option).await
+        self.request_vote(&request, false, option).await
     }
 
     async fn pre_vote(
@@ -115,7 +115,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         request: raft::VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<raft::VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask_for_vote(&request, true, option).await
+        self.request_vote(&request, true, option).await
     }
 
     async fn transfer_leader(
@@ -126,8 +126,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let mut client = self.client()?;
         let body = codec::encode(&request).into();
         let request = TransferLeaderRequest { envelope: self.envelope(), body };
-        let answer = within(option.hard_ttl(), client.transfer_leader(request)).await?;
-        Ok(codec::decode(&answer.body).map_err(garbled)?)
+        let answer = await_response(option.hard_ttl(), client.transfer_leader(request)).await?;
+        Ok(codec::decode(&answer.body).map_err(decode_error)?)
     }
 
     async fn full_snapshot(
@@ -138,23 +138,23 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<raft::SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let mut client = self.client()?;
-        let pieces = futures::stream::iter(self.pieces(vote, &snapshot));
-        let sending = within(option.hard_ttl(), client.install_snapshot(pieces));
+        let pieces = futures::stream::iter(self.snapshot_chunks(vote, &snapshot));
+        let sending = await_response(option.hard_ttl(), client.install_snapshot(pieces));
         let answer = tokio::select! {
             closed = cancel => return Err(closed.into()),
             answer = sending => answer?,
         };
-        Ok(codec::decode(&answer.body).map_err(garbled)?)
+        Ok(codec::decode(&answer.body).map_err(decode_error)?)
     }
 }
 
 /// Waits for a response with a timeout. Reports an unavailable or unresponsive peer as `Unreachable`, which makes
 /// openraft back off.
-async fn within<T>(
-    patience: Duration,
+async fn await_response<T>(
+    timeout: Duration,
     answer: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, RPCError<TypeConfig>> {
-    match tokio::time::timeout(patience, answer).await {
+    match tokio::time::timeout(timeout, answer).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) if status.code() == Code::Unavailable => {
             Err(Unreachable::new(&status).into())
@@ -167,6 +167,6 @@ async fn within<T>(
     }
 }
 
-fn garbled(error: codec::CodecError) -> NetworkError<TypeConfig> {
+fn decode_error(error: codec::CodecError) -> NetworkError<TypeConfig> {
     NetworkError::new(&io::Error::from(error))
 }

@@ -69,8 +69,17 @@ fn into_sections(machine: Stored) -> Vec<Section> {
         (part != T::default()).then(|| tag(part))
     }
     // No `..` here, so that a new field cannot be forgotten.
-    let Stored { core, settings, schedules, requests, keys, rules, quotas, evolutions, annotations } =
-        machine;
+    let Stored {
+        core,
+        settings,
+        schedules,
+        requests,
+        keys,
+        rules,
+        quotas,
+        evolutions,
+        annotations,
+    } = machine;
     let sections = [
         Some(Section::Core(core)),
         unless_empty(settings, Section::TypeSettings),

@@ -10,7 +10,7 @@ use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTran
 
 use super::{
     codec,
-    file::{Closed, File},
+    file::{CloseSignal, File},
     types::{LogId, Snapshot, SnapshotMeta},
 };
 
@@ -52,7 +52,7 @@ impl SnapshotStore {
     }
 
     /// Completes when every clone is dropped and the file is closed.
-    pub(crate) fn closed(&self) -> Closed {
+    pub(crate) fn closed(&self) -> CloseSignal {
         self.database.closed()
     }
 
@@ -86,7 +86,7 @@ impl SnapshotStore {
             let mut chunks = transaction.open_table(CHUNKS)?;
             chunks.retain(|_, _| false)?;
             for (number, chunk) in (0_u32..).zip(bytes.chunks(CHUNK_BYTES)) {
-                let chunk = self.cipher.seal(&place(number), chunk.to_vec())?;
+                let chunk = self.cipher.seal(&chunk_context(number), chunk.to_vec())?;
                 chunks.insert(number, chunk.as_slice())?;
             }
             transaction.open_table(META)?.insert((), codec::seal(meta).as_slice())?;
@@ -113,7 +113,7 @@ impl SnapshotStore {
                 is_sealed = self.cipher.is_sealed(chunk);
             }
             match is_sealed {
-                true => bytes.extend(self.cipher.open(&place(number), chunk.to_vec())?),
+                true => bytes.extend(self.cipher.open(&chunk_context(number), chunk.to_vec())?),
                 false => bytes.extend_from_slice(chunk),
             }
         }
@@ -132,7 +132,7 @@ fn stored_log_id(transaction: &WriteTransaction) -> io::Result<Option<LogId>> {
 }
 
 /// Returns the encryption context that a chunk is bound to.
-fn place(number: u32) -> String {
+fn chunk_context(number: u32) -> String {
     format!("snapshot {number}")
 }
 
@@ -144,8 +144,8 @@ mod tests {
 
     #[test]
     fn the_newest_snapshot_replaces_the_one_before_whatever_their_sizes() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let path = folder.path().join("snapshot.redb");
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = directory.path().join("snapshot.redb");
         let store = SnapshotStore::open(&path, NoCipher::shared()).expect("open");
         assert!(store.load().expect("readable").is_none());
         let meta = SnapshotMeta { last_log_id: None, last_membership: Default::default() };

@@ -20,9 +20,7 @@ use super::{
     types::{Entry, LogId, Membership, Reply, Snapshot, SnapshotMeta, TypeConfig},
 };
 use crate::{
-    machine::{
-        Applied, Command, Machine,
-    },
+    machine::{Applied, Command, Machine},
     metrics,
     view::Publisher,
 };
@@ -88,7 +86,7 @@ impl State {
     }
 
     /// Returns the result that applying the command would have, without changing the state.
-    pub(crate) fn try_out(&self, command: Command) -> Applied {
+    pub(crate) fn dry_run(&self, command: Command) -> Applied {
         // The state machine shares its parts between clones, so a clone costs only a few pointers per actor type.
         self.machine.clone().apply(command)
     }
@@ -101,8 +99,10 @@ impl State {
             EntryPayload::Blank => {}
             EntryPayload::Normal(proposal) => {
                 let command = proposal.command().map_err(|error| {
-                    let text =
-                        format!("failed to apply the command at log index {}: {error}", log_id.index);
+                    let text = format!(
+                        "failed to apply the command at log index {}: {error}",
+                        log_id.index
+                    );
                     io::Error::new(io::ErrorKind::InvalidData, text)
                 })?;
                 metrics::command_applied(command.name());
@@ -168,12 +168,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         for (responder, reply) in replies {
             responder.send(reply);
         }
-        self.cadence.applied(count, bytes);
+        self.cadence.record_applied(count, bytes);
         Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.cadence.began();
+        self.cadence.record_snapshot_start();
         SnapshotBuilder {
             state: self.state.read().clone(),
             snapshots: self.snapshots.clone(),
@@ -194,8 +194,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
         })?;
-        self.cadence.began();
-        self.cadence.written(snapshot.len());
+        self.cadence.record_snapshot_start();
+        self.cadence.record_snapshot_size(snapshot.len());
         let (snapshots, saved) = (self.snapshots.clone(), meta.clone());
         blocking(move || snapshots.save_unless_stale(&saved, &snapshot)).await?;
         {
@@ -229,7 +229,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             let meta = state.meta();
             if snapshots.save_unless_stale(&meta, &bytes)? {
                 metrics::snapshot_built(bytes.len());
-                cadence.written(bytes.len());
+                cadence.record_snapshot_size(bytes.len());
             }
             Ok(Snapshot { meta, snapshot: bytes })
         })
@@ -246,7 +246,7 @@ async fn blocking<T: Send + 'static>(
 
 /// Returns true if this version can install the snapshot. Call this before passing a snapshot to openraft, because a
 /// failed installation stops the node.
-pub(crate) fn is_whole(snapshot: &[u8]) -> bool {
+pub(crate) fn is_valid_snapshot(snapshot: &[u8]) -> bool {
     snapshot_format::decode(snapshot).is_ok()
 }
 

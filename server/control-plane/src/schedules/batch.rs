@@ -28,36 +28,36 @@ const IN_FLIGHT: usize = 4;
 
 /// A handle for submitting schedule changes. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Batcher(mpsc::Sender<Wish>);
+pub(crate) struct Batcher(mpsc::Sender<QueuedChange>);
 
 /// A queued change and the channel for its result.
 #[derive(Debug)]
-struct Wish {
+struct QueuedChange {
     change: Change,
     done: oneshot::Sender<ChangeResult>,
 }
 
 /// The task that groups queued changes into commands and proposes them.
-pub(crate) struct Batches {
-    queue: mpsc::Receiver<Wish>,
+pub(crate) struct BatchTask {
+    queue: mpsc::Receiver<QueuedChange>,
     proposer: Proposer,
 }
 
 impl Batcher {
-    pub(crate) fn new(proposer: Proposer) -> (Self, Batches) {
+    pub(crate) fn new(proposer: Proposer) -> (Self, BatchTask) {
         let (sender, queue) = mpsc::channel(QUEUE);
-        (Self(sender), Batches { queue, proposer })
+        (Self(sender), BatchTask { queue, proposer })
     }
 
     /// Commits a change and waits until this node's schedules include it.
     pub(crate) async fn change(&self, change: Change) -> ChangeResult {
         let (done, result) = oneshot::channel();
-        self.0.send(Wish { change, done }).await.map_err(|_| stopped())?;
+        self.0.send(QueuedChange { change, done }).await.map_err(|_| stopped())?;
         result.await.map_err(|_| stopped())?
     }
 }
 
-impl Batches {
+impl BatchTask {
     /// Runs until every [`Batcher`] is dropped.
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let (mut in_flight, mut waiting) = (FuturesUnordered::new(), Vec::new());
@@ -70,8 +70,8 @@ impl Batches {
                     if received == 0 {
                         break;
                     }
-                    for wishes in cut(std::mem::take(&mut waiting)) {
-                        in_flight.push(propose(self.proposer.clone(), wishes));
+                    for batch in split_into_batches(std::mem::take(&mut waiting)) {
+                        in_flight.push(propose(self.proposer.clone(), batch));
                     }
                 }
             }
@@ -82,22 +82,22 @@ impl Batches {
 }
 
 /// Splits the queued changes into batches that each fit in one command.
-fn cut(waiting: Vec<Wish>) -> Vec<Vec<Wish>> {
+fn split_into_batches(waiting: Vec<QueuedChange>) -> Vec<Vec<QueuedChange>> {
     let (mut batches, mut bytes) = (vec![Vec::new()], 0);
-    for wish in waiting {
-        bytes += wish.change.bytes();
+    for queued in waiting {
+        bytes += queued.change.bytes();
         if bytes > BATCH_BYTES {
             batches.push(Vec::new());
-            bytes = wish.change.bytes();
+            bytes = queued.change.bytes();
         }
-        batches.last_mut().expect("never empty").push(wish);
+        batches.last_mut().expect("never empty").push(queued);
     }
     batches.retain(|batch| !batch.is_empty());
     batches
 }
 
 /// Commits changes as one command, and waits until this node's schedules include them and all earlier changes.
-pub(super) async fn agree(
+pub(super) async fn commit(
     proposer: &Proposer,
     changes: Vec<Change>,
 ) -> Result<Vec<ChangeResult>, CallError> {
@@ -107,13 +107,13 @@ pub(super) async fn agree(
     proposer.propose_changes(&command).await
 }
 
-async fn propose(proposer: Proposer, wishes: Vec<Wish>) {
+async fn propose(proposer: Proposer, batch: Vec<QueuedChange>) {
     let (changes, waiting): (Vec<Change>, Vec<oneshot::Sender<ChangeResult>>) =
-        wishes.into_iter().map(|wish| (wish.change, wish.done)).unzip();
+        batch.into_iter().map(|queued| (queued.change, queued.done)).unzip();
     let (began, count) = (Tick::now(), changes.len());
-    let agreed = agree(&proposer, changes).await;
+    let committed = commit(&proposer, changes).await;
     metrics::schedules_proposed(count, Tick::now().micros_since(began));
-    let results: Box<dyn Iterator<Item = ChangeResult> + Send> = match agreed {
+    let results: Box<dyn Iterator<Item = ChangeResult> + Send> = match committed {
         Ok(results) => Box::new(results.into_iter()),
         Err(error) => Box::new(std::iter::repeat_n(Err::<_, CallError>(error), count)),
     };

@@ -25,7 +25,7 @@ pub(crate) fn name(name: &str) -> Result<(), CallError> {
     if fits && !name.chars().any(char::is_control) {
         return Ok(());
     }
-    wrong(format!(
+    invalid(format!(
         "a schedule name must have 1 to {} bytes and no control characters",
         limits::NAME_BYTES_MAX
     ))
@@ -36,18 +36,20 @@ pub(crate) fn request_id(id: &str) -> Result<(), CallError> {
     if id.len() <= limits::REQUEST_ID_BYTES_MAX {
         return Ok(());
     }
-    wrong(format!("a request id must have at most {} bytes", limits::REQUEST_ID_BYTES_MAX))
+    invalid(format!("a request id must have at most {} bytes", limits::REQUEST_ID_BYTES_MAX))
 }
 
 /// Runs every check on a spec that does not depend on the current time.
 pub(crate) fn spec(spec: &Spec) -> Result<(), CallError> {
     call(spec)?;
     if spec.action.starts_with('$') {
-        return wrong("action names that begin with $ are reserved for Callboard".into());
+        return invalid("action names that begin with $ are reserved for Callboard".into());
     }
     let is_ours = |name: &str| name.starts_with("callboard-") && name != PRINCIPAL_ENTRY;
     if spec.metadata.iter().any(|(name, _)| is_ours(name)) {
-        return wrong("metadata names that begin with callboard- are reserved for Callboard".into());
+        return invalid(
+            "metadata names that begin with callboard- are reserved for Callboard".into(),
+        );
     }
     when(spec)
 }
@@ -55,7 +57,7 @@ pub(crate) fn spec(spec: &Spec) -> Result<(), CallError> {
 /// Checks a single delayed call.
 pub(crate) fn once(spec: &Spec) -> Result<(), CallError> {
     call(spec)?;
-    instant(&spec.when)
+    one_shot_time(&spec.when)
 }
 
 /// Checks the target, action, argument and metadata of the scheduled call.
@@ -65,7 +67,7 @@ fn call(spec: &Spec) -> Result<(), CallError> {
     let action = &spec.action;
     let fits = (1..=limits::ACTION_BYTES_MAX).contains(&action.len());
     if !fits || action.chars().any(char::is_control) {
-        return wrong(format!(
+        return invalid(format!(
             "an action name must have 1 to {} bytes and no control characters",
             limits::ACTION_BYTES_MAX
         ));
@@ -97,62 +99,64 @@ fn call(spec: &Spec) -> Result<(), CallError> {
 pub(crate) fn when(spec: &Spec) -> Result<(), CallError> {
     match &spec.when {
         When::Every(interval) if !(INTERVAL_MIN_MS..=INTERVAL_MAX_MS).contains(interval) => {
-            return wrong(format!(
+            return invalid(format!(
                 "an interval must be between {INTERVAL_MIN_MS} ms and a hundred years; got {interval} ms"
             ));
         }
         When::Months { count, .. } if !(1..=MONTHS_MAX).contains(count) => {
-            return wrong("an interval must be between 1 month and a hundred years".into());
+            return invalid("an interval must be between 1 month and a hundred years".into());
         }
         When::Months { zone, .. } if zone.len() > LINE_BYTES_MAX => {
-            return wrong(format!("a time zone name must have at most {LINE_BYTES_MAX} bytes"));
+            return invalid(format!("a time zone name must have at most {LINE_BYTES_MAX} bytes"));
         }
         When::Cron { line, zone } if line.len() > LINE_BYTES_MAX || zone.len() > LINE_BYTES_MAX => {
-            return wrong(format!("a cron line and its time zone name must each have at most {LINE_BYTES_MAX} bytes"));
+            return invalid(format!(
+                "a cron line and its time zone name must each have at most {LINE_BYTES_MAX} bytes"
+            ));
         }
-        when => instant(when)?,
+        when => one_shot_time(when)?,
     }
     for (what, time) in [("starts_at", spec.starts_at), ("ends_at", spec.ends_at)] {
-        time.map_or(Ok(()), |time| moment(what, time))?;
+        time.map_or(Ok(()), |time| time_in_range(what, time))?;
     }
     if let (Some(starts), Some(ends)) = (spec.starts_at, spec.ends_at)
         && ends < starts
     {
-        return wrong("the schedule ends before it starts".into());
+        return invalid("the schedule ends before it starts".into());
     }
     if u64::from(spec.jitter_ms) > JITTER_MAX_MS {
-        return wrong(format!("jitter_ms must be at most {JITTER_MAX_MS} (one day)"));
+        return invalid(format!("jitter_ms must be at most {JITTER_MAX_MS} (one day)"));
     }
     // Check that the cron line and the time zone can be parsed.
     Times::of("", "", spec, Millis(0)).map(|_| ())
 }
 
 /// Rejects a time outside the years 1970 to 9999. `what` names the field in the error.
-pub(crate) fn moment(what: &str, time: Millis) -> Result<(), CallError> {
+pub(crate) fn time_in_range(what: &str, time: Millis) -> Result<(), CallError> {
     if (Millis(0)..=LAST).contains(&time) {
         return Ok(());
     }
-    wrong(format!("{what} is not within the years 1970 to 9999"))
+    invalid(format!("{what} is not within the years 1970 to 9999"))
 }
 
 /// Checks the time or delay of a one-shot schedule.
-fn instant(when: &When) -> Result<(), CallError> {
+fn one_shot_time(when: &When) -> Result<(), CallError> {
     match when {
         When::At(at) if *at <= Millis(0) || *at > LAST => {
-            wrong("the time is not within the years 1970 to 9999".into())
+            invalid("the time is not within the years 1970 to 9999".into())
         }
         When::After(delay) if *delay > INTERVAL_MAX_MS => {
-            wrong("a delay must be at most a hundred years".into())
+            invalid("a delay must be at most a hundred years".into())
         }
         _ => Ok(()),
     }
 }
 
 /// Rejects a one-shot time whose catch-up window has already passed.
-pub(crate) fn future(spec: &Spec, now: Millis) -> Result<(), CallError> {
+pub(crate) fn not_expired(spec: &Spec, now: Millis) -> Result<(), CallError> {
     let window = spec.window();
     match spec.when {
-        When::At(at) if at.plus(window) < now => wrong(format!(
+        When::At(at) if at.plus(window) < now => invalid(format!(
             "the time is {} ms in the past, which is more than the catch-up window of {} ms; specify a later time",
             now.0 - at.0,
             window
@@ -162,18 +166,19 @@ pub(crate) fn future(spec: &Spec, now: Millis) -> Result<(), CallError> {
 }
 
 /// Returns the error for a spec that would never fire.
-pub(crate) fn never(spec: &Spec) -> CallError {
+pub(crate) fn never_fires(spec: &Spec) -> CallError {
     let text = match &spec.when {
         When::Cron { line, .. } => format!(
             "\"{}\" never fires within the schedule's bounds: no such day exists, or the schedule ends \
                  first; `callboard schedule preview` shows the times of a cron line",
             line.escape_debug()
         ),
-        _ => "the schedule would never fire: its due time is before its start or after its end".into(),
+        _ => "the schedule would never fire: its due time is before its start or after its end"
+            .into(),
     };
     CallError::new(ErrorKind::InvalidArgument, text)
 }
 
-fn wrong(text: String) -> Result<(), CallError> {
+fn invalid(text: String) -> Result<(), CallError> {
     Err(CallError::new(ErrorKind::InvalidArgument, text + "; nothing was done"))
 }

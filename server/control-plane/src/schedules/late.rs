@@ -10,7 +10,9 @@
 
 use std::{collections::HashSet, convert::Infallible, sync::Arc, time::Duration};
 
-use callboard_types::{DueCursor, Kind, Millis, NodeId, NodeState, OccurrenceEnd, Tick, TypeView};
+use callboard_types::{
+    DueCursor, Kind, Millis, NodeId, NodeState, OccurrenceResult, Tick, TypeView,
+};
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
@@ -21,7 +23,9 @@ use super::{
     zones,
 };
 use crate::{
-    machine::schedules::{Change, DueOccurrence, Next, Schedule, Spec, UNTIL_NEXT, change::Missed},
+    machine::schedules::{
+        Change, DueOccurrence, NextTime, Schedule, Spec, UNTIL_NEXT, change::MissedOccurrences,
+    },
     metrics,
     view::Publisher,
 };
@@ -29,19 +33,19 @@ use crate::{
 /// The interval between scans for late occurrences.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The number of late occurrences after which a scan stops.
-const LOOK_MAX: usize = 4_096;
+const FOUND_PER_SCAN_MAX: usize = 4_096;
 /// The maximum number of occurrences that one scan checks. The next scan continues from there.
-const JUDGED_MAX: usize = 16 * STRIDE;
+const CHECKED_PER_SCAN_MAX: usize = 16 * STRIDE;
 /// The number of occurrences read each time the lock is taken.
 const STRIDE: usize = 1_024;
 /// The interval between checks for updated time zone rules on this machine, in milliseconds.
-const ZONES_MS: u64 = 10 * 60_000;
+const ZONE_RELOAD_INTERVAL_MS: u64 = 10 * 60_000;
 
 /// The occurrences that this node dispatched and that have not completed, as (schedule, number). Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Handed(Arc<Mutex<HashSet<(u64, u64)>>>);
+pub(crate) struct DispatchedOccurrences(Arc<Mutex<HashSet<(u64, u64)>>>);
 
-impl Handed {
+impl DispatchedOccurrences {
     /// Returns true if an occurrence is not late, or was dispatched before it became late. Records the occurrence as
     /// dispatched if this node owns its target.
     pub(super) fn may_fire(
@@ -62,10 +66,10 @@ impl Handed {
         true
     }
 
-    pub(super) fn forget(&self, ends: &[OccurrenceEnd]) {
-        let mut handed = self.0.lock();
+    pub(super) fn forget(&self, ends: &[OccurrenceResult]) {
+        let mut dispatched = self.0.lock();
         for end in ends {
-            handed.remove(&(end.schedule, end.number));
+            dispatched.remove(&(end.schedule, end.number));
         }
     }
 
@@ -75,9 +79,9 @@ impl Handed {
 }
 
 /// The task that scans for late occurrences.
-pub(crate) struct Latecomers(pub(crate) Schedules);
+pub(crate) struct LateScanner(pub(crate) Schedules);
 
-impl Latecomers {
+impl LateScanner {
     /// Scans periodically until the future is dropped.
     pub(crate) async fn run(self) -> Result<(), Infallible> {
         metrics::time_zones(zones::version(), true);
@@ -87,22 +91,23 @@ impl Latecomers {
         let mut scans = SetBackScans::default();
         // `compared` is the number of the last schedule checked against the current time zone rules, or `None` once all
         // are checked.
-        let (mut compared, mut zones_after) = (None, Tick::now().plus_millis(ZONES_MS));
+        let (mut compared, mut zones_after) =
+            (None, Tick::now().plus_millis(ZONE_RELOAD_INTERVAL_MS));
         loop {
             ticks.tick().await;
-            self.tidy();
+            self.prune_dispatched();
             let Ok(now) = self.0.proposer.now() else { continue };
-            let mut changes = self.look(&mut after, now).await;
+            let mut changes = self.scan(&mut after, now).await;
             let (leads, tick) = (self.0.proposer.leadership().is_some(), Tick::now());
             if scans.is_due(now, tick, leads) {
-                let corrections = self.set_back(now).await;
+                let corrections = self.set_back_corrections(now).await;
                 scans.scanned(corrections.len());
                 changes.extend(corrections);
             }
             let mut has_news = false;
             if tick >= zones_after {
-                zones_after = tick.plus_millis(ZONES_MS);
-                has_news = look_for_zones();
+                zones_after = tick.plus_millis(ZONE_RELOAD_INTERVAL_MS);
+                has_news = reload_zones();
             }
             if has_news || !led {
                 compared = Some(0);
@@ -110,15 +115,16 @@ impl Latecomers {
             led = leads;
             compared = compared.filter(|_| leads);
             if let Some(above) = compared {
-                compared = self.compare(above, now, &mut changes);
+                compared = self.check_zone_rules(above, now, &mut changes);
             }
             if changes.is_empty() {
                 continue;
             }
             let missed = changes.iter().map(|one| one.missed).sum();
-            let proposed = changes.into_iter().map(|one| self.0.change(Change::Missed(one)));
-            let agreed = futures::future::join_all(proposed).await;
-            match agreed.into_iter().find_map(Result::err) {
+            let proposed =
+                changes.into_iter().map(|one| self.0.change(Change::MissedOccurrences(one)));
+            let committed = futures::future::join_all(proposed).await;
+            match committed.into_iter().find_map(Result::err) {
                 None => metrics::schedules_late(missed),
                 Some(error) => {
                     tracing::warn!(%error, "failed to commit missed schedule occurrences; retrying");
@@ -128,10 +134,10 @@ impl Latecomers {
     }
 
     /// Removes occurrences that are no longer pending from the dispatched set.
-    fn tidy(&self) {
+    fn prune_dispatched(&self) {
         let state = self.0.proposer.replicated.read();
         let all = state.machine.schedules();
-        self.0.handed().0.lock().retain(|(schedule, number)| {
+        self.0.dispatched().0.lock().retain(|(schedule, number)| {
             all.by_number(*schedule)
                 .is_some_and(|known| known.pending().any(|one| one.number == *number))
         });
@@ -139,9 +145,9 @@ impl Latecomers {
 
     /// Returns the changes to propose for occurrences that are late at `now`. Starts at the cursor `after` and advances
     /// it. Resets the cursor once every occurrence has been checked.
-    async fn look(&self, after: &mut DueCursor, now: Millis) -> Vec<Missed> {
+    async fn scan(&self, after: &mut DueCursor, now: Millis) -> Vec<MissedOccurrences> {
         let (mut found, mut judged) = (Vec::new(), 0);
-        while found.len() < LOOK_MAX && judged < JUDGED_MAX {
+        while found.len() < FOUND_PER_SCAN_MAX && judged < CHECKED_PER_SCAN_MAX {
             let due: Vec<(DueCursor, Arc<Schedule>)> = {
                 let state = self.0.proposer.replicated.read();
                 let due = state.machine.schedules().due(*after, now).take(STRIDE);
@@ -153,7 +159,7 @@ impl Latecomers {
                 .filter(|_| due.len() == STRIDE)
                 .map_or_else(DueCursor::default, |last| last.0);
             let due = due.iter().filter_map(|(at, schedule)| DueOccurrence::at(*at, schedule));
-            found.extend(due.filter_map(|one| self.judge(&one, now)));
+            found.extend(due.filter_map(|one| self.check_occurrence(&one, now)));
             if *after == DueCursor::default() {
                 break;
             }
@@ -163,7 +169,7 @@ impl Latecomers {
     }
 
     /// Returns corrections for due times that lie too far in the future because the clock was set back to `now`.
-    async fn set_back(&self, now: Millis) -> Vec<Missed> {
+    async fn set_back_corrections(&self, now: Millis) -> Vec<MissedOccurrences> {
         let (mut found, mut after) = (Vec::new(), 0);
         loop {
             let (last, some) = {
@@ -184,23 +190,28 @@ impl Latecomers {
 
     /// Checks one page of schedules, numbered above `above`, against the current time zone rules, and appends
     /// corrections to `changes`. Returns the number to continue from, or `None` at the end.
-    fn compare(&self, above: u64, now: Millis, changes: &mut Vec<Missed>) -> Option<u64> {
+    fn check_zone_rules(
+        &self,
+        above: u64,
+        now: Millis,
+        changes: &mut Vec<MissedOccurrences>,
+    ) -> Option<u64> {
         let page: Vec<Arc<Schedule>> = {
             let state = self.0.proposer.replicated.read();
             state.machine.schedules().by_numbers(above).take(STRIDE).cloned().collect()
         };
         changes.extend(page.iter().filter_map(|one| {
             let next = times::after_new_rules(one, now)?;
-            Some(moved(one, next))
+            Some(reschedule(one, next))
         }));
         page.last().map(|last| last.number())
     }
 
-    fn judge(&self, one: &DueOccurrence, now: Millis) -> Option<Missed> {
+    fn check_occurrence(&self, one: &DueOccurrence, now: Millis) -> Option<MissedOccurrences> {
         let schedule = &one.schedule;
         let number = one.due.number;
         // Run the cheap checks first. Most due occurrences are not late, and parsing a cron line is slow.
-        if one.due.triggered || self.0.handed().contains(schedule.number(), number) {
+        if one.due.triggered || self.0.dispatched().contains(schedule.number(), number) {
             return None;
         }
         let spec = schedule.spec();
@@ -218,7 +229,7 @@ impl Latecomers {
         } else {
             times.after_miss(&spec, nominal, now)
         };
-        Some(Missed {
+        Some(MissedOccurrences {
             schedule: schedule.number(),
             generation: schedule.generation(),
             number,
@@ -229,9 +240,9 @@ impl Latecomers {
 }
 
 /// Reloads the system's time zone rules. Returns true if they changed.
-fn look_for_zones() -> bool {
+fn reload_zones() -> bool {
     let before = zones::version();
-    let has_news = zones::look_again();
+    let has_news = zones::reload();
     if has_news {
         let version = zones::version();
         tracing::info!(before, version, "reloaded updated time zone rules");
@@ -243,15 +254,15 @@ fn look_for_zones() -> bool {
 
 /// Returns a change that moves a schedule's next time earlier, if the clock was set back to `now` after that time was
 /// computed.
-pub(super) fn set_back_correction(schedule: &Schedule, now: Millis) -> Option<Missed> {
+pub(super) fn set_back_correction(schedule: &Schedule, now: Millis) -> Option<MissedOccurrences> {
     let next =
         times::was_set_back(schedule, now).then(|| times::after_set_back(schedule, now))??;
-    Some(moved(schedule, next))
+    Some(reschedule(schedule, next))
 }
 
 /// Returns a change that moves a schedule's next occurrence to `next` without counting a miss.
-fn moved(schedule: &Schedule, next: Next) -> Missed {
-    Missed {
+fn reschedule(schedule: &Schedule, next: NextTime) -> MissedOccurrences {
+    MissedOccurrences {
         schedule: schedule.number(),
         generation: schedule.generation(),
         number: schedule.next().map_or(0, |next| next.number),
@@ -264,7 +275,7 @@ fn moved(schedule: &Schedule, next: Next) -> Missed {
 fn is_late(one: &DueOccurrence, spec: &Spec, now: Millis) -> bool {
     !one.due.triggered
         && one.due.due.plus(spec.window()) < now
-        && (spec.window_ms != UNTIL_NEXT || times::is_followed(&one.schedule, now))
+        && (spec.window_ms != UNTIL_NEXT || times::is_following_due(&one.schedule, now))
 }
 
 /// Returns the node that owns a schedule's target, unless that node is down.

@@ -13,7 +13,7 @@ use super::{
     check,
     zones::{self, Zone},
 };
-use crate::machine::schedules::{Next, Overlap, Schedule, Spec, UNTIL_NEXT, When};
+use crate::machine::schedules::{NextTime, Overlap, Schedule, Spec, UNTIL_NEXT, When};
 
 /// The last instant of the year 9999. Nothing is due later.
 pub(crate) const LAST: Millis = Millis(253_402_300_799_999);
@@ -47,7 +47,7 @@ enum Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
     /// The next occurrence, if any.
-    pub(crate) next: Option<Next>,
+    pub(crate) next: Option<NextTime>,
     /// The number of occurrences that were skipped.
     pub(crate) missed: u64,
 }
@@ -77,7 +77,7 @@ impl Times {
                 let start = spec.starts_at.unwrap_or(since);
                 let months =
                     Months::new(start, spec.starts_at.is_some(), *count, zones::find(zone)?);
-                Rule::Months(months.ok_or_else(|| check::never(spec))?)
+                Rule::Months(months.ok_or_else(|| check::never_fires(spec))?)
             }
             When::Cron { line, zone } => {
                 Rule::Cron { line: Box::new(cron::parse(line)?), zone: zones::find(zone)? }
@@ -107,12 +107,12 @@ impl Times {
     }
 
     /// Returns the first occurrence of a schedule that is created at `now`.
-    pub(crate) fn first(&self, now: Millis) -> Option<Next> {
+    pub(crate) fn first(&self, now: Millis) -> Option<NextTime> {
         let first = match self.rule {
             Rule::Once(at) => Some(at).filter(|at| *at >= self.from && *at <= self.ends_at),
             _ => self.after(now),
         };
-        first.map(|nominal| self.put_off(nominal))
+        first.map(|nominal| self.with_jitter(nominal))
     }
 
     /// Returns the first nominal time (without jitter) that is later than `after`.
@@ -132,23 +132,23 @@ impl Times {
     }
 
     /// Adds jitter to a nominal time. The jitter is deterministic, so every attempt gets the same result.
-    fn put_off(&self, nominal: Millis) -> Next {
+    fn with_jitter(&self, nominal: Millis) -> NextTime {
         let jitter_ms = if self.jitter_ms == 0 {
             0
         } else {
-            let drawn = xxh3_64_with_seed(&nominal.0.to_le_bytes(), self.seed);
-            u32::try_from(drawn % (u64::from(self.jitter_ms) + 1)).unwrap_or(self.jitter_ms)
+            let hash = xxh3_64_with_seed(&nominal.0.to_le_bytes(), self.seed);
+            u32::try_from(hash % (u64::from(self.jitter_ms) + 1)).unwrap_or(self.jitter_ms)
         };
-        Next { nominal, jitter_ms }
+        NextTime { nominal, jitter_ms }
     }
 
     /// Advances past an occurrence that completed at `now`.
     pub(crate) fn after_end(&self, overlap: Overlap, nominal: Millis, now: Millis) -> Step {
         if overlap == Overlap::Allow {
-            let next = self.after(nominal).map(|next| self.put_off(next));
+            let next = self.after(nominal).map(|next| self.with_jitter(next));
             return Step { next, missed: 0 };
         }
-        let (passed, latest, next) = self.pass(nominal, now);
+        let (passed, latest, next) = self.skip_due(nominal, now);
         match (overlap, latest) {
             (Overlap::Queue, Some(latest)) => Step { next: Some(latest), missed: passed - 1 },
             _ => Step { next, missed: passed },
@@ -161,7 +161,7 @@ impl Times {
     /// only the latest fires, or all of them with [`Overlap::Allow`]. If the window is [`UNTIL_NEXT`], the latest
     /// overdue occurrence fires as long as the next one is not due yet.
     pub(crate) fn after_miss(&self, spec: &Spec, nominal: Millis, now: Millis) -> Step {
-        let (passed, latest, next) = self.pass(nominal, now.plus(-spec.window()).plus(-1));
+        let (passed, latest, next) = self.skip_due(nominal, now.plus(-spec.window()).plus(-1));
         let missed = passed + 1;
         if let Some(latest) = latest.filter(|_| spec.window_ms == UNTIL_NEXT)
             && next.is_none_or(|next| due(next) > now)
@@ -172,23 +172,28 @@ impl Times {
         else {
             return Step { next, missed };
         };
-        let (passed, latest, _) = self.pass(first.nominal, now);
+        let (passed, latest, _) = self.skip_due(first.nominal, now);
         Step { next: Some(latest.unwrap_or(first)), missed: missed + passed }
     }
 
     /// Advances past a pause that ends at `now`. `nominal` is the pending occurrence, which was not yet due when the
     /// pause began.
     pub(crate) fn after_pause(&self, nominal: Millis, now: Millis) -> Step {
-        if due(self.put_off(nominal)) > now {
-            return Step { next: Some(self.put_off(nominal)), missed: 0 };
+        if due(self.with_jitter(nominal)) > now {
+            return Step { next: Some(self.with_jitter(nominal)), missed: 0 };
         }
-        let (passed, _, next) = self.pass(nominal, now);
+        let (passed, _, next) = self.skip_due(nominal, now);
         Step { next, missed: passed + 1 }
     }
 
     /// Returns an earlier time to replace `nominal` after the clock was set back. Returns `None` unless the wait for
     /// `nominal` would exceed twice the usual interval.
-    fn again_after(&self, spec: &Spec, nominal: Millis, now: Millis) -> Option<Millis> {
+    fn corrected_after_set_back(
+        &self,
+        spec: &Spec,
+        nominal: Millis,
+        now: Millis,
+    ) -> Option<Millis> {
         let next = match (&self.rule, &spec.when) {
             (Rule::Once(_), When::After(delay)) => {
                 now.plus(i64::try_from(*delay).unwrap_or(i64::MAX))
@@ -209,7 +214,7 @@ impl Times {
 
     /// Skips the occurrences after `nominal` that are due by `now`. Returns their number, the latest of them, and the
     /// first occurrence that is not due yet.
-    fn pass(&self, nominal: Millis, now: Millis) -> (u64, Option<Next>, Option<Next>) {
+    fn skip_due(&self, nominal: Millis, now: Millis) -> (u64, Option<NextTime>, Option<NextTime>) {
         let (mut passed, mut latest, mut at) = (0, None, nominal);
         // Count fixed intervals by division. The loop below handles the occurrences close enough to `now` for jitter to
         // matter.
@@ -218,12 +223,12 @@ impl Times {
             let steps = (until.saturating_sub(at.0) / interval).max(0);
             if steps > 0 {
                 (passed, at) = (steps.unsigned_abs(), at.plus(steps * interval));
-                latest = Some(self.put_off(at));
+                latest = Some(self.with_jitter(at));
             }
         }
         let mut walked = 0;
         loop {
-            let next = self.after(at).map(|next| self.put_off(next));
+            let next = self.after(at).map(|next| self.with_jitter(next));
             let Some(due_next) = next.filter(|next| due(*next) <= now) else {
                 return (passed, latest, next);
             };
@@ -237,7 +242,7 @@ impl Times {
 }
 
 /// Returns the due time of an occurrence, including its jitter.
-fn due(next: Next) -> Millis {
+fn due(next: NextTime) -> Millis {
     next.nominal.plus(next.jitter_ms.into())
 }
 
@@ -259,42 +264,43 @@ pub(crate) fn preview(spec: &Spec, after: Millis, count: usize) -> Result<Vec<Mi
 }
 
 /// Returns true if the occurrence after the pending one is also due by `now`.
-pub(crate) fn is_followed(schedule: &Schedule, now: Millis) -> bool {
+pub(crate) fn is_following_due(schedule: &Schedule, now: Millis) -> bool {
     let (Some(next), Some((spec, times))) = (schedule.next(), Times::of_schedule(schedule)) else {
         return false;
     };
-    let following = || times.after(next.nominal).map(|following| times.put_off(following));
+    let following = || times.after(next.nominal).map(|following| times.with_jitter(following));
     !spec.is_one_shot() && following().is_some_and(|following| due(following) <= now)
 }
 
 /// Returns true if the clock was set back to `now` after the schedule last changed or fired.
 pub(crate) fn was_set_back(schedule: &Schedule, now: Millis) -> bool {
-    schedule.seen() > now.plus(SET_BACK_MS)
+    schedule.last_activity() > now.plus(SET_BACK_MS)
 }
 
 /// Returns a schedule's corrected next occurrence after the clock was set back to `now`, or `None` if no correction is
 /// needed.
-pub(crate) fn after_set_back(schedule: &Schedule, now: Millis) -> Option<Next> {
+pub(crate) fn after_set_back(schedule: &Schedule, now: Millis) -> Option<NextTime> {
     // Skip paused schedules. An earlier time would precede the start of the pause, so it would fire. They are corrected
     // on resume.
     let pending =
         schedule.next().filter(|next| next.due() > now && schedule.paused_at().is_none())?;
     let (spec, times) = Times::of_schedule(schedule)?;
-    times.again_after(&spec, pending.nominal, now).map(|next| times.put_off(next))
+    times.corrected_after_set_back(&spec, pending.nominal, now).map(|next| times.with_jitter(next))
 }
 
 /// Returns a schedule's corrected next occurrence if its time zone's rules changed after that occurrence was computed,
 /// or `None` if no correction is needed.
-pub(crate) fn after_new_rules(schedule: &Schedule, now: Millis) -> Option<Next> {
+pub(crate) fn after_new_rules(schedule: &Schedule, now: Millis) -> Option<NextTime> {
     // A time before the last change or firing is a correction for a clock that was set back. It must not be changed.
-    let pending = schedule.next().filter(|next| next.nominal > now.max(schedule.seen()))?;
+    let pending =
+        schedule.next().filter(|next| next.nominal > now.max(schedule.last_activity()))?;
     let (_, times) = Times::of_schedule(schedule)?;
     if !matches!(times.rule, Rule::Months(_) | Rule::Cron { .. }) {
         return None;
     }
     // Never repeat an occurrence that has already fired, even if the clock went back.
-    let next = times.after(now.max(schedule.seen()))?;
-    (next != pending.nominal).then(|| times.put_off(next))
+    let next = times.after(now.max(schedule.last_activity()))?;
+    (next != pending.nominal).then(|| times.with_jitter(next))
 }
 
 /// Advances a schedule past its completed occurrence `number`. Returns no next occurrence if `number` is not the
@@ -311,8 +317,8 @@ pub(crate) fn after_end(schedule: &Arc<Schedule>, number: u64, now: Millis) -> S
     let step = times.after_end(spec.overlap, own.nominal, now);
     // If the clock was set back during a long call, the leader's correction scans may already have finished.
     let ahead = step.next.filter(|_| own.nominal > now.plus(SET_BACK_MS));
-    let earlier = ahead.and_then(|next| times.again_after(&spec, next.nominal, now));
-    Step { next: earlier.map(|next| times.put_off(next)).or(step.next), ..step }
+    let earlier = ahead.and_then(|next| times.corrected_after_set_back(&spec, next.nominal, now));
+    Step { next: earlier.map(|next| times.with_jitter(next)).or(step.next), ..step }
 }
 
 #[cfg(test)]

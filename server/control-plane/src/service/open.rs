@@ -9,14 +9,14 @@ use std::{
 use crate::{
     Error, FirstStart, Options,
     identity::{self, Identity},
-    lives::Lives,
+    incarnations::Incarnations,
     raft::{log_store::LogStore, snapshot_store::SnapshotStore},
     recover,
 };
 
 /// The files that a node writes while it runs.
 pub(super) struct Files {
-    pub(super) lives: Lives,
+    pub(super) incarnations: Incarnations,
     pub(super) log: LogStore,
     pub(super) snapshots: SnapshotStore,
 }
@@ -26,11 +26,11 @@ pub(super) struct Files {
 /// The identity is written last on the first start, and read first on every later start. A node that has an identity
 /// but no log has lost the record of its votes and acknowledgements, so it must not vote again.
 pub(super) fn open(
-    folder: &Path,
+    directory: &Path,
     options: &Options,
 ) -> Result<(Option<Identity>, String, Files), Error> {
-    let mut known = Identity::load(folder)?;
-    let (log_path, snapshot_path) = (folder.join("log.redb"), folder.join("snapshot.redb"));
+    let mut known = Identity::load(directory)?;
+    let (log_path, snapshot_path) = (directory.join("log.redb"), directory.join("snapshot.redb"));
     if known.is_some() {
         for path in [&log_path, &snapshot_path] {
             if !path.exists() {
@@ -38,7 +38,7 @@ pub(super) fn open(
             }
         }
     } else {
-        std::fs::create_dir_all(folder).map_err(|error| unusable(folder.into(), error))?;
+        std::fs::create_dir_all(directory).map_err(|error| unusable(directory.into(), error))?;
     }
     let is_new = known.is_none();
     let log =
@@ -46,19 +46,19 @@ pub(super) fn open(
     let snapshots = open_file(snapshot_path, is_new, |path| {
         SnapshotStore::open(path, Arc::clone(&options.cipher))
     })?;
-    let folder_id = identity::folder_id(folder)?;
-    let lives = Lives::open(folder, is_new)?;
+    let folder_id = identity::data_dir_id(directory)?;
+    let incarnations = Incarnations::open(directory, is_new)?;
     if is_new && let FirstStart::Recover { .. } = options.first_start {
         let identity = recover::prepare(options, &folder_id, &snapshots)?;
-        identity.save(folder)?;
+        identity.save(directory)?;
         known = Some(identity);
     }
-    Ok((known, folder_id, Files { lives, log, snapshots }))
+    Ok((known, folder_id, Files { incarnations, log, snapshots }))
 }
 
 /// Returns the error for a log or snapshot that cannot be read.
-pub(super) fn damaged(folder: &Path, what: &str) -> Error {
-    Error::Damaged { path: folder.into(), what: what.into() }
+pub(super) fn damaged(directory: &Path, what: &str) -> Error {
+    Error::Damaged { path: directory.into(), what: what.into() }
 }
 
 /// Opens one file. If an interrupted first start left the file incomplete, recreates it. This is safe, because nothing
@@ -69,7 +69,7 @@ fn open_file<T>(
     open: impl Fn(&Path) -> io::Result<T>,
 ) -> Result<T, Error> {
     match open(&path).map_err(|error| unusable(path.clone(), error)) {
-        Err(Error::DataFolder { .. } | Error::Damaged { .. }) if is_new && path.exists() => {
+        Err(Error::DataDirectory { .. } | Error::Damaged { .. }) if is_new && path.exists() => {
             std::fs::remove_file(&path).map_err(|error| unusable(path.clone(), error))?;
             open(&path).map_err(|error| unusable(path, error))
         }
@@ -90,6 +90,6 @@ fn unusable(path: PathBuf, source: io::Error) -> Error {
             damaged(&path, &source.to_string())
         }
         _ if source.kind() == io::ErrorKind::InvalidData => damaged(&path, &source.to_string()),
-        _ => Error::DataFolder { path, source },
+        _ => Error::DataDirectory { path, source },
     }
 }

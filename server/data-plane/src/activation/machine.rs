@@ -8,18 +8,18 @@
 mod admission;
 mod bulk;
 mod commit;
-mod ends;
-mod extras;
+mod completion;
+mod fingerprints;
+mod hand_back;
 mod internal;
-mod leave;
 mod operate;
 mod outputs;
-mod prints;
+mod reply_extras;
 mod retries;
-mod sight;
 mod sizes;
+mod status;
 mod streams;
-mod time;
+mod timeouts;
 mod timers;
 mod turns;
 
@@ -33,7 +33,8 @@ use callboard_types::{
 };
 
 use super::{
-    named_timers, operate::Tool, order::EndedCalls, outcome::Outcomes, remembered::Remembered,
+    named_timers, operate::Tool, order::CompletedCalls, outcome::Outcomes,
+    outcome_cache::OutcomeCache,
 };
 use crate::{
     call::{Call, Link, Outcome, Reply, ReplyTo},
@@ -43,12 +44,12 @@ use crate::{
 pub use admission::Admission;
 use admission::{refuse, unknown_action};
 pub use commit::CommitUnit;
-pub use sight::{Condition, Held};
-pub use streams::Passage;
-pub use time::Timer;
-pub(crate) use time::cancelled as cancelled_by_caller;
+pub use status::{CallView, Condition};
+pub use streams::MessageRoute;
+pub use timeouts::WakeResult;
+pub(crate) use timeouts::cancelled as cancelled_by_caller;
 pub use timers::TIMER_ENTRY;
-pub use turns::{Answered, TurnEnd, TurnView};
+pub use turns::{ResultStatus, TurnCompletion, TurnView};
 
 /// The context that the worker passes to the state machine at each step.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +73,7 @@ pub struct Env<'a> {
     /// True if more than one host of the type is connected.
     pub other_hosts: bool,
     /// True if the actor stays in memory even when idle, because it is NAMED or counts toward its pool's minimum size.
-    pub kept: bool,
+    pub keep_in_memory: bool,
     /// True if the actor must not start work on its own, because the node is draining, its lease has lapsed, or the
     /// shard is about to move.
     pub quiet: bool,
@@ -83,12 +84,12 @@ pub struct Env<'a> {
     /// True if the in-memory delivery queue is full. Durable types are not affected: their outputs wait in outbox rows.
     pub outbox_full: bool,
     /// The number of the actor's accepted calls that are in the store but not in memory.
-    pub behind: usize,
+    pub backlog_len: usize,
     /// True if newly accepted calls must wait in the store instead of the mailbox.
-    pub stays: bool,
+    pub use_backlog: bool,
     /// True if outcomes must have full fingerprints, because a node of an earlier release may read them next. See
     /// [`ClusterView`](callboard_types::ClusterView).
-    pub prints_whole: bool,
+    pub full_fingerprints: bool,
     /// True if a node older than command version 12 may own the actor next. See
     /// [`ClusterView`](callboard_types::ClusterView).
     pub before_version_12: bool,
@@ -112,7 +113,7 @@ pub enum Effect {
         call: Bytes,
     },
     /// Add an accepted call to the backlog. The call has left the mailbox and is replayed from the store later.
-    Stay {
+    Backlog {
         /// The call's sequence number in the shard's inbox.
         sequence: u64,
         /// The hash of the call's request id.
@@ -121,7 +122,7 @@ pub enum Effect {
         bytes: u64,
     },
     /// Send an outcome to a waiting caller.
-    Answer {
+    Reply {
         /// The recipient.
         to: ReplyTo,
         /// The outcome of the call.
@@ -148,7 +149,7 @@ pub enum Effect {
     /// Route a call that a turn makes to another actor.
     Route(Box<TurnCall>),
     /// Deliver the outputs of a turn whose commit is durable, or that needs no commit.
-    Deliver(Box<Deliver>),
+    Deliver(Box<TurnOutputs>),
     /// Follow a link: request the outcome from the linked actor on behalf of a waiting caller.
     Follow {
         /// The waiting caller.
@@ -170,14 +171,14 @@ pub enum Effect {
     /// Delete the outbox row of a named timer that was replaced or cancelled.
     DropTimer(named_timers::Timer),
     /// Drop the activation, which has no pending work. Create a new one if the actor must stay in memory.
-    Leave,
+    Deactivate,
     /// Call [`Activation::on_timer`] no later than this time.
     Wake(Tick),
 }
 
 /// The outputs of one turn, ready for delivery.
 #[derive(Debug)]
-pub struct Deliver {
+pub struct TurnOutputs {
     /// The outbox sequence number of the first output. The others are numbered consecutively. `None` if the outputs
     /// have no rows.
     pub first_sequence: Option<u64>,
@@ -209,10 +210,10 @@ enum Work {
 
 impl Work {
     /// Returns true if the work may change stored data, and so must be applied at most once per request id.
-    fn changes(self) -> bool {
+    fn mutates(self) -> bool {
         match self {
             Self::Turn { read_only, .. } => !read_only,
-            Self::Tool(tool) => tool.changes(),
+            Self::Tool(tool) => tool.mutates(),
             Self::Read | Self::Init => false,
         }
     }
@@ -220,7 +221,7 @@ impl Work {
 
 /// A call in the activation, with its waiters and its progress.
 #[derive(Debug)]
-struct Queued {
+struct QueuedCall {
     /// The call. It is boxed because it moves through three queues, which are reallocated whenever an idle actor
     /// becomes busy.
     call: Box<Call>,
@@ -230,7 +231,7 @@ struct Queued {
     /// Retries of the call that wait for the same outcome, each with its own deadline.
     joined: Vec<(ReplyTo, Tick)>,
     /// Callers that followed a link to this delivery and wait for its outcome, each with its own deadline.
-    askers: Vec<(ReplyTo, Tick)>,
+    link_waiters: Vec<(ReplyTo, Tick)>,
     /// Callers that wait for the call to be durably accepted, each with its own deadline.
     acceptance: Vec<(ReplyTo, Tick)>,
     /// The index of the timer that fired, if this is a timer's turn and not a call.
@@ -242,7 +243,7 @@ struct Queued {
     /// True once the inbox row is known to be durable, whether or not a caller still waits for that.
     row_durable: bool,
     /// True if the call moves to the backlog once its inbox row is durable. It must not run before it is replayed.
-    stays: bool,
+    moves_to_backlog: bool,
     /// True while the store is being searched for an earlier outcome of the call.
     checking: bool,
     attempts: u32,
@@ -260,7 +261,7 @@ struct Queued {
     due: Tick,
 }
 
-impl Queued {
+impl QueuedCall {
     fn new(call: Call, work: Work, now: Tick) -> Self {
         Self {
             call: Box::new(call),
@@ -268,13 +269,13 @@ impl Queued {
             id_hash: 0,
             fingerprint: 0,
             joined: Vec::new(),
-            askers: Vec::new(),
+            link_waiters: Vec::new(),
             acceptance: Vec::new(),
             timer: None,
             sequence: None,
             row_held_back: false,
             row_durable: false,
-            stays: false,
+            moves_to_backlog: false,
             checking: false,
             attempts: 0,
             failures: 0,
@@ -307,36 +308,36 @@ impl Queued {
 
     /// Returns the earliest deadline of any waiter, or the next retry time if that is earlier.
     fn next_deadline(&self) -> Tick {
-        let waiters = self.joined.iter().chain(&self.askers).chain(&self.acceptance);
+        let waiters = self.joined.iter().chain(&self.link_waiters).chain(&self.acceptance);
         let waited = waiters.map(|(_, at)| *at).fold(self.call.deadline, Tick::min);
         if self.not_before == Tick::default() { waited } else { waited.min(self.not_before) }
     }
 
     /// Returns the latest deadline of any caller that waits for the outcome, or [`Tick::NEVER`] for an accepted call.
     fn latest_deadline(&self) -> Tick {
-        let waiters = self.joined.iter().chain(&self.askers);
+        let waiters = self.joined.iter().chain(&self.link_waiters);
         waiters.map(|(_, at)| *at).fold(self.call.deadline, Tick::max)
     }
 
     /// Removes and returns the outcome waiters that match the predicate.
-    fn take_waiters(&mut self, is_so: impl Fn(&(ReplyTo, Tick)) -> bool) -> Vec<ReplyTo> {
-        let joined = self.joined.extract_if(.., |waiter| is_so(waiter));
-        let askers = self.askers.extract_if(.., |waiter| is_so(waiter));
+    fn take_waiters(&mut self, predicate: impl Fn(&(ReplyTo, Tick)) -> bool) -> Vec<ReplyTo> {
+        let joined = self.joined.extract_if(.., |waiter| predicate(waiter));
+        let askers = self.link_waiters.extract_if(.., |waiter| predicate(waiter));
         joined.chain(askers).map(|(to, _)| to).collect()
     }
 
     /// Returns true if a caller waits for the call, or if the call was accepted and so must run.
     fn is_wanted(&self) -> bool {
-        let waited_for = !self.joined.is_empty() || !self.askers.is_empty();
-        waited_for || !matches!(self.call.reply_to, ReplyTo::Nobody) || self.call.asynchronous
+        let waited_for = !self.joined.is_empty() || !self.link_waiters.is_empty();
+        waited_for || !matches!(self.call.reply_to, ReplyTo::Discard) || self.call.asynchronous
     }
 }
 
 /// A turn that is running on a host.
 #[derive(Debug)]
-struct Running {
+struct RunningTurn {
     turn_id: u64,
-    item: Queued,
+    item: QueuedCall,
     calls_made: u32,
     /// The actors that the turn called, with the request ids of those calls.
     called: Vec<(ActorId, String)>,
@@ -345,9 +346,9 @@ struct Running {
 
 /// A turn that a host has completed and whose outputs wait at the output gate.
 #[derive(Debug)]
-struct Settled {
+struct SettledTurn {
     number: u64,
-    item: Queued,
+    item: QueuedCall,
     outcome: Outcome,
     /// True until a commit that contains the turn is durable. Reads and rejected calls have nothing to commit.
     undurable: bool,
@@ -368,11 +369,11 @@ enum Phase {
 
 /// The activation's pending work. It is freed while the actor is idle, to save memory.
 #[derive(Debug, Default)]
-struct Busy {
-    mailbox: VecDeque<Queued>,
+struct PendingWork {
+    mailbox: VecDeque<QueuedCall>,
     /// The host session that is executing the current run.
     session: SessionId,
-    run: VecDeque<Running>,
+    run: VecDeque<RunningTurn>,
     /// The flow-control window, if the run is a single streaming turn that has a reader.
     window: Option<streams::Window>,
     /// The node's estimate of when the first turn of the run started.
@@ -388,14 +389,14 @@ struct Busy {
     last_attempt_at: Tick,
     /// True if calls in the mailbox are waiting for a retry delay.
     postponed: bool,
-    settled: VecDeque<Settled>,
+    settled: VecDeque<SettledTurn>,
     /// Calls made by a turn that are held until earlier commits are durable.
     parked: Vec<TurnCall>,
     /// Requests that wait for the outcome at the end of a chain.
-    waits: Vec<internal::Wait>,
+    waits: Vec<internal::OutcomeRequest>,
 }
 
-impl Busy {
+impl PendingWork {
     /// Returns the time until which the final attempt of the first call in the mailbox is delayed, or `None` if it is
     /// not delayed.
     fn paused_until(&self, now: Tick) -> Option<Tick> {
@@ -404,7 +405,7 @@ impl Busy {
     }
 
     /// Iterates over all settled, running and waiting calls, oldest first.
-    fn items_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut Queued> {
+    fn items_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut QueuedCall> {
         (self.settled.iter_mut().map(|settled| &mut settled.item))
             .chain(self.run.iter_mut().map(|running| &mut running.item))
             .chain(self.mailbox.iter_mut())
@@ -451,16 +452,16 @@ pub struct Activation {
     /// The next commit deletes past states below this revision. Zero if there are none to delete.
     forget_below: Revision,
     /// The type's timers, once they have started.
-    timers: Box<[timers::Going]>,
+    timers: Box<[timers::IntervalTimer]>,
     /// The delivery outcomes that are cached in memory because no commit stores them.
-    remembered: Option<Box<Remembered>>,
+    outcome_cache: Option<Box<OutcomeCache>>,
     /// Recently completed calls, which later calls may name as their predecessor.
-    ended: EndedCalls,
+    completed: CompletedCalls,
     /// The error that keeps the actor from making progress.
-    trouble: Option<Box<CallError>>,
+    blocking_error: Option<Box<CallError>>,
     /// The session whose host did not understand a call, or zero if there is none.
-    avoided: SessionId,
-    busy: Option<Box<Busy>>,
+    avoided_session: SessionId,
+    busy: Option<Box<PendingWork>>,
 }
 
 impl Env<'_> {
@@ -502,10 +503,10 @@ impl Activation {
             past: Vec::new(),
             forget_below: Revision::ZERO,
             timers: Box::default(),
-            remembered: None,
-            ended: EndedCalls::default(),
-            trouble: None,
-            avoided: SessionId::default(),
+            outcome_cache: None,
+            completed: CompletedCalls::default(),
+            blocking_error: None,
+            avoided_session: SessionId::default(),
             busy: None,
         }
     }
@@ -521,14 +522,14 @@ impl Activation {
             .chain(busy.run.into_iter().map(|running| running.item))
             .chain(busy.mailbox);
         for item in items {
-            answer_all(item, Err(error.clone()), fx);
+            reply_to_all(item, Err(error.clone()), fx);
         }
         for wait in busy.waits {
             refuse(wait.call.reply_to, error.clone(), fx);
         }
     }
 
-    fn busy_mut(&mut self) -> &mut Busy {
+    fn busy_mut(&mut self) -> &mut PendingWork {
         self.busy.get_or_insert_with(Box::default)
     }
 
@@ -546,16 +547,16 @@ fn accepted(durable: bool) -> Reply {
 }
 
 /// Sends an outcome to every waiter of a call.
-fn answer_all(item: Queued, outcome: Outcome, fx: &mut Vec<Effect>) {
-    for (to, deadline) in item.joined.into_iter().chain(item.askers) {
-        tell(to, deadline, outcome.clone(), fx);
+fn reply_to_all(item: QueuedCall, outcome: Outcome, fx: &mut Vec<Effect>) {
+    for (to, deadline) in item.joined.into_iter().chain(item.link_waiters) {
+        send_outcome(to, deadline, outcome.clone(), fx);
     }
     for (to, _) in item.acceptance {
         let outcome = outcome.clone().map(|_| accepted(true));
-        fx.push(Effect::Answer { to, outcome });
+        fx.push(Effect::Reply { to, outcome });
     }
-    if !matches!(item.call.reply_to, ReplyTo::Nobody) {
-        tell(item.call.reply_to, item.call.deadline, outcome, fx);
+    if !matches!(item.call.reply_to, ReplyTo::Discard) {
+        send_outcome(item.call.reply_to, item.call.deadline, outcome, fx);
     }
 }
 
@@ -564,14 +565,14 @@ fn answer_all(item: Queued, outcome: Outcome, fx: &mut Vec<Effect>) {
 /// If the outcome is a link, the node that replies to the caller follows it: a peer does so itself, and this node uses
 /// [`Effect::Follow`]. The link is not followed for the sender of a delivery, which only needs to know that the
 /// delivery arrived.
-fn tell(to: ReplyTo, deadline: Tick, outcome: Outcome, fx: &mut Vec<Effect>) {
+fn send_outcome(to: ReplyTo, deadline: Tick, outcome: Outcome, fx: &mut Vec<Effect>) {
     match outcome {
         Ok(Reply { next: Some(link), .. })
-            if !to.is_peer() && !matches!(to, ReplyTo::Delivery(_) | ReplyTo::Nobody) =>
+            if !to.is_peer() && !matches!(to, ReplyTo::Delivery(_) | ReplyTo::Discard) =>
         {
             fx.push(Effect::Follow { to, deadline, link });
         }
-        outcome => fx.push(Effect::Answer { to, outcome }),
+        outcome => fx.push(Effect::Reply { to, outcome }),
     }
 }
 

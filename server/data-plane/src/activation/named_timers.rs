@@ -74,7 +74,7 @@ impl NamedTimers {
     }
 
     /// Appends the timers to a row, if there are any.
-    pub fn encode_behind(&self, row: &mut Vec<u8>) {
+    pub fn append_to(&self, row: &mut Vec<u8>) {
         if let Some(timers) = self.0.as_ref().filter(|_| !self.is_empty()) {
             row.extend(postcard::to_stdvec(&timers.by_name).expect("plain data always encodes"));
         }
@@ -151,7 +151,7 @@ impl NamedTimers {
     }
 
     /// Records the sequence number of the outbox row with this request id, if the row belongs to a timer.
-    pub fn placed(&mut self, request_id: &str, sequence: u64) {
+    pub fn set_sequence(&mut self, request_id: &str, sequence: u64) {
         let Some(timers) = self.0.as_mut().filter(|_| request_id.ends_with(ID_SUFFIX)) else {
             return;
         };

@@ -32,7 +32,7 @@ pub enum Tool {
 
 /// The result of an import. The discriminant is the single byte of the reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Imported {
+pub enum ImportOutcome {
     /// The actor had no state and no tags.
     Created = 1,
     /// The actor had a different state or tags, which were overwritten.
@@ -43,7 +43,7 @@ pub enum Imported {
     Conflict = 4,
 }
 
-impl Imported {
+impl ImportOutcome {
     /// Encodes the result as the import's reply.
     #[must_use]
     pub fn encode(self) -> Payload {
@@ -61,7 +61,7 @@ impl Imported {
 impl Tool {
     /// Returns the tool with this action name.
     #[must_use]
-    pub fn named(action: &str) -> Option<Self> {
+    pub fn from_action(action: &str) -> Option<Self> {
         match action {
             "$checkpoint" => Some(Self::Checkpoint),
             "$deactivate" => Some(Self::Deactivate),
@@ -90,7 +90,7 @@ impl Tool {
 
     /// Returns true if the tool changes stored data, and so must be applied at most once per request id.
     #[must_use]
-    pub fn changes(self) -> bool {
+    pub fn mutates(self) -> bool {
         matches!(self, Self::Delete | Self::Restore | Self::Import { .. } | Self::Purge)
     }
 
@@ -119,9 +119,9 @@ pub const WITHDRAW_ACTION: &str = "$withdraw";
 
 /// Builds a call that deletes the outbox row with this sequence number and due time.
 #[must_use]
-pub fn withdraw_call(row: (u64, Millis), drawn: String, now: (Tick, Millis), to: ReplyTo) -> Call {
+pub fn withdraw_call(row: (u64, Millis), own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let row = octets(postcard::to_stdvec(&row).expect("plain data always encodes"));
-    Call { action: WITHDRAW_ACTION.to_owned(), ..Tool::Checkpoint.call(row, drawn, now, to) }
+    Call { action: WITHDRAW_ACTION.to_owned(), ..Tool::Checkpoint.call(row, own_id, now, to) }
 }
 
 /// Builds the reply to [`WITHDRAW_ACTION`] and [`STOP_ACTION`]. Its payload is empty unless the call is known to be
@@ -139,14 +139,14 @@ pub const STOP_ACTION: &str = "$cancel";
 
 /// Builds a call that cancels the call with this request id, or the running call if the id is empty.
 #[must_use]
-pub fn stop_call(request_id: &str, drawn: String, now: (Tick, Millis), to: ReplyTo) -> Call {
+pub fn stop_call(request_id: &str, own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let named = octets(request_id.as_bytes().to_vec());
-    Call { action: STOP_ACTION.to_owned(), ..Tool::Checkpoint.call(named, drawn, now, to) }
+    Call { action: STOP_ACTION.to_owned(), ..Tool::Checkpoint.call(named, own_id, now, to) }
 }
 
 /// A state that is sent to an actor to be restored or imported.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Past {
+pub struct PastState {
     /// The revision that had this state.
     pub revision: Revision,
     /// The state; `None` if there was none.
@@ -156,17 +156,17 @@ pub struct Past {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Stored {
+enum PastStateRecord {
     V1 { revision: u64, state: Option<(String, String, Bytes)>, tags: Bytes },
 }
 
-impl From<HistoryRow> for Past {
+impl From<HistoryRow> for PastState {
     fn from(row: HistoryRow) -> Self {
         Self { revision: row.revision, state: row.state, tags: row.tags }
     }
 }
 
-impl Past {
+impl PastState {
     /// Encodes the state as the argument of a restore or import call.
     #[must_use]
     pub fn encode(&self) -> Payload {
@@ -174,7 +174,8 @@ impl Past {
             .state
             .as_ref()
             .map(|state| (state.content_type.clone(), state.type_url.clone(), state.data.clone()));
-        let stored = Stored::V1 { revision: self.revision.0, state, tags: self.tags.clone() };
+        let stored =
+            PastStateRecord::V1 { revision: self.revision.0, state, tags: self.tags.clone() };
         octets(postcard::to_stdvec(&stored).expect("plain data always encodes"))
     }
 
@@ -183,7 +184,7 @@ impl Past {
     /// # Errors
     /// Returns the decoder's error message if the argument is malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let Stored::V1 { revision, state, tags } =
+        let PastStateRecord::V1 { revision, state, tags } =
             postcard::from_bytes(bytes).map_err(|error| error.to_string())?;
         let state =
             state.map(|(content_type, type_url, data)| StateBlob { content_type, type_url, data });

@@ -6,23 +6,23 @@
 use std::collections::VecDeque;
 
 /// The maximum number of tracked calls. They only need to cover the time that a reply takes to reach its client.
-const REMEMBERED_MAX: usize = 128;
+const TRACKED_MAX: usize = 128;
 
 /// The request id hashes of the most recent calls that need no retry.
 #[derive(Debug, Default)]
-pub struct EndedCalls {
+pub struct CompletedCalls {
     newest: u64,
     /// Older hashes. Allocated only for an actor whose clients pipeline their calls.
     #[expect(clippy::box_collection, reason = "keeps idle actors small")]
     older: Option<Box<VecDeque<u64>>>,
 }
 
-impl EndedCalls {
+impl CompletedCalls {
     /// Records a completed call.
     pub fn add(&mut self, id_hash: u64) {
         let before = std::mem::replace(&mut self.newest, id_hash);
         if let Some(older) = &mut self.older {
-            older.truncate(REMEMBERED_MAX - 1);
+            older.truncate(TRACKED_MAX - 1);
             older.push_front(before);
         }
     }

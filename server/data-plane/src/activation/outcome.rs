@@ -13,31 +13,31 @@ use callboard_statestore::SpillPack;
 use callboard_types::{Millis, Tick, limits};
 
 use super::{
-    chosen::{ChosenIds, Found},
-    marks::{Mark, Marks},
+    chosen_ids::{ChosenIds, OutcomeLocation},
+    delivery_markers::{DeliveryMarker, DeliveryMarkers},
     named_timers::NamedTimers,
 };
-use crate::call::drawn_at;
+use crate::call::id_timestamp;
 
-pub use stored::{LookedUp, StoredEnd, StoredOutcome, decode, fingerprint, id_hash};
+pub use stored::{StoreLookup, StoredOutcome, StoredResult, decode, fingerprint, id_hash};
 use stored::{decode_front, encode, encode_front};
 
 /// The result of looking up a request id in memory.
 #[derive(Debug, PartialEq)]
-pub enum Known<'a> {
+pub enum OutcomeLookup<'a> {
     /// The id has no outcome.
     New,
     /// The outcome is in memory.
-    Here(&'a StoredOutcome),
+    InMemory(&'a StoredOutcome),
     /// The id may have a spilled outcome. Search the store for calls created at this time, or for all calls if the time
     /// is 0.
     AskStore(Millis),
     /// The id has a delivery marker, so the delivery ran. Its outcome is in the store if it has not expired.
-    Marked(Mark),
+    Marked(DeliveryMarker),
 }
 
 /// The age in milliseconds from which an outcome is renewed when it is requested.
-const RENEWED_FROM_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
+const RENEW_AFTER_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
 /// How long an actor waits for delivery confirmations before it is evicted, in milliseconds. This covers sending the
 /// outcome to the sender, deleting the sender's row, and batching the confirmation.
@@ -45,7 +45,7 @@ const CONFIRMED_WITHIN_MS: u64 = 250;
 
 /// Whether the stored row still contains markers that have been confirmed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Confirmed {
+enum RowStatus {
     #[default]
     Saved,
     Unsaved,
@@ -68,16 +68,16 @@ pub struct Outcomes {
     /// The latest creation time among spilled outcomes. It is stored in the row.
     spilled_until: Millis,
     /// Outcomes that the next commit spills.
-    leaving: Vec<StoredOutcome>,
+    to_spill: Vec<StoredOutcome>,
     /// Outcomes spilled by commits that are not durable yet, by commit number. The store does not have them yet, so
     /// lookups must find them here.
-    on_their_way: VecDeque<(u64, Vec<StoredOutcome>)>,
+    spilling: VecDeque<(u64, Vec<StoredOutcome>)>,
     /// The markers of deliveries that have run.
-    marks: Marks,
+    marks: DeliveryMarkers,
     /// When the newest marker was added.
     marked_at: Tick,
     /// Whether the stored row contains markers that have since been confirmed.
-    confirmed: Confirmed,
+    confirmed: RowStatus,
     /// The named timers, which are stored in the same column, after the markers.
     pub timers: NamedTimers,
 }
@@ -89,7 +89,7 @@ impl Outcomes {
     /// Returns the decoder's error message if the row is malformed.
     pub fn load(row: &[u8], spilled_until: Millis) -> Result<Self, String> {
         let (inline, marks) = decode_front(row)?;
-        let (marks, timers) = Marks::load(marks)?;
+        let (marks, timers) = DeliveryMarkers::load(marks)?;
         let inline: VecDeque<_> = inline.into();
         let inline_bytes = inline.iter().map(StoredOutcome::size).sum();
         Ok(Self {
@@ -106,8 +106,8 @@ impl Outcomes {
 
     /// Looks up a request id that is known not to have been used before `created_at`.
     #[must_use]
-    pub fn find(&self, request_id: &str, created_at: Millis) -> Known<'_> {
-        if let Some(known) = self.find_here(request_id) {
+    pub fn find(&self, request_id: &str, created_at: Millis) -> OutcomeLookup<'_> {
+        if let Some(known) = self.find_in_memory(request_id) {
             return known;
         }
         let hash = id_hash(request_id);
@@ -115,40 +115,40 @@ impl Outcomes {
         let may_be_forgotten = self.forgotten_until.0 > 0 && created_at <= self.forgotten_until;
         match self.chosen.find(hash) {
             // An earlier attempt had a different creation time than the one in the id.
-            Found::At(created_at) => return Known::AskStore(created_at),
-            Found::Unknown if may_be_forgotten && drawn_at(request_id).0 > 0 => {
-                return Known::AskStore(Millis(0));
+            OutcomeLocation::At(created_at) => return OutcomeLookup::AskStore(created_at),
+            OutcomeLocation::Unknown if may_be_forgotten && id_timestamp(request_id).0 > 0 => {
+                return OutcomeLookup::AskStore(Millis(0));
             }
-            _ if may_be_forgotten => return Known::AskStore(created_at),
+            _ if may_be_forgotten => return OutcomeLookup::AskStore(created_at),
             _ => {}
         }
         if self.older.iter().any(|(known, _)| *known == hash) {
-            return Known::AskStore(created_at);
+            return OutcomeLookup::AskStore(created_at);
         }
-        Known::New
+        OutcomeLookup::New
     }
 
     /// Looks up a caller-chosen request id, which may have been used at any time.
     #[must_use]
-    pub fn find_chosen(&self, request_id: &str) -> Known<'_> {
-        if let Some(known) = self.find_here(request_id) {
+    pub fn find_chosen(&self, request_id: &str) -> OutcomeLookup<'_> {
+        if let Some(known) = self.find_in_memory(request_id) {
             return known;
         }
-        let drawn = drawn_at(request_id);
+        let drawn = id_timestamp(request_id);
         match self.chosen.find(id_hash(request_id)) {
-            Found::At(created_at) => Known::AskStore(created_at),
-            Found::Unknown => Known::AskStore(Millis(0)),
+            OutcomeLocation::At(created_at) => OutcomeLookup::AskStore(created_at),
+            OutcomeLocation::Unknown => OutcomeLookup::AskStore(Millis(0)),
             // An earlier call may have used the id with the creation time that the id contains.
-            Found::Nowhere if drawn.0 > 0 => self.find(request_id, drawn),
-            Found::Nowhere => Known::New,
+            OutcomeLocation::Nowhere if drawn.0 > 0 => self.find(request_id, drawn),
+            OutcomeLocation::Nowhere => OutcomeLookup::New,
         }
     }
 
-    fn find_here(&self, request_id: &str) -> Option<Known<'_>> {
-        let leaving = self.on_their_way.iter().flat_map(|(_, outcomes)| outcomes);
-        let mut here = self.inline.iter().chain(&self.leaving).chain(leaving);
-        let found = here.find(|known| known.request_id == request_id).map(Known::Here);
-        found.or_else(|| self.marks.find(request_id).map(Known::Marked))
+    fn find_in_memory(&self, request_id: &str) -> Option<OutcomeLookup<'_>> {
+        let to_spill = self.spilling.iter().flat_map(|(_, outcomes)| outcomes);
+        let mut here = self.inline.iter().chain(&self.to_spill).chain(to_spill);
+        let found = here.find(|known| known.request_id == request_id).map(OutcomeLookup::InMemory);
+        found.or_else(|| self.marks.find(request_id).map(OutcomeLookup::Marked))
     }
 
     /// Completes the index of caller-chosen ids with the result of a full scan of the store.
@@ -161,15 +161,15 @@ impl Outcomes {
     pub fn record(&mut self, outcome: StoredOutcome) {
         let size = outcome.size();
         if size > limits::INLINE_OUTCOME_BYTES_MAX {
-            self.let_go(outcome);
+            self.spill(outcome);
             return;
         }
         let full = self.inline.len() >= limits::INLINE_OUTCOMES_MAX
             || self.inline_bytes + size > limits::INLINE_OUTCOME_BYTES_MAX;
         if full {
-            self.leaving.reserve(self.inline.len());
+            self.to_spill.reserve(self.inline.len());
             for old in std::mem::take(&mut self.inline) {
-                self.let_go(old);
+                self.spill(old);
             }
             self.inline_bytes = 0;
         }
@@ -183,7 +183,7 @@ impl Outcomes {
     /// that the platform retries for hours, such as a saga step or a call from a rerun turn, is therefore still applied
     /// only once.
     pub fn renew(&mut self, found: &StoredOutcome, wall: Millis) {
-        if found.created_at.plus(RENEWED_FROM_MS) > wall {
+        if found.created_at.plus(RENEW_AFTER_MS) > wall {
             return;
         }
         if let Some(inline) = self.inline.iter_mut().find(|o| o.request_id == found.request_id) {
@@ -191,7 +191,7 @@ impl Outcomes {
             return;
         }
         self.record(StoredOutcome { created_at: wall, ..found.clone() });
-        self.confirmed = Confirmed::Due;
+        self.confirmed = RowStatus::Due;
     }
 
     /// Adds a marker for a delivery whose outcome was just recorded. The marker stays until the sender confirms that it
@@ -210,17 +210,17 @@ impl Outcomes {
 
     /// Records that the sender of a delivery will not retry it. See [`DeliveryMarkers::confirm`].
     pub fn confirm_delivery(&mut self, request_id: &str, restamped: bool, wall: Millis) {
-        if self.marks.confirm(request_id, restamped, wall) && self.confirmed == Confirmed::Saved {
-            self.confirmed = Confirmed::Unsaved;
+        if self.marks.confirm(request_id, restamped, wall) && self.confirmed == RowStatus::Saved {
+            self.confirmed = RowStatus::Unsaved;
         }
     }
 
     /// Requests a commit that removes confirmed markers from the row before the actor is evicted. Otherwise they would
     /// be reloaded and never confirmed again. Returns true if such a commit was requested.
     pub fn save_confirmed(&mut self) -> bool {
-        let unsaved = self.confirmed == Confirmed::Unsaved;
+        let unsaved = self.confirmed == RowStatus::Unsaved;
         if unsaved {
-            self.confirmed = Confirmed::Due;
+            self.confirmed = RowStatus::Due;
         }
         unsaved
     }
@@ -228,12 +228,12 @@ impl Outcomes {
     /// Returns true if a commit is needed even though no turn has settled.
     #[must_use]
     pub fn is_save_due(&self) -> bool {
-        self.confirmed == Confirmed::Due
+        self.confirmed == RowStatus::Due
     }
 
     /// Records that the current row has been included in a commit.
-    pub fn row_taken(&mut self) {
-        self.confirmed = Confirmed::Saved;
+    pub fn on_row_submitted(&mut self) {
+        self.confirmed = RowStatus::Saved;
     }
 
     /// Returns true if no further delivery marker can be added.
@@ -244,25 +244,25 @@ impl Outcomes {
 
     /// Removes all outcomes from the row, and returns true if there were any. Outcomes of calls created at or after
     /// `floor` may still be requested, so they are spilled and expire with their pack.
-    pub fn empty_row(&mut self, floor: Millis) -> bool {
+    pub fn clear_row(&mut self, floor: Millis) -> bool {
         let any = !self.inline.is_empty();
         for outcome in std::mem::take(&mut self.inline) {
             if outcome.created_at >= floor {
-                self.let_go(outcome);
+                self.spill(outcome);
             }
         }
         self.inline_bytes = 0;
         any
     }
 
-    fn let_go(&mut self, outcome: StoredOutcome) {
+    fn spill(&mut self, outcome: StoredOutcome) {
         let hash = id_hash(&outcome.request_id);
         self.older.push_back((hash, outcome.created_at));
         if outcome.is_chosen() {
             self.chosen.add(hash, outcome.created_at);
         }
         self.spilled_until = self.spilled_until.max(outcome.created_at);
-        self.leaving.push(outcome);
+        self.to_spill.push(outcome);
         while self.older.len() > limits::KNOWN_IDS_MAX {
             if let Some((_, created_at)) = self.older.pop_front() {
                 self.forgotten_until = self.forgotten_until.max(created_at);
@@ -287,8 +287,8 @@ impl Outcomes {
     /// Releases memory that an idle actor does not need.
     pub fn shrink(&mut self) {
         self.inline.shrink_to_fit();
-        self.leaving.shrink_to_fit();
-        self.on_their_way.shrink_to_fit();
+        self.to_spill.shrink_to_fit();
+        self.spilling.shrink_to_fit();
         self.chosen.shrink();
         self.marks.shrink();
     }
@@ -300,8 +300,8 @@ impl Outcomes {
             return encode(self.inline.iter());
         }
         let mut row = encode_front(self.inline.iter());
-        self.marks.encode_behind(&mut row);
-        self.timers.encode_behind(&mut row);
+        self.marks.append_to(&mut row);
+        self.timers.append_to(&mut row);
         row.into()
     }
 
@@ -312,25 +312,25 @@ impl Outcomes {
     }
 
     /// Records that all commits up to this number are durable.
-    pub fn confirm(&mut self, number: u64) {
-        while self.on_their_way.front().is_some_and(|(commit, _)| *commit <= number) {
-            self.on_their_way.pop_front();
+    pub fn on_committed(&mut self, number: u64) {
+        while self.spilling.front().is_some_and(|(commit, _)| *commit <= number) {
+            self.spilling.pop_front();
         }
     }
 
     /// Takes the outcomes to spill with the commit that has this number.
     pub fn take_spill(&mut self, number: u64) -> Vec<SpillPack> {
-        if self.leaving.is_empty() {
+        if self.to_spill.is_empty() {
             return Vec::new();
         }
-        let leaving = std::mem::take(&mut self.leaving);
-        let times = || leaving.iter().map(|outcome| outcome.created_at);
+        let to_spill = std::mem::take(&mut self.to_spill);
+        let times = || to_spill.iter().map(|outcome| outcome.created_at);
         let pack = SpillPack {
             from: times().min().unwrap_or_default(),
             until: times().max().unwrap_or_default(),
-            data: encode(leaving.iter()),
+            data: encode(to_spill.iter()),
         };
-        self.on_their_way.push_back((number, leaving));
+        self.spilling.push_back((number, to_spill));
         vec![pack]
     }
 }

@@ -14,7 +14,7 @@ pub struct Workflow {
     /// One-way calls to other actors.
     pub effects: Vec<SideEffect>,
     /// Messages to publish to channels.
-    pub broadcasts: Vec<Said>,
+    pub broadcasts: Vec<BroadcastOutput>,
     /// Changes to named timers, in order.
     pub timers: Vec<TimerChange>,
     /// The call to the actor that replies instead of this one.
@@ -66,7 +66,7 @@ impl Workflow {
 
 /// Wraps a validation error into the error for a turn with invalid side effects.
 #[must_use]
-pub fn breaks_a_rule(broken: CallError) -> CallError {
+pub fn invalid_side_effects(broken: CallError) -> CallError {
     let text = format!(
         "the turn's side effects are invalid ({}); the turn was discarded and nothing was applied",
         broken.message
@@ -76,7 +76,7 @@ pub fn breaks_a_rule(broken: CallError) -> CallError {
 
 /// A message to a channel of the actor's system.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct BroadcastOutput {
     /// The channel.
     pub channel: String,
     /// The message.

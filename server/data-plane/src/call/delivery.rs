@@ -8,7 +8,7 @@ use super::Outcome;
 
 /// The result of a delivery attempt.
 #[derive(Debug)]
-pub struct DeliveryEnd {
+pub struct DeliveryOutcome {
     /// The sender's id for the attempt.
     pub ticket: u64,
     /// The target's reply, or the reason why the delivery failed.
@@ -21,7 +21,7 @@ pub struct DeliveryEnd {
 /// blocks and no result is lost.
 #[derive(Debug)]
 pub struct DeliveryWaiter {
-    ends: mpsc::Sender<DeliveryEnd>,
+    results: mpsc::Sender<DeliveryOutcome>,
     ticket: u64,
     answered: bool,
 }
@@ -29,25 +29,25 @@ pub struct DeliveryWaiter {
 impl DeliveryWaiter {
     /// Creates a waiter that reports its result under the sender's ticket.
     #[must_use]
-    pub fn new(ends: mpsc::Sender<DeliveryEnd>, ticket: u64) -> Self {
-        Self { ends, ticket, answered: false }
+    pub fn new(ends: mpsc::Sender<DeliveryOutcome>, ticket: u64) -> Self {
+        Self { results: ends, ticket, answered: false }
     }
 
     /// Sends the result to the sender, if it is still receiving.
     pub fn answer(mut self, outcome: Outcome) {
-        self.tell(outcome);
+        self.send(outcome);
     }
 
-    fn tell(&mut self, outcome: Outcome) {
+    fn send(&mut self, outcome: Outcome) {
         self.answered = true;
-        let _ = self.ends.try_send(DeliveryEnd { ticket: self.ticket, outcome });
+        let _ = self.results.try_send(DeliveryOutcome { ticket: self.ticket, outcome });
     }
 }
 
 impl Drop for DeliveryWaiter {
     fn drop(&mut self) {
         if !self.answered {
-            self.tell(Err(CallError::new(
+            self.send(Err(CallError::new(
                 ErrorKind::OutcomeUnknown,
                 "the delivery was dropped in transit; it may have been applied. It will be retried",
             )));
@@ -62,11 +62,11 @@ mod tests {
 
     #[test]
     fn a_delivery_that_is_dropped_on_its_way_ends_as_unknown() {
-        let (ends, mut heard) = mpsc::channel(2);
+        let (ends, mut received) = mpsc::channel(2);
         DeliveryWaiter::new(ends.clone(), 1).answer(Ok(Reply::default()));
         drop(DeliveryWaiter::new(ends, 2));
-        assert!(heard.try_recv().is_ok_and(|end| end.ticket == 1 && end.outcome.is_ok()));
-        let lost = heard.try_recv().expect("the result of the second delivery");
+        assert!(received.try_recv().is_ok_and(|end| end.ticket == 1 && end.outcome.is_ok()));
+        let lost = received.try_recv().expect("the result of the second delivery");
         assert_eq!(
             (lost.ticket, lost.outcome.expect_err("unknown").kind),
             (2, ErrorKind::OutcomeUnknown)

@@ -4,7 +4,7 @@ use callboard_types::{ActorId, Millis, shard::key_hash};
 
 /// Generates a request id that contains the given cluster time: a version 7 UUID.
 #[must_use]
-pub fn draw_id(now: Millis) -> String {
+pub fn generate_id(now: Millis) -> String {
     let millis = u64::try_from(now.0).unwrap_or(0);
     let nanos = u32::try_from(millis % 1_000 * 1_000_000).unwrap_or(0);
     let time = uuid::Timestamp::from_unix(uuid::NoContext, millis / 1_000, nanos);
@@ -14,7 +14,7 @@ pub fn draw_id(now: Millis) -> String {
 /// Returns the time contained in a request id that is a version 7 UUID, or 0 for any other id. The id of a call made by
 /// a turn starts with the turn's own id, and so has the same time.
 #[must_use]
-pub fn drawn_at(request_id: &str) -> Millis {
+pub fn id_timestamp(request_id: &str) -> Millis {
     let root = request_id.split_once('/').map_or(request_id, |(root, _)| root);
     Millis::of_uuid_v7(root).unwrap_or_default()
 }
@@ -29,7 +29,7 @@ pub fn turn_call_id(own: &ActorId, parent: &str, call_index: u32) -> String {
 
 /// Returns true if the id has the format of [`turn_call_id`].
 #[must_use]
-pub fn is_of_turn(request_id: &str) -> bool {
+pub fn is_turn_call_id(request_id: &str) -> bool {
     let own = request_id.rsplit_once('/').and_then(|(_, own)| own.split_once('-'));
     own.is_some_and(|(index, caller)| {
         index.parse::<u32>().is_ok()

@@ -12,32 +12,32 @@ pub type Target = (Arc<str>, u32);
 
 /// The recipients of a message on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Parcel {
+pub struct NodeTargets {
     /// The node's shards that have not recorded the message yet, or that must push it to their active actors.
     pub shards: BTreeMap<Arc<str>, Vec<u32>>,
 }
 
 /// The fan-out progress of one message.
 #[derive(Debug, Default)]
-pub struct Plan {
+pub struct FanOutPlan {
     /// The shards that have recorded the message.
     recorded: HashSet<Target>,
     /// The shards that were sent the message for their active actors. This happens at most once.
     pushed: HashSet<Target>,
     /// The nodes that have received the message.
-    heard: BTreeSet<NodeId>,
+    reached: BTreeSet<NodeId>,
     /// The number of shards that must still record the message, as of the last round.
     missing: usize,
     /// The number of live nodes that have not received the message, as of the last round.
-    deaf: usize,
+    unreached_nodes: usize,
     /// The number of subscribed types, as of the last round.
     types: u32,
 }
 
 /// Returns the number of types and of shards that subscribe to a channel.
 #[must_use]
-pub fn audience(view: &ClusterView, system: &str, channel: &str) -> (u32, usize) {
-    let listening = listening(view, system, channel);
+pub fn count_subscribers(view: &ClusterView, system: &str, channel: &str) -> (u32, usize) {
+    let listening = subscribed_types(view, system, channel);
     listening.fold((0, 0), |(types, shards), (found, ..)| (types + 1, shards + found.shards.len()))
 }
 
@@ -49,7 +49,7 @@ pub fn is_too_wide(shards: usize) -> bool {
 
 /// Iterates over the subscribed types. The two flags are true if a subscription of the type delivers to every actor,
 /// and to active actors only.
-fn listening<'a>(
+fn subscribed_types<'a>(
     view: &'a ClusterView,
     system: &'a str,
     channel: &'a str,
@@ -68,7 +68,7 @@ fn listening<'a>(
 
 // === impl FanOutPlan ===
 
-impl Plan {
+impl FanOutPlan {
     /// Returns the recipients on each node for the next round. Every live node is included until it has received the
     /// message.
     pub fn round(
@@ -76,16 +76,16 @@ impl Plan {
         view: &ClusterView,
         system: &str,
         channel: &str,
-    ) -> BTreeMap<NodeId, Parcel> {
-        let mut parcels: BTreeMap<NodeId, Parcel> = BTreeMap::new();
-        (self.missing, self.deaf, self.types) = (0, 0, 0);
+    ) -> BTreeMap<NodeId, NodeTargets> {
+        let mut by_node: BTreeMap<NodeId, NodeTargets> = BTreeMap::new();
+        (self.missing, self.unreached_nodes, self.types) = (0, 0, 0);
         for node in &view.nodes {
-            if node.state != NodeState::Down && !self.heard.contains(&node.id) {
-                self.deaf += 1;
-                parcels.entry(node.id).or_default();
+            if node.state != NodeState::Down && !self.reached.contains(&node.id) {
+                self.unreached_nodes += 1;
+                by_node.entry(node.id).or_default();
             }
         }
-        for (found, every, active) in listening(view, system, channel) {
+        for (found, every, active) in subscribed_types(view, system, channel) {
             self.types += 1;
             for (owner, number) in found.shards.iter().zip(0_u32..) {
                 let target = (Arc::clone(&found.name), number);
@@ -97,17 +97,17 @@ impl Plan {
                 // Push only once, even if that fails, because a second push could deliver the message twice.
                 let pushes = active && self.pushed.insert(target);
                 if records || pushes {
-                    let parcel = parcels.entry(owner.node).or_default();
-                    parcel.shards.entry(Arc::clone(&found.name)).or_default().push(number);
+                    let targets = by_node.entry(owner.node).or_default();
+                    targets.shards.entry(Arc::clone(&found.name)).or_default().push(number);
                 }
             }
         }
-        parcels
+        by_node
     }
 
     /// Records that a node has received the message and that the given shards have recorded it.
-    pub fn took(&mut self, node: NodeId, recorded: impl IntoIterator<Item = Target>) {
-        self.deaf -= usize::from(self.heard.insert(node) && self.deaf > 0);
+    pub fn on_received(&mut self, node: NodeId, recorded: impl IntoIterator<Item = Target>) {
+        self.unreached_nodes -= usize::from(self.reached.insert(node) && self.unreached_nodes > 0);
         for target in recorded {
             let fresh = self.recorded.insert(target);
             self.missing -= usize::from(fresh && self.missing > 0);
@@ -128,7 +128,7 @@ impl Plan {
 
     /// Returns the number of live nodes that have not received the message.
     #[must_use]
-    pub fn deaf(&self) -> usize {
-        self.deaf
+    pub fn unreached_nodes(&self) -> usize {
+        self.unreached_nodes
     }
 }

@@ -10,17 +10,17 @@ use std::{
 
 use callboard_types::{Millis, limits};
 
-use super::message::Said;
+use super::message::Publication;
 
 /// A message in a ring.
 #[derive(Debug)]
-pub struct Heard {
+pub struct RingEntry {
     /// The message's sequence number among all messages that the node has received.
     pub sequence: u64,
     /// When the message arrived, by this node's clock.
     pub at: Millis,
     /// The message.
-    pub said: Arc<Said>,
+    pub message: Arc<Publication>,
     /// The shards whose active actors were sent the message, as (type id, shard number).
     pushed: HashSet<(u32, u32)>,
     bytes: usize,
@@ -29,14 +29,14 @@ pub struct Heard {
 /// The newest messages of a channel.
 #[derive(Debug, Default)]
 pub struct Ring {
-    heard: VecDeque<Heard>,
+    entries: VecDeque<RingEntry>,
     /// The sequence numbers of the buffered messages, by message id.
     ids: HashMap<String, u64>,
     bytes: usize,
     /// The number of messages that have been evicted.
-    gone: u64,
+    evicted: u64,
     /// The sequence number and arrival time of the last evicted message.
-    gone_until: (u64, Millis),
+    evicted_until: (u64, Millis),
 }
 
 /// The next item for a subscriber.
@@ -47,7 +47,7 @@ pub enum Next<'a> {
     /// This many messages were evicted before the subscriber read them.
     Missed(u64),
     /// The next message.
-    Message(&'a Heard),
+    Message(&'a RingEntry),
 }
 
 // === impl Ring ===
@@ -56,23 +56,28 @@ impl Ring {
     /// Creates an empty ring. `evicted_until` is the sequence number and time of the last message that may have been
     /// evicted before.
     #[must_use]
-    pub fn new(gone_until: (u64, Millis)) -> Self {
-        Self { gone_until, ..Self::default() }
+    pub fn new(evicted_until: (u64, Millis)) -> Self {
+        Self { evicted_until, ..Self::default() }
     }
 
     /// Adds a message and evicts the oldest ones if the ring is full. Returns the change in size in bytes, or `None` if
     /// the message is a duplicate.
-    pub fn hear(&mut self, said: &Arc<Said>, sequence: u64, at: Millis) -> Option<isize> {
-        if self.ids.contains_key(&said.id) {
+    pub fn insert(
+        &mut self,
+        message: &Arc<Publication>,
+        sequence: u64,
+        at: Millis,
+    ) -> Option<isize> {
+        if self.ids.contains_key(&message.id) {
             return None;
         }
         let before = self.bytes;
-        let bytes = said.size();
+        let bytes = message.size();
         self.bytes += bytes;
-        self.ids.insert(said.id.clone(), sequence);
-        let said = Arc::clone(said);
-        self.heard.push_back(Heard { sequence, at, said, pushed: HashSet::new(), bytes });
-        while self.heard.len() > limits::CHANNEL_RING_MESSAGES_MAX
+        self.ids.insert(message.id.clone(), sequence);
+        let message = Arc::clone(message);
+        self.entries.push_back(RingEntry { sequence, at, message, pushed: HashSet::new(), bytes });
+        while self.entries.len() > limits::CHANNEL_RING_MESSAGES_MAX
             || self.bytes > limits::CHANNEL_RING_BYTES_MAX
         {
             self.drop_first();
@@ -82,89 +87,89 @@ impl Ring {
 
     /// Evicts the oldest message and returns its size.
     pub fn drop_first(&mut self) -> usize {
-        let Some(first) = self.heard.pop_front() else { return 0 };
-        self.ids.remove(&first.said.id);
-        self.gone += 1;
-        self.gone_until = (first.sequence, first.at);
+        let Some(first) = self.entries.pop_front() else { return 0 };
+        self.ids.remove(&first.message.id);
+        self.evicted += 1;
+        self.evicted_until = (first.sequence, first.at);
         self.bytes -= first.bytes;
         first.bytes
     }
 
     /// Returns the shards among `shards` that have not been sent the message yet, and marks them as sent. Returns none
     /// if the message is not in the ring.
-    pub fn push(&mut self, id: &str, shards: &[(u32, u32)]) -> Vec<(u32, u32)> {
+    pub fn mark_pushed(&mut self, id: &str, shards: &[(u32, u32)]) -> Vec<(u32, u32)> {
         let Some(sequence) = self.ids.get(id) else { return Vec::new() };
-        let Ok(at) = self.heard.binary_search_by_key(sequence, |heard| heard.sequence) else {
+        let Ok(at) = self.entries.binary_search_by_key(sequence, |heard| heard.sequence) else {
             return Vec::new();
         };
-        let pushed = &mut self.heard[at].pushed;
+        let pushed = &mut self.entries[at].pushed;
         shards.iter().copied().filter(|shard| pushed.insert(*shard)).collect()
     }
 
     /// Returns the buffered message with this id.
     #[must_use]
-    pub fn find(&self, id: &str) -> Option<&Arc<Said>> {
+    pub fn find(&self, id: &str) -> Option<&Arc<Publication>> {
         let sequence = self.ids.get(id)?;
-        let at = self.heard.binary_search_by_key(sequence, |heard| heard.sequence).ok()?;
-        Some(&self.heard[at].said)
+        let at = self.entries.binary_search_by_key(sequence, |heard| heard.sequence).ok()?;
+        Some(&self.entries[at].message)
     }
 
     /// Returns the oldest buffered message.
     #[must_use]
-    pub fn first(&self) -> Option<&Heard> {
-        self.heard.front()
+    pub fn first(&self) -> Option<&RingEntry> {
+        self.entries.front()
     }
 
     /// Returns the sequence number and arrival time of the last evicted message, or zeros if there is none.
     #[must_use]
-    pub fn gone_until(&self) -> (u64, Millis) {
-        self.gone_until
+    pub fn evicted_until(&self) -> (u64, Millis) {
+        self.evicted_until
     }
 
     /// Returns the position for a subscriber that wants only future messages.
     #[must_use]
     pub fn end(&self) -> u64 {
-        self.gone + self.heard.len() as u64
+        self.evicted + self.entries.len() as u64
     }
 
     /// Returns the position for a subscriber that has all messages up to `sequence`.
     #[must_use]
     pub fn after(&self, sequence: u64) -> u64 {
-        self.gone + self.heard.partition_point(|heard| heard.sequence <= sequence) as u64
+        self.evicted + self.entries.partition_point(|heard| heard.sequence <= sequence) as u64
     }
 
     /// Returns the position for a subscriber that wants the messages that arrived at or after `at`.
     #[must_use]
     pub fn since(&self, at: Millis) -> u64 {
-        self.gone + self.heard.partition_point(|heard| heard.at < at) as u64
+        self.evicted + self.entries.partition_point(|heard| heard.at < at) as u64
     }
 
     /// Returns the next item for a subscriber at this position. After a message, the subscriber advances by one. After
     /// missed messages, it continues at [`begin`](Self::begin).
     #[must_use]
-    pub fn next(&self, place: u64) -> Next<'_> {
-        if place < self.gone {
-            return Next::Missed(self.gone - place);
+    pub fn next(&self, position: u64) -> Next<'_> {
+        if position < self.evicted {
+            return Next::Missed(self.evicted - position);
         }
-        let at = usize::try_from(place - self.gone).unwrap_or(usize::MAX);
-        self.heard.get(at).map_or(Next::Nothing, Next::Message)
+        let at = usize::try_from(position - self.evicted).unwrap_or(usize::MAX);
+        self.entries.get(at).map_or(Next::Nothing, Next::Message)
     }
 
     /// Returns the position of the oldest buffered message.
     #[must_use]
     pub fn begin(&self) -> u64 {
-        self.gone
+        self.evicted
     }
 
     /// Iterates over the sizes of the buffered messages.
     #[cfg(test)]
     pub(super) fn sizes(&self) -> impl Iterator<Item = usize> + '_ {
-        self.heard.iter().map(|heard| heard.bytes)
+        self.entries.iter().map(|heard| heard.bytes)
     }
 
     /// Returns true if no message is buffered.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.heard.is_empty()
+        self.entries.is_empty()
     }
 }

@@ -9,8 +9,8 @@ use std::{
 use callboard_types::{Millis, limits};
 
 use super::{
-    machine_ring::{Heard, Next, Ring},
-    message::Said,
+    machine_ring::{Next, Ring, RingEntry},
+    message::Publication,
 };
 
 /// How far back a subscriber that resumes from another node is rewound, in milliseconds. Nodes receive a message at
@@ -30,7 +30,7 @@ pub fn channel(system: &str, channel: &str) -> Channel {
 
 /// The starting point of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum From {
+pub enum StartAt {
     /// Start with the next message that is published.
     Now,
     /// Resume after a message from this node, identified by this node's sequence number.
@@ -40,9 +40,9 @@ pub enum From {
 }
 
 #[derive(Debug)]
-struct Kept {
+struct ChannelState {
     ring: Ring,
-    listeners: usize,
+    subscribers: usize,
     /// When a message last arrived, or a subscriber last joined or left.
     used_at: Millis,
 }
@@ -50,7 +50,7 @@ struct Kept {
 /// The ring buffers of all channels on a node.
 #[derive(Debug)]
 pub struct Rings {
-    kept: HashMap<Channel, Kept>,
+    channels: HashMap<Channel, ChannelState>,
     /// The eviction queue: all messages in arrival order. Entries for messages that are already evicted are skipped.
     order: VecDeque<(u64, Millis, Channel)>,
     messages: usize,
@@ -70,7 +70,7 @@ impl Rings {
     #[must_use]
     pub fn new(now: Millis) -> Self {
         Self {
-            kept: HashMap::new(),
+            channels: HashMap::new(),
             order: VecDeque::new(),
             messages: 0,
             bytes: 0,
@@ -87,50 +87,56 @@ impl Rings {
     }
 
     /// Adds a message. Returns false if it is a duplicate.
-    pub fn hear(&mut self, said: &Arc<Said>, now: Millis) -> bool {
-        self.know_time(now);
-        let channel = channel(&said.system, &said.channel);
-        self.make_room(&channel);
+    pub fn insert(&mut self, publication: &Arc<Publication>, now: Millis) -> bool {
+        self.record_start_time(now);
+        let channel = channel(&publication.system, &publication.channel);
+        self.evict_unused_channels(&channel);
         let sequence = self.sequence + 1;
-        let kept = self.keep(&channel);
+        let kept = self.get_or_create(&channel);
         let before = kept.ring.end() - kept.ring.begin();
-        let Some(grown) = kept.ring.hear(said, sequence, now) else { return false };
+        let Some(grown) = kept.ring.insert(publication, sequence, now) else { return false };
         kept.used_at = now;
         let after = kept.ring.end() - kept.ring.begin();
         self.sequence = sequence;
         self.messages = self.messages + to_usize(after) - to_usize(before);
         self.bytes = self.bytes.saturating_add_signed(grown);
         self.order.push_back((sequence, now, channel));
-        self.let_go(now);
+        self.evict(now);
         true
     }
 
     /// Returns the shards that have not been sent a buffered message yet. See [`Ring::mark_pushed`].
-    pub fn push(&mut self, said: &Said, shards: &[(u32, u32)]) -> Vec<(u32, u32)> {
-        let channel = channel(&said.system, &said.channel);
-        self.kept.get_mut(&channel).map_or_else(Vec::new, |kept| kept.ring.push(&said.id, shards))
+    pub fn mark_pushed(
+        &mut self,
+        publication: &Publication,
+        shards: &[(u32, u32)],
+    ) -> Vec<(u32, u32)> {
+        let channel = channel(&publication.system, &publication.channel);
+        self.channels
+            .get_mut(&channel)
+            .map_or_else(Vec::new, |kept| kept.ring.mark_pushed(&publication.id, shards))
     }
 
     /// Returns the buffered message with this id on a channel.
     #[must_use]
-    pub fn find(&self, channel: &Channel, id: &str) -> Option<&Arc<Said>> {
-        self.kept.get(channel)?.ring.find(id)
+    pub fn find(&self, channel: &Channel, id: &str) -> Option<&Arc<Publication>> {
+        self.channels.get(channel)?.ring.find(id)
     }
 
     /// Adds a subscriber. Returns its position, and whether it may have missed an unknown number of messages.
-    pub fn listen(&mut self, channel: &Channel, from: From, now: Millis) -> (u64, bool) {
-        self.know_time(now);
-        self.make_room(channel);
+    pub fn subscribe(&mut self, channel: &Channel, from: StartAt, now: Millis) -> (u64, bool) {
+        self.record_start_time(now);
+        self.evict_unused_channels(channel);
         let since = self.since;
-        let kept = self.keep(channel);
-        kept.listeners += 1;
+        let kept = self.get_or_create(channel);
+        kept.subscribers += 1;
         kept.used_at = now;
         let ring = &kept.ring;
-        let (gone, gone_at) = ring.gone_until();
+        let (gone, gone_at) = ring.evicted_until();
         match from {
-            From::Now => (ring.end(), false),
-            From::Sequence(sequence) => (ring.after(sequence), gone > sequence),
-            From::Time(at) => {
+            StartAt::Now => (ring.end(), false),
+            StartAt::Sequence(sequence) => (ring.after(sequence), gone > sequence),
+            StartAt::Time(at) => {
                 (ring.since(at.plus(-OVERLAP_MS)), at < since || at < gone_at || since == Millis(0))
             }
         }
@@ -138,25 +144,25 @@ impl Rings {
 
     /// Records the start time once the cluster time is known. Messages that arrived earlier are older than any time
     /// that a subscriber can specify.
-    fn know_time(&mut self, now: Millis) {
+    fn record_start_time(&mut self, now: Millis) {
         if self.since == Millis(0) {
             self.since = now;
         }
     }
 
-    fn keep(&mut self, channel: &Channel) -> &mut Kept {
+    fn get_or_create(&mut self, channel: &Channel) -> &mut ChannelState {
         let forgotten = self.forgotten;
-        self.kept.entry(Arc::clone(channel)).or_insert_with(|| Kept {
+        self.channels.entry(Arc::clone(channel)).or_insert_with(|| ChannelState {
             ring: Ring::new(forgotten),
-            listeners: 0,
+            subscribers: 0,
             used_at: Millis(0),
         })
     }
 
     /// Removes a subscriber.
-    pub fn leave(&mut self, channel: &Channel, now: Millis) {
-        if let Some(kept) = self.kept.get_mut(channel) {
-            kept.listeners -= 1;
+    pub fn unsubscribe(&mut self, channel: &Channel, now: Millis) {
+        if let Some(kept) = self.channels.get_mut(channel) {
+            kept.subscribers -= 1;
             kept.used_at = now;
         }
     }
@@ -164,22 +170,22 @@ impl Rings {
     /// Returns the next item for a subscriber of a channel. See [`Ring::next`].
     #[must_use]
     pub fn next(&self, channel: &Channel, place: u64) -> Next<'_> {
-        self.kept.get(channel).map_or(Next::Nothing, |kept| kept.ring.next(place))
+        self.channels.get(channel).map_or(Next::Nothing, |kept| kept.ring.next(place))
     }
 
     /// Returns the position of the oldest buffered message of a channel.
     #[must_use]
     pub fn begin(&self, channel: &Channel) -> u64 {
-        self.kept.get(channel).map_or(0, |kept| kept.ring.begin())
+        self.channels.get(channel).map_or(0, |kept| kept.ring.begin())
     }
 
     /// Evicts the messages that exceed the age or memory limit.
-    pub fn let_go(&mut self, now: Millis) {
+    pub fn evict(&mut self, now: Millis) {
         let oldest = now.plus(-limits::CHANNEL_RING_AGE_MS);
         while let Some((sequence, at, channel)) = self.order.front()
             && (*at < oldest || self.bytes > limits::CHANNEL_RINGS_BYTES_MAX)
         {
-            if let Some(kept) = self.kept.get_mut(channel)
+            if let Some(kept) = self.channels.get_mut(channel)
                 && kept.ring.first().is_some_and(|first| first.sequence == *sequence)
             {
                 self.bytes -= kept.ring.drop_first();
@@ -188,16 +194,16 @@ impl Rings {
             self.order.pop_front();
         }
         if self.order.len() > 2 * self.messages + ORDER_SLACK {
-            let kept = &self.kept;
+            let kept = &self.channels;
             self.order.retain(|(sequence, _, channel)| {
                 let first = kept.get(channel).and_then(|kept| kept.ring.first());
-                first.is_some_and(|first: &Heard| first.sequence <= *sequence)
+                first.is_some_and(|first: &RingEntry| first.sequence <= *sequence)
             });
             let forgotten = &mut self.forgotten;
-            self.kept.retain(|_, kept| {
-                let stays = kept.listeners > 0 || !kept.ring.is_empty() || kept.used_at >= oldest;
+            self.channels.retain(|_, kept| {
+                let stays = kept.subscribers > 0 || !kept.ring.is_empty() || kept.used_at >= oldest;
                 if !stays {
-                    *forgotten = kept.ring.gone_until().max(*forgotten);
+                    *forgotten = kept.ring.evicted_until().max(*forgotten);
                 }
                 stays
             });
@@ -205,24 +211,24 @@ impl Rings {
     }
 
     /// Removes the least recently used rings without subscribers if the limit on channels is reached.
-    fn make_room(&mut self, channel: &Channel) {
-        if self.kept.len() < limits::CHANNEL_RINGS_MAX || self.kept.contains_key(channel) {
+    fn evict_unused_channels(&mut self, channel: &Channel) {
+        if self.channels.len() < limits::CHANNEL_RINGS_MAX || self.channels.contains_key(channel) {
             return;
         }
-        let mut unused: Vec<(Millis, Channel)> = (self.kept.iter())
-            .filter(|(_, kept)| kept.listeners == 0)
+        let mut unused: Vec<(Millis, Channel)> = (self.channels.iter())
+            .filter(|(_, kept)| kept.subscribers == 0)
             .map(|(channel, kept)| (kept.used_at, Arc::clone(channel)))
             .collect();
         unused.sort_by_key(|(used_at, _)| *used_at);
         // Remove several at once, so that this does not run for every new channel.
         unused.truncate(limits::CHANNEL_RINGS_MAX / 10);
         for (_, channel) in unused {
-            let Some(mut kept) = self.kept.remove(&channel) else { continue };
+            let Some(mut kept) = self.channels.remove(&channel) else { continue };
             while !kept.ring.is_empty() {
                 self.bytes -= kept.ring.drop_first();
                 self.messages -= 1;
             }
-            self.forgotten = self.forgotten.max(kept.ring.gone_until());
+            self.forgotten = self.forgotten.max(kept.ring.evicted_until());
         }
     }
 }
@@ -238,8 +244,8 @@ mod tests {
     use super::*;
     use crate::call::{Metadata, Payload};
 
-    fn said(on: &str, id: u64, bytes: usize) -> Arc<Said> {
-        Arc::new(Said {
+    fn publication(on: &str, id: u64, bytes: usize) -> Arc<Publication> {
+        Arc::new(Publication {
             id: id.to_string(),
             system: "default".into(),
             channel: on.into(),
@@ -260,8 +266,8 @@ mod tests {
                     missed += count;
                     place = rings.begin(on);
                 }
-                Next::Message(heard) => {
-                    ids.push(heard.said.id.clone());
+                Next::Message(entry) => {
+                    ids.push(entry.message.id.clone());
                     place += 1;
                 }
             }
@@ -269,95 +275,95 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_listener_is_told_how_many_messages_it_missed() {
+    fn slow_subscriber_learns_how_many_messages_it_missed() {
         let mut rings = Rings::new(Millis(0));
         let news = channel("default", "news");
-        let (place, _) = rings.listen(&news, From::Now, Millis(0));
+        let (place, _) = rings.subscribe(&news, StartAt::Now, Millis(0));
         let most = limits::CHANNEL_RING_MESSAGES_MAX as u64;
         for id in 0..most + 10 {
-            assert!(rings.hear(&said("news", id, 1), Millis(1)));
+            assert!(rings.insert(&publication("news", id, 1), Millis(1)));
         }
         let (ids, missed, _) = listen(&rings, &news, place);
         assert_eq!((ids.len() as u64, missed, ids[0].as_str()), (most, 10, "10"));
     }
 
     #[test]
-    fn one_who_comes_back_to_a_node_that_started_since_is_told_that_messages_may_be_lost() {
+    fn resuming_on_a_restarted_node_reports_possible_loss() {
         let news = channel("default", "news");
         let mut untold = Rings::new(Millis(0));
-        assert!(untold.listen(&news, From::Time(Millis(100_000)), Millis(0)).1);
+        assert!(untold.subscribe(&news, StartAt::Time(Millis(100_000)), Millis(0)).1);
         // The node learns the cluster time only after it has started.
-        assert!(untold.listen(&news, From::Time(Millis(100_000)), Millis(200_000)).1);
-        assert!(!untold.listen(&news, From::Time(Millis(200_001)), Millis(200_002)).1);
+        assert!(untold.subscribe(&news, StartAt::Time(Millis(100_000)), Millis(200_000)).1);
+        assert!(!untold.subscribe(&news, StartAt::Time(Millis(200_001)), Millis(200_002)).1);
     }
 
     #[test]
-    fn the_same_message_is_heard_once() {
+    fn duplicate_message_is_ignored() {
         let mut rings = Rings::new(Millis(0));
-        assert!(rings.hear(&said("news", 1, 1), Millis(0)));
-        assert!(!rings.hear(&said("news", 1, 1), Millis(0)));
-        assert!(rings.hear(&said("sports", 1, 1), Millis(0)));
-        let message = said("news", 1, 1);
-        assert_eq!(rings.push(&message, &[(1, 0), (1, 1)]), [(1, 0), (1, 1)]);
-        assert_eq!(rings.push(&message, &[(1, 1), (1, 2)]), [(1, 2)]);
-        assert_eq!(rings.push(&said("news", 2, 1), &[(1, 1)]), []);
+        assert!(rings.insert(&publication("news", 1, 1), Millis(0)));
+        assert!(!rings.insert(&publication("news", 1, 1), Millis(0)));
+        assert!(rings.insert(&publication("sports", 1, 1), Millis(0)));
+        let message = publication("news", 1, 1);
+        assert_eq!(rings.mark_pushed(&message, &[(1, 0), (1, 1)]), [(1, 0), (1, 1)]);
+        assert_eq!(rings.mark_pushed(&message, &[(1, 1), (1, 2)]), [(1, 2)]);
+        assert_eq!(rings.mark_pushed(&publication("news", 2, 1), &[(1, 1)]), []);
     }
 
     #[test]
-    fn one_who_comes_back_hears_what_was_said_meanwhile_or_that_it_is_gone() {
+    fn resuming_replays_missed_messages_or_reports_their_loss() {
         let mut rings = Rings::new(Millis(0));
         let news = channel("default", "news");
-        rings.hear(&said("news", 1, 1), Millis(100_000));
+        rings.insert(&publication("news", 1, 1), Millis(100_000));
         let token = (rings.sequence(), Millis(100_000));
-        rings.hear(&said("news", 2, 1), Millis(200_000));
-        let (place, lost) = rings.listen(&news, From::Sequence(token.0), Millis(200_000));
+        rings.insert(&publication("news", 2, 1), Millis(200_000));
+        let (place, lost) = rings.subscribe(&news, StartAt::Sequence(token.0), Millis(200_000));
         assert_eq!((listen(&rings, &news, place).0, lost), (vec!["2".to_owned()], false));
         // A subscriber that resumes by time, as it does on another node, gets a few messages again.
-        let (place, lost) = rings.listen(&news, From::Time(token.1), Millis(200_000));
+        let (place, lost) = rings.subscribe(&news, StartAt::Time(token.1), Millis(200_000));
         assert_eq!((listen(&rings, &news, place).0.len(), lost), (2, false));
         // The token is older than the node.
         let mut young = Rings::new(Millis(150_000));
-        assert!(young.listen(&news, From::Time(token.1), Millis(200_000)).1);
+        assert!(young.subscribe(&news, StartAt::Time(token.1), Millis(200_000)).1);
         // Old messages have been evicted.
-        rings.let_go(Millis(200_001 + limits::CHANNEL_RING_AGE_MS));
+        rings.evict(Millis(200_001 + limits::CHANNEL_RING_AGE_MS));
         let now = Millis(200_001 + limits::CHANNEL_RING_AGE_MS);
-        assert!(rings.listen(&news, From::Sequence(token.0), now).1);
-        assert!(rings.listen(&news, From::Time(token.1), now).1);
-        assert!(!rings.listen(&channel("default", "quiet"), From::Sequence(token.0), now).1);
+        assert!(rings.subscribe(&news, StartAt::Sequence(token.0), now).1);
+        assert!(rings.subscribe(&news, StartAt::Time(token.1), now).1);
+        assert!(!rings.subscribe(&channel("default", "quiet"), StartAt::Sequence(token.0), now).1);
     }
 
     proptest! {
         /// For any sequence of messages, a subscriber receives each message once and in order, or it is counted as
         /// missed. The node never exceeds its memory limit.
         #[test]
-        fn nothing_is_lost_without_a_word(
+        fn every_message_is_received_or_counted_as_missed(
             steps in prop::collection::vec((0_u8..3, 0_usize..1_000_000, any::<bool>()), 1..150),
         ) {
             let names = ["a", "b", "c"];
             let mut rings = Rings::new(Millis(0));
             let keys = names.map(|name| channel("default", name));
-            let mut places = keys.each_ref().map(|key| rings.listen(key, From::Now, Millis(0)).0);
+            let mut places = keys.each_ref().map(|key| rings.subscribe(key, StartAt::Now, Millis(0)).0);
             let mut got: [Vec<String>; 3] = Default::default();
-            let (mut missed, mut said_on) = ([0; 3], [0_u64; 3]);
+            let (mut missed, mut published_on) = ([0; 3], [0_u64; 3]);
             for (at, (on, bytes, reads)) in steps.into_iter().enumerate() {
                 let on = usize::from(on);
                 let now = Millis(i64::try_from(at).expect("few") * 5_000);
-                rings.hear(&said(names[on], at as u64, bytes), now);
-                said_on[on] += 1;
+                rings.insert(&publication(names[on], at as u64, bytes), now);
+                published_on[on] += 1;
                 prop_assert!(rings.bytes <= limits::CHANNEL_RINGS_BYTES_MAX);
                 if reads {
                     let (ids, lost, place) = listen(&rings, &keys[on], places[on]);
                     got[on].extend(ids);
                     missed[on] += lost;
                     places[on] = place;
-                    prop_assert_eq!(got[on].len() as u64 + missed[on], said_on[on]);
+                    prop_assert_eq!(got[on].len() as u64 + missed[on], published_on[on]);
                 }
             }
             for ids in got {
                 let numbers: Vec<u64> = ids.iter().filter_map(|id| id.parse().ok()).collect();
                 prop_assert!(numbers.is_sorted_by(|a, b| a < b));
             }
-            let bytes: usize = rings.kept.values().flat_map(|kept| kept.ring.sizes()).sum();
+            let bytes: usize = rings.channels.values().flat_map(|kept| kept.ring.sizes()).sum();
             prop_assert_eq!(rings.bytes, bytes);
         }
     }

@@ -26,7 +26,7 @@ pub const CHANNEL_KEY: &str = "callboard-channel";
 
 /// A message that was published to a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct Publication {
     /// The message's id within its channel. Retries use the same id.
     pub id: String,
     /// The system.
@@ -58,7 +58,7 @@ enum Record {
 
 // === impl Publication ===
 
-impl Said {
+impl Publication {
     /// Validates the fields that the publisher supplied.
     ///
     /// # Errors
@@ -178,7 +178,7 @@ impl Said {
     pub fn from_request(request: &mut BroadcastRequest) -> Result<Self, CallError> {
         let source = request.source.take();
         let source = source.map(|id: pb::ActorId| ActorId::parse(&id.system, &id.r#type, &id.key));
-        let said = Self {
+        let publication = Self {
             id: std::mem::take(&mut request.id),
             system: request.system.as_str().into(),
             channel: request.channel.as_str().into(),
@@ -187,14 +187,14 @@ impl Said {
             source: source.transpose()?,
             published_at: Millis(request.published_at_ms),
         };
-        said.check()?;
-        Ok(said)
+        publication.check()?;
+        Ok(publication)
     }
 
     /// Converts the message for a subscribed client. A JSON payload is sent as text if `as_text` is true, and as a
     /// value otherwise.
     #[must_use]
-    pub fn to_listeners(&self, resume_token: String, as_text: bool) -> ChannelMessage {
+    pub fn to_client_message(&self, resume_token: String, as_text: bool) -> ChannelMessage {
         let json = if as_text {
             transcode::valid_text(&self.payload).map(Body::JsonText)
         } else {
@@ -228,8 +228,8 @@ pub fn subscriptions<'a>(
 mod tests {
     use super::*;
 
-    fn said(channel: &str, id: &str) -> Said {
-        Said {
+    fn publication(channel: &str, id: &str) -> Publication {
+        Publication {
             id: id.to_owned(),
             system: "default".into(),
             channel: channel.into(),
@@ -246,24 +246,24 @@ mod tests {
 
     #[test]
     fn a_message_survives_its_row_and_its_way_to_another_node() {
-        let message = said("news", "1");
-        assert_eq!(Said::decode(&message.system, &message.encode()), Ok(message.clone()));
+        let message = publication("news", "1");
+        assert_eq!(Publication::decode(&message.system, &message.encode()), Ok(message.clone()));
         let mut request = message.to_request();
-        assert_eq!(Said::from_request(&mut request), Ok(message));
+        assert_eq!(Publication::from_request(&mut request), Ok(message));
     }
 
     #[test]
     fn the_same_id_on_another_channel_is_another_message() {
-        let (news, sports) = (said("news", "1"), said("sports", "1"));
+        let (news, sports) = (publication("news", "1"), publication("sports", "1"));
         assert_ne!(news.record_id(), sports.record_id());
         assert_ne!(news.request_id("hear"), sports.request_id("hear"));
         assert_ne!(news.request_id("hear"), news.request_id("note"));
-        assert_ne!(said("a", "b").record_id(), said("ab", "").record_id());
+        assert_ne!(publication("a", "b").record_id(), publication("ab", "").record_id());
     }
 
     #[test]
     fn an_id_of_the_greatest_length_still_makes_a_request_id() {
-        let long = said(&"c".repeat(128), &"i".repeat(128));
+        let long = publication(&"c".repeat(128), &"i".repeat(128));
         assert!(long.request_id(&"a".repeat(128)).len() <= limits::REQUEST_ID_BYTES_MAX);
     }
 }

@@ -37,9 +37,9 @@ pub trait BroadcastQueue: std::fmt::Debug + Send + Sync {
 
 /// A queue for data planes without channels. There are no subscribers, so every message succeeds immediately.
 #[derive(Clone, Copy, Debug)]
-pub struct NobodyListens;
+pub struct NoSubscribers;
 
-impl BroadcastQueue for NobodyListens {
+impl BroadcastQueue for NoSubscribers {
     fn send(&self, job: BroadcastJob) {
         job.done.answer(Ok(Reply::default()));
     }

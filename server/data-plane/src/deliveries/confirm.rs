@@ -9,11 +9,11 @@ use crate::call::{Call, Payload};
 /// The internal action that removes delivery markers.
 pub const CONFIRM_ACTION: &str = "$confirm";
 /// The timeout of a confirmation call, in milliseconds.
-const CONFIRM_WITHIN_MS: u64 = 30_000;
+const CONFIRM_TIMEOUT_MS: u64 = 30_000;
 
 /// The confirmation of one delivery whose outbox row was deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Confirmed {
+pub struct Confirmation {
     /// The delivery's request id.
     pub request_id: String,
     /// True if attempts may have had different creation times. The target must then keep the marker for as long as a
@@ -22,28 +22,29 @@ pub struct Confirmed {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Stored {
-    V1(Vec<Confirmed>),
+enum ConfirmRecord {
+    V1(Vec<Confirmation>),
 }
 
 /// Builds the one-way call that confirms deliveries to their target.
 #[must_use]
-pub fn call(confirmed: Vec<Confirmed>, now: Tick) -> Call {
-    let data = postcard::to_stdvec(&Stored::V1(confirmed)).expect("plain data always encodes");
+pub fn call(confirmed: Vec<Confirmation>, now: Tick) -> Call {
+    let data =
+        postcard::to_stdvec(&ConfirmRecord::V1(confirmed)).expect("plain data always encodes");
     let argument = Payload {
         content_type: "application/octet-stream".to_owned(),
         data: data.into(),
         ..Payload::default()
     };
-    let deadline = now.plus_millis(CONFIRM_WITHIN_MS);
+    let deadline = now.plus_millis(CONFIRM_TIMEOUT_MS);
     Call { argument, deadline, ..Call::of(CONFIRM_ACTION) }
 }
 
 /// Decodes the argument of a confirmation call. A malformed argument confirms nothing.
 #[must_use]
-pub fn read(argument: &Bytes) -> Vec<Confirmed> {
+pub fn read(argument: &Bytes) -> Vec<Confirmation> {
     match postcard::from_bytes(argument) {
-        Ok(Stored::V1(confirmed)) => confirmed,
+        Ok(ConfirmRecord::V1(confirmed)) => confirmed,
         Err(_) => Vec::new(),
     }
 }

@@ -68,7 +68,7 @@ type Parts = (String, String, Bytes);
 /// The storage format. Add new fields in new variants, so that old rows stay readable.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(Serialize))]
-enum Stored {
+enum ItemRecord {
     CallV1 {
         target: Name,
         action: String,
@@ -91,7 +91,7 @@ enum Stored {
 /// A borrowed form of [`ItemRecord`] with the same encoding. It avoids copies, because rows are written for every side
 /// effect but are rarely read.
 #[derive(Serialize)]
-enum Written<'a> {
+enum ItemRecordRef<'a> {
     CallV1 {
         target: NameOf<'a>,
         action: &'a str,
@@ -119,7 +119,7 @@ impl Item {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let written = match self {
-            Self::Call(call) => Written::CallV1 {
+            Self::Call(call) => ItemRecordRef::CallV1 {
                 target: name(&call.target),
                 action: &call.action,
                 argument: parts(&call.argument),
@@ -129,12 +129,12 @@ impl Item {
                 hops: call.hops.iter().map(|hop| (name(&hop.actor), &*hop.action)).collect(),
                 chain: call.chain.iter().map(name).collect(),
             },
-            Self::Broadcast(said) => Written::BroadcastV1 {
-                channel: &said.channel,
-                payload: parts(&said.payload),
-                id: &said.id,
-                created_at: said.created_at,
-                metadata: pairs(&said.metadata),
+            Self::Broadcast(broadcast) => ItemRecordRef::BroadcastV1 {
+                channel: &broadcast.channel,
+                payload: parts(&broadcast.payload),
+                id: &broadcast.id,
+                created_at: broadcast.created_at,
+                metadata: pairs(&broadcast.metadata),
             },
         };
         let row = Vec::with_capacity(self.size());
@@ -148,7 +148,7 @@ impl Item {
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let stored = postcard::from_bytes(bytes).map_err(|error| error.to_string())?;
         Ok(match stored {
-            Stored::CallV1 {
+            ItemRecord::CallV1 {
                 target,
                 action,
                 argument,
@@ -170,10 +170,10 @@ impl Item {
                     .collect(),
                 chain: chain.into_iter().map(actor).collect(),
             })),
-            Stored::BroadcastV1 { channel, payload: said, id, created_at, metadata } => {
+            ItemRecord::BroadcastV1 { channel, payload: broadcast, id, created_at, metadata } => {
                 Self::Broadcast(Box::new(BroadcastItem {
                     channel,
-                    payload: payload(said),
+                    payload: payload(broadcast),
                     id,
                     created_at,
                     metadata: metadata.into_iter().collect(),
@@ -194,7 +194,7 @@ impl Item {
                 400 + of(&call.argument, &call.metadata)
                     + 400 * (call.hops.len() + call.chain.len())
             }
-            Self::Broadcast(said) => 300 + of(&said.payload, &said.metadata),
+            Self::Broadcast(broadcast) => 300 + of(&broadcast.payload, &broadcast.metadata),
         }
     }
 
@@ -203,7 +203,7 @@ impl Item {
     pub fn id(&self) -> &str {
         match self {
             Self::Call(call) => &call.request_id,
-            Self::Broadcast(said) => &said.id,
+            Self::Broadcast(broadcast) => &broadcast.id,
         }
     }
 
@@ -212,7 +212,7 @@ impl Item {
     pub fn created_at(&self) -> Millis {
         match self {
             Self::Call(call) => call.created_at,
-            Self::Broadcast(said) => said.created_at,
+            Self::Broadcast(broadcast) => broadcast.created_at,
         }
     }
 }
@@ -221,7 +221,7 @@ impl CallItem {
     /// Returns true if the call is part of a pipe or forward and its action crashed permanently. The target has stored
     /// that error for the caller, so a retry with the same request id would only receive it again.
     #[must_use]
-    pub fn is_ended_by(&self, error: &CallError) -> bool {
+    pub fn is_final_error(&self, error: &CallError) -> bool {
         !self.hops.is_empty() && error.is_crash() && error.retry() == Retry::Never
     }
 
@@ -269,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_row_holds_is_what_was_put_there() {
+    fn items_round_trip_through_their_encoding() {
         let id = |key: &str| ActorId::parse("default", "Counter", key).expect("a valid name");
         let argument = Payload {
             content_type: "application/json".into(),
@@ -286,14 +286,14 @@ mod tests {
             hops: vec![Hop { actor: id("b"), action: "pass".into() }],
             chain: vec![id("c")],
         }));
-        let said = Item::Broadcast(Box::new(BroadcastItem {
+        let broadcast = Item::Broadcast(Box::new(BroadcastItem {
             channel: "news".into(),
             payload: argument,
             id: "m".into(),
             created_at: Millis(8),
             metadata: Metadata::new(),
         }));
-        for item in [call, said] {
+        for item in [call, broadcast] {
             assert_eq!(Item::decode(&item.encode()).expect("readable"), item);
         }
         assert!(Item::decode(b"\x63junk").is_err(), "corrupt data is not decoded as an item");
@@ -306,7 +306,7 @@ mod tests {
         let parts = || (text("application/json"), text("t"), Bytes::from(bytes.clone()));
         let name = |key: &str| (text("default"), text("Counter"), text(key));
         let metadata = || vec![(text("k"), text("v"))];
-        let call = Stored::CallV1 {
+        let call = ItemRecord::CallV1 {
             target: name("a"),
             action: text("add"),
             argument: parts(),
@@ -316,7 +316,7 @@ mod tests {
             hops: vec![(name("b"), text("pass"))],
             chain: vec![name("c")],
         };
-        let said = Stored::BroadcastV1 {
+        let broadcast = ItemRecord::BroadcastV1 {
             channel: text("news"),
             payload: parts(),
             id: text("m"),
@@ -325,7 +325,7 @@ mod tests {
         };
         // Earlier releases encoded the bytes one by one.
         assert_eq!(postcard::to_stdvec(&bytes), postcard::to_stdvec(&parts().2));
-        for earlier in [call, said] {
+        for earlier in [call, broadcast] {
             let row = postcard::to_stdvec(&earlier).expect("plain data always encodes");
             let item = Item::decode(&row).expect("readable");
             assert_eq!(item.encode(), row);

@@ -9,9 +9,9 @@
 //! only in the store is *absent*: its later rows are not taken from memory, because they would overtake that row.
 
 mod confirms;
-mod lanes;
 mod messages;
 mod passes;
+mod target_queues;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -25,21 +25,21 @@ use callboard_types::{
 use hashbrown::HashMap;
 
 use self::{
-    confirms::Confirms,
-    lanes::{Lane, LaneKey, Lanes, Row, State},
+    confirms::ConfirmationBatches,
     passes::Shard,
+    target_queues::{QueueKey, Row, State, TargetQueue, TargetQueues},
 };
 pub use self::{
     confirms::{GATHER_MAX, GATHER_MS, GATHERED_MAX},
-    messages::{Dead, Effect, Flight, Now, Page, StoredRow},
+    messages::{Attempt, Effect, FailedDelivery, Now, Page, StoredRow},
 };
 use super::{
     Item, Output,
-    confirm::Confirmed,
-    letter::Origin,
-    verdict::{self, Fate, UNKNOWN_PATIENCE_MS},
+    confirm::Confirmation,
+    dead_letter::Origin,
+    result::{self, DeliveryResult, UNKNOWN_TARGET_TIMEOUT_MS},
 };
-use crate::{call::Outcome, catalog::Place};
+use crate::{call::Outcome, catalog::TypeShard};
 
 /// The maximum number of outbox rows that one worker holds in memory.
 pub const ROWS_HELD_MAX: usize = 16_384;
@@ -51,7 +51,7 @@ pub const MEMORY_ROWS_MAX: usize = 65_536;
 /// The maximum total size of those outputs in bytes. A small memory limit lowers it.
 pub const MEMORY_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 /// The maximum number of rows of one target queue in memory.
-const LANE_ROWS_MAX: usize = 256;
+const QUEUE_ROWS_MAX: usize = 256;
 /// The initial and maximum delay before the head of a queue is retried, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 5_000);
 /// Attempts for items older than this carry the current time instead of the item's, because targets reject old calls.
@@ -63,18 +63,18 @@ const RESTAMPED_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
 /// A completed row whose deletion is being committed.
 #[derive(Debug)]
-struct Ending {
-    place: Place,
+struct PendingDeletion {
+    place: TypeShard,
     epoch: Epoch,
     sequence: u64,
     dead: bool,
     bytes: usize,
-    confirm: Option<(ActorId, Confirmed)>,
+    confirm: Option<(ActorId, Confirmation)>,
 }
 
 /// The number and size of rows in memory, which count against the limits.
 #[derive(Debug, Default)]
-struct Held {
+struct RowUsage {
     rows: usize,
     bytes: usize,
 }
@@ -82,25 +82,25 @@ struct Held {
 /// The pending deliveries of one worker's shards.
 #[derive(Debug)]
 pub struct Deliveries {
-    lanes: Lanes,
-    shards: BTreeMap<Place, Shard>,
+    queues: TargetQueues,
+    shards: BTreeMap<TypeShard, Shard>,
     ready: VecDeque<usize>,
     /// The queues whose head is waiting for a retry, by retry time.
     pauses: BTreeSet<(Tick, usize)>,
     /// Delayed outputs that have no outbox row, by due time and number.
-    later: BTreeMap<(Millis, u64), (LaneKey, Row)>,
+    later: BTreeMap<(Millis, u64), (QueueKey, Row)>,
     /// The attempts in flight, each with its queue unless that has been dropped.
     flights: HashMap<u64, Option<usize>>,
-    endings: HashMap<u64, Ending>,
-    confirms: Confirms,
-    stored: Held,
-    memory: Held,
+    deletions: HashMap<u64, PendingDeletion>,
+    confirms: ConfirmationBatches,
+    stored: RowUsage,
+    memory: RowUsage,
     /// The size limits in bytes for outbox rows and for memory-only outputs.
     bytes_max: (usize, usize),
     tickets: u64,
     passes: u64,
     /// When the shards must next be checked for due passes.
-    look_at: Tick,
+    next_check: Tick,
     paused: bool,
     closing: bool,
 }
@@ -108,20 +108,20 @@ pub struct Deliveries {
 impl Default for Deliveries {
     fn default() -> Self {
         Self {
-            lanes: Lanes::default(),
+            queues: TargetQueues::default(),
             shards: BTreeMap::new(),
             ready: VecDeque::new(),
             pauses: BTreeSet::new(),
             later: BTreeMap::new(),
             flights: HashMap::new(),
-            endings: HashMap::new(),
-            confirms: Confirms::default(),
-            stored: Held::default(),
-            memory: Held::default(),
+            deletions: HashMap::new(),
+            confirms: ConfirmationBatches::default(),
+            stored: RowUsage::default(),
+            memory: RowUsage::default(),
             bytes_max: (ROWS_BYTES_MAX, MEMORY_BYTES_MAX),
             tickets: 0,
             passes: 0,
-            look_at: Tick::NEVER,
+            next_check: Tick::NEVER,
             paused: false,
             closing: false,
         }
@@ -134,7 +134,7 @@ impl Deliveries {
     /// Starts serving a shard in this epoch and reads its rows. `system` and `actor_type` identify the shard's actors.
     pub fn open(
         &mut self,
-        place: Place,
+        place: TypeShard,
         epoch: Epoch,
         (system, actor_type): (Arc<str>, Arc<str>),
         now: Now,
@@ -150,14 +150,14 @@ impl Deliveries {
     }
 
     /// Stops serving a shard. Its next owner delivers its rows.
-    pub fn close(&mut self, place: Place) {
+    pub fn close(&mut self, place: TypeShard) {
         if self.shards.remove(&place).is_none() {
             return;
         }
-        let lanes: BTreeSet<usize> = self.lanes.of_place(place).into_iter().collect();
-        self.ready.retain(|lane| !lanes.contains(lane));
-        lanes.into_iter().for_each(|lane| self.drop_lane(lane));
-        self.endings.retain(|_, ending| {
+        let queues: BTreeSet<usize> = self.queues.of_shard(place).into_iter().collect();
+        self.ready.retain(|queue| !queues.contains(queue));
+        queues.into_iter().for_each(|queue| self.drop_queue(queue));
+        self.deletions.retain(|_, ending| {
             let stays = ending.place != place;
             if !stays {
                 self.stored.rows -= 1;
@@ -168,7 +168,7 @@ impl Deliveries {
     }
 
     /// Reads a shard's rows again, because it is unknown which of them were committed.
-    pub fn doubt(&mut self, place: Place, now: Now, fx: &mut Vec<Effect>) {
+    pub fn reload(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
         self.begin_pass(place, now, fx);
     }
 
@@ -178,15 +178,15 @@ impl Deliveries {
     }
 
     /// Prepares for shutdown. Outbox rows are left to their next owner, but outputs without rows are still attempted.
-    pub fn close_down(&mut self) {
+    pub fn shut_down(&mut self) {
         self.closing = true;
     }
 
     /// Retries all waiting queues now, because a host has connected or the cluster has changed.
-    pub fn kick(&mut self) {
-        for (_, lane) in std::mem::take(&mut self.pauses) {
-            self.lanes.get_mut(lane).state = State::Ready;
-            self.ready.push_back(lane);
+    pub fn retry_all(&mut self) {
+        for (_, queue) in std::mem::take(&mut self.pauses) {
+            self.queues.get_mut(queue).state = State::Ready;
+            self.ready.push_back(queue);
         }
     }
 
@@ -201,8 +201,8 @@ impl Deliveries {
     /// Returns true if attempts, deletions or confirmations are pending, or outputs without rows are ready to send.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        let unsaved = |lane: &usize| !self.lanes.get(*lane).key.stored;
-        let waited_for = !self.flights.is_empty() || !self.endings.is_empty();
+        let unsaved = |queue: &usize| !self.queues.get(*queue).key.stored;
+        let waited_for = !self.flights.is_empty() || !self.deletions.is_empty();
         waited_for || !self.confirms.is_empty() || self.ready.iter().any(unsaved)
     }
 
@@ -212,13 +212,13 @@ impl Deliveries {
         let pause = self.pauses.first().map_or(Tick::NEVER, |(at, _)| *at);
         let later = self.later.first_key_value().map(|((due, _), _)| *due);
         let due = later.map_or(Tick::NEVER, |due| due_tick(now, due));
-        pause.min(due).min(self.look_at).min(self.confirms.due())
+        pause.min(due).min(self.next_check).min(self.confirms.due())
     }
 
     /// Adds the outputs of a turn. They have outbox rows if `first_sequence` is set.
-    pub fn fresh(
+    pub fn add_outputs(
         &mut self,
-        place: Place,
+        place: TypeShard,
         source: &ActorId,
         first_sequence: Option<u64>,
         outputs: Vec<Output>,
@@ -227,10 +227,10 @@ impl Deliveries {
         let mut sequence = first_sequence;
         for Output { due_at, item } in outputs {
             let row = Row::new(sequence, due_at, item);
-            let key = LaneKey::new(place, source, row.sequence.is_some(), &row.item);
+            let key = QueueKey::new(place, source, row.sequence.is_some(), &row.item);
             sequence = sequence.map(|sequence| sequence + 1);
             if row.sequence.is_some() {
-                self.fresh_row(place, key, row, now);
+                self.add_committed_row(place, key, row, now);
                 continue;
             }
             self.memory.rows += 1;
@@ -244,57 +244,57 @@ impl Deliveries {
         }
     }
 
-    fn append(&mut self, key: LaneKey, row: Row) {
-        let lane = self.lanes.at(key);
-        let found = self.lanes.get_mut(lane);
+    fn append(&mut self, key: QueueKey, row: Row) {
+        let queue = self.queues.get_or_create(key);
+        let found = self.queues.get_mut(queue);
         found.rows.push_back(row);
         if found.state == State::Idle {
             found.state = State::Ready;
-            self.ready.push_back(lane);
+            self.ready.push_back(queue);
         }
     }
 
     /// Starts the attempts, passes and confirmations that are due, within the in-flight limit. Call it at the end of
     /// each round.
-    pub fn turn(&mut self, now: Now, fx: &mut Vec<Effect>) {
-        while let Some((at, lane)) = self.pauses.first().copied().filter(|(at, _)| *at <= now.tick)
+    pub fn poll(&mut self, now: Now, fx: &mut Vec<Effect>) {
+        while let Some((at, queue)) = self.pauses.first().copied().filter(|(at, _)| *at <= now.tick)
         {
-            self.pauses.remove(&(at, lane));
-            self.lanes.get_mut(lane).state = State::Ready;
-            self.ready.push_back(lane);
+            self.pauses.remove(&(at, queue));
+            self.queues.get_mut(queue).state = State::Ready;
+            self.ready.push_back(queue);
         }
         while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 <= now.wall) {
             let (key, row) = entry.remove();
             self.append(key, row);
         }
-        self.look_at_shards(now, fx);
+        self.check_shards(now, fx);
         if !self.paused {
             self.send(fx);
         }
         for (target, confirmed) in self.confirms.take(now.tick, self.closing) {
-            fx.push(Effect::Tell { target, confirmed });
+            fx.push(Effect::SendConfirmations { target, confirmed });
         }
     }
 
     /// Queues a confirmation for a target on another worker or node, to be sent in a batch. It is sent even if the
     /// source's shard moves meanwhile, because the row is already deleted.
-    pub fn gather(&mut self, target: ActorId, confirmed: Confirmed, now: Now) {
+    pub fn batch_confirmation(&mut self, target: ActorId, confirmed: Confirmation, now: Now) {
         self.confirms.add(target, confirmed, now.tick);
     }
 
     fn send(&mut self, fx: &mut Vec<Effect>) {
         let mut kept = VecDeque::new();
         while self.flights.len() < limits::DELIVERIES_IN_FLIGHT_MAX
-            && let Some(lane) = self.ready.pop_front()
+            && let Some(queue) = self.ready.pop_front()
         {
-            if self.closing && self.lanes.get(lane).key.stored {
-                kept.push_back(lane);
+            if self.closing && self.queues.get(queue).key.stored {
+                kept.push_back(queue);
                 continue;
             }
             self.tickets += 1;
             let ticket = self.tickets;
-            self.lanes.get_mut(lane).state = State::Flying(ticket);
-            self.flights.insert(ticket, Some(lane));
+            self.queues.get_mut(queue).state = State::InFlight(ticket);
+            self.flights.insert(ticket, Some(queue));
             fx.push(Effect::Send { ticket });
         }
         kept.append(&mut self.ready);
@@ -303,58 +303,58 @@ impl Deliveries {
 
     /// Returns the data for the attempt with this ticket.
     #[must_use]
-    pub fn flight(&self, ticket: u64, now: Now) -> Option<Flight<'_>> {
-        let lane = self.lanes.get((*self.flights.get(&ticket)?)?);
-        let row = lane.rows.front()?;
+    pub fn attempt(&self, ticket: u64, now: Now) -> Option<Attempt<'_>> {
+        let queue = self.queues.get((*self.flights.get(&ticket)?)?);
+        let row = queue.rows.front()?;
         let drawn = row.item.created_at();
         let young = drawn.plus(RESTAMP_AGE_MS) > now.wall && drawn <= now.wall;
         let created_at = if young { drawn } else { now.wall };
-        Some(Flight { source: lane.source(), item: &row.item, created_at, tries: lane.failures })
+        Some(Attempt { source: queue.source(), item: &row.item, created_at, tries: queue.failures })
     }
 
     // === attempt results ===
 
     /// Handles the result of an attempt.
-    pub fn answered(&mut self, ticket: u64, outcome: &Outcome, now: Now, fx: &mut Vec<Effect>) {
-        let Some(lane) = self.flights.remove(&ticket).flatten() else { return };
-        let found = self.lanes.get_mut(lane);
+    pub fn on_result(&mut self, ticket: u64, outcome: &Outcome, now: Now, fx: &mut Vec<Effect>) {
+        let Some(queue) = self.flights.remove(&ticket).flatten() else { return };
+        let found = self.queues.get_mut(queue);
         found.attempts += 1;
         let first_tried = *found.first_tried.get_or_insert(now.tick);
         let row = found.rows.front().expect("a queue with an attempt has a head");
-        let fate = match (&row.item, outcome) {
-            _ if found.is_head_replaced => Fate::Delivered,
-            (Item::Call(call), Err(error)) if call.is_ended_by(error) => Fate::Dead,
-            _ => verdict::of(outcome),
+        let result = match (&row.item, outcome) {
+            _ if found.is_head_replaced => DeliveryResult::Delivered,
+            (Item::Call(call), Err(error)) if call.is_final_error(error) => DeliveryResult::Dead,
+            _ => result::classify(outcome),
         };
         let since = row.item.created_at().max(row.due_at);
         let too_old = since.plus(limits::DELIVERY_AGE_MAX_MS) < now.wall;
-        let patient = now.tick < first_tried.plus_millis(UNKNOWN_PATIENCE_MS);
+        let within_timeout = now.tick < first_tried.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS);
         let place = found.key.place;
         let mut asked_pause = None;
-        found.has_head_failed = matches!(fate, Fate::ByPolicy(_));
-        if let Fate::ByPolicy(policy) = fate {
+        found.has_head_failed = matches!(result, DeliveryResult::ByPolicy(_));
+        if let DeliveryResult::ByPolicy(policy) = result {
             found.failures += 1;
             let advice = outcome.as_ref().err().map_or(0, |error| error.retry_after_ms);
             let pause = policy.pause_after(found.failures);
             asked_pause = pause.map(|pause| pause.max(u64::from(advice)));
         }
-        let again = match fate {
-            Fate::ByPolicy(_) => asked_pause.is_some() || self.is_crowded(place),
-            Fate::Delivered => false,
-            Fate::Dead => self.is_crowded(place),
-            Fate::Again => !too_old || self.is_crowded(place),
-            Fate::AgainForAWhile => patient || self.is_crowded(place),
+        let again = match result {
+            DeliveryResult::ByPolicy(_) => asked_pause.is_some() || self.dead_letters_full(place),
+            DeliveryResult::Delivered => false,
+            DeliveryResult::Dead => self.dead_letters_full(place),
+            DeliveryResult::Again => !too_old || self.dead_letters_full(place),
+            DeliveryResult::AgainUntilTimeout => within_timeout || self.dead_letters_full(place),
         };
-        let found = self.lanes.get_mut(lane);
-        if again && !planted::is(Bug::RowGoneEarly) {
+        let found = self.queues.get_mut(queue);
+        if again && !planted::is(Bug::RowDeletedEarly) {
             let pause = asked_pause.unwrap_or_else(|| pause_ms(found.attempts, ticket));
             let at = now.tick.plus_millis(pause);
             found.state = State::Paused(at);
-            self.pauses.insert((at, lane));
+            self.pauses.insert((at, queue));
             return;
         }
-        let error = outcome.as_ref().err().filter(|_| fate != Fate::Delivered).cloned();
-        self.end_head(lane, error, now, fx);
+        let error = outcome.as_ref().err().filter(|_| result != DeliveryResult::Delivered).cloned();
+        self.complete_head(queue, error, now, fx);
     }
 
     /// Drops the timer with this sequence number and request id, which the actor has replaced or cancelled, so that its
@@ -362,20 +362,20 @@ impl Deliveries {
     /// the actor drops its call.
     pub fn drop_timer(
         &mut self,
-        place: Place,
+        place: TypeShard,
         actor: &ActorId,
         (sequence, has_id): (u64, impl Fn(&str) -> bool),
         now: Now,
         fx: &mut Vec<Effect>,
     ) {
-        let Some(lane) = self.lanes.of_timers(place, actor) else { return };
-        let found = self.lanes.get_mut(lane);
+        let Some(queue) = self.queues.of_timers(place, actor) else { return };
+        let found = self.queues.get_mut(queue);
         // Check the id too, because the timer's row may have been deleted long ago and a restored store can reuse its
         // sequence number.
         let is_timer = found.rows.front().is_some_and(|row| has_id(row.item.id()));
         if is_timer && found.has_head(place, sequence) {
             found.is_head_replaced = true;
-            self.end_paused(lane, now, fx);
+            self.complete_paused(queue, now, fx);
         }
     }
 
@@ -384,40 +384,46 @@ impl Deliveries {
     /// would wait for an outcome.
     pub fn cancel_retry(
         &mut self,
-        place: Place,
+        place: TypeShard,
         sequence: u64,
         now: Now,
         fx: &mut Vec<Effect>,
     ) -> Option<(u64, String)> {
-        let lane = self.pauses.iter().map(|(_, lane)| *lane).find(|lane| {
-            let lane = self.lanes.get(*lane);
-            lane.has_head_failed && lane.has_head(place, sequence)
+        let queue = self.pauses.iter().map(|(_, queue)| *queue).find(|queue| {
+            let queue = self.queues.get(*queue);
+            queue.has_head_failed && queue.has_head(place, sequence)
         })?;
-        let request_id = match &self.lanes.get(lane).rows.front()?.item {
+        let request_id = match &self.queues.get(queue).rows.front()?.item {
             Item::Call(call) if call.hops.is_empty() => call.request_id.clone(),
             Item::Call(_) | Item::Broadcast(_) => return None,
         };
-        self.end_paused(lane, now, fx);
+        self.complete_paused(queue, now, fx);
         Some((self.tickets, request_id))
     }
 
-    fn end_paused(&mut self, lane: usize, now: Now, fx: &mut Vec<Effect>) {
-        let found = self.lanes.get_mut(lane);
+    fn complete_paused(&mut self, queue: usize, now: Now, fx: &mut Vec<Effect>) {
+        let found = self.queues.get_mut(queue);
         if let State::Paused(at) = found.state {
             found.state = State::Idle;
-            self.pauses.remove(&(at, lane));
-            self.end_head(lane, None, now, fx);
+            self.pauses.remove(&(at, queue));
+            self.complete_head(queue, None, now, fx);
         }
     }
 
     /// Returns true if a shard has reached the limit on dead letters, so failed rows must stay in the outbox.
-    pub(super) fn is_crowded(&self, place: Place) -> bool {
+    pub(super) fn dead_letters_full(&self, place: TypeShard) -> bool {
         self.shards.get(&place).is_some_and(|shard| shard.dead >= limits::DEAD_LETTERS_MAX)
     }
 
     /// Completes the head of a queue. `error` is set if the delivery was abandoned.
-    fn end_head(&mut self, lane: usize, error: Option<CallError>, now: Now, fx: &mut Vec<Effect>) {
-        let found = self.lanes.get_mut(lane);
+    fn complete_head(
+        &mut self,
+        queue: usize,
+        error: Option<CallError>,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
+        let found = self.queues.get_mut(queue);
         let row = found.rows.pop_front().expect("a queue with an attempt has a head");
         let attempts = std::mem::take(&mut found.attempts);
         found.first_tried = None;
@@ -425,10 +431,10 @@ impl Deliveries {
         (found.has_head_failed, found.is_head_replaced) = (false, false);
         let (source, place) = (found.source(), found.key.place);
         if found.rows.is_empty() {
-            self.lane_is_empty(lane, now);
+            self.remove_empty_queue(queue, now);
         } else {
             found.state = State::Ready;
-            self.ready.push_back(lane);
+            self.ready.push_back(queue);
         }
         let Some(sequence) = row.sequence else {
             self.memory.rows -= 1;
@@ -441,26 +447,26 @@ impl Deliveries {
         let dead = error.map(|error| {
             let item = row.item.encode();
             let (due_at, origin) = (row.due_at, Origin::Turn);
-            Box::new(Dead { source, item, due_at, error, attempts, origin })
+            Box::new(FailedDelivery { source, item, due_at, error, attempts, origin })
         });
         let confirm = match &row.item {
             Item::Call(call) => {
                 let restamped = call.created_at.plus(RESTAMPED_AGE_MS) < now.wall;
-                let confirmed = Confirmed { request_id: call.request_id.clone(), restamped };
+                let confirmed = Confirmation { request_id: call.request_id.clone(), restamped };
                 Some((call.target.clone(), confirmed))
             }
             Item::Broadcast(_) => None,
         };
-        self.end_row(place, (sequence, row.bytes), dead, confirm, fx);
+        self.delete_row(place, (sequence, row.bytes), dead, confirm, fx);
     }
 
     /// Requests the deletion of a completed row, and the insertion of its dead letter if it has one.
-    fn end_row(
+    fn delete_row(
         &mut self,
-        place: Place,
+        place: TypeShard,
         (sequence, bytes): (u64, usize),
-        dead: Option<Box<Dead>>,
-        confirm: Option<(ActorId, Confirmed)>,
+        dead: Option<Box<FailedDelivery>>,
+        confirm: Option<(ActorId, Confirmation)>,
         fx: &mut Vec<Effect>,
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
@@ -471,19 +477,25 @@ impl Deliveries {
         let is_dead = dead.is_some();
         // A dead letter may be retried, so its target must keep the delivery marker.
         let confirm = confirm.filter(|_| !is_dead);
-        let ending = Ending { place, epoch, sequence, dead: is_dead, bytes, confirm };
-        self.endings.insert(ticket, ending);
+        let ending = PendingDeletion { place, epoch, sequence, dead: is_dead, bytes, confirm };
+        self.deletions.insert(ticket, ending);
         fx.push(Effect::End { ticket, place, epoch, sequence, dead });
     }
 
     /// Handles the commit result of a row's deletion. `durable` is `None` if the result is unknown. A plain deletion is
     /// then written again. A dead letter is not: the shard is read again to see whether the row still exists.
-    pub fn done(&mut self, ticket: u64, durable: Option<()>, now: Now, fx: &mut Vec<Effect>) {
-        let Some(ending) = self.endings.remove(&ticket) else { return };
-        let Ending { place, epoch, sequence, dead, bytes, confirm } = ending;
+    pub fn on_row_deleted(
+        &mut self,
+        ticket: u64,
+        durable: Option<()>,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
+        let Some(ending) = self.deletions.remove(&ticket) else { return };
+        let PendingDeletion { place, epoch, sequence, dead, bytes, confirm } = ending;
         if durable.is_none() && !dead {
-            let again = Ending { place, epoch, sequence, dead, bytes, confirm };
-            self.endings.insert(ticket, again);
+            let again = PendingDeletion { place, epoch, sequence, dead, bytes, confirm };
+            self.deletions.insert(ticket, again);
             return fx.push(Effect::End { ticket, place, epoch, sequence, dead: None });
         }
         self.stored.rows -= 1;
@@ -500,11 +512,11 @@ impl Deliveries {
     }
 
     /// Drops a queue and its rows, and ignores its attempt in flight. The queue must not be in the ready list.
-    fn drop_lane(&mut self, lane: usize) {
-        let Lane { rows, state, key, .. } = self.lanes.remove(lane);
+    fn drop_queue(&mut self, queue: usize) {
+        let TargetQueue { rows, state, key, .. } = self.queues.remove(queue);
         match state {
-            State::Flying(ticket) => drop(self.flights.insert(ticket, None)),
-            State::Paused(at) => drop(self.pauses.remove(&(at, lane))),
+            State::InFlight(ticket) => drop(self.flights.insert(ticket, None)),
+            State::Paused(at) => drop(self.pauses.remove(&(at, queue))),
             State::Ready | State::Idle => {}
         }
         let held = if key.stored { &mut self.stored } else { &mut self.memory };

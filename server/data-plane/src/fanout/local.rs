@@ -6,11 +6,11 @@ use std::{collections::BTreeMap, sync::Arc};
 use callboard_types::settings::Deliver;
 use tokio::sync::oneshot;
 
-use super::Listeners;
+use super::Subscribers;
 use crate::{
-    catalog::{CatalogReader, Place},
-    channels::message::{Said, subscriptions},
-    workers::{HeardHere, Message, SaidHere, Workers},
+    catalog::{CatalogReader, TypeShard},
+    channels::message::{Publication, subscriptions},
+    workers::{BroadcastReceipt, Message, WorkerBroadcast, Workers},
 };
 
 /// Shard numbers, by type name.
@@ -18,7 +18,7 @@ pub(super) type Shards = BTreeMap<Arc<str>, Vec<u32>>;
 
 /// The result of delivering a message to a node.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Taken {
+pub struct NodeReceipt {
     /// The shards that have durably recorded the message.
     pub recorded: Shards,
     /// The shards that have reached their limit of undelivered messages.
@@ -27,40 +27,40 @@ pub struct Taken {
 
 /// The receiving side of the fan-out on this node. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Local {
-    listeners: Listeners,
+pub struct LocalDelivery {
+    subscribers: Subscribers,
     catalog: CatalogReader,
     workers: Workers,
 }
 
-impl Local {
+impl LocalDelivery {
     /// Creates the receiving side for these subscribers and workers.
     #[must_use]
-    pub fn new(listeners: Listeners, catalog: CatalogReader, workers: Workers) -> Self {
-        Self { listeners, catalog, workers }
+    pub fn new(subscribers: Subscribers, catalog: CatalogReader, workers: Workers) -> Self {
+        Self { subscribers, catalog, workers }
     }
 
     /// Returns the subscribed clients.
     #[must_use]
-    pub fn listeners(&self) -> &Listeners {
-        &self.listeners
+    pub fn subscribers(&self) -> &Subscribers {
+        &self.subscribers
     }
 
     /// Delivers a message to local subscribers and to the given shards. Dropping the future stops the wait but does not
     /// undo the delivery.
-    pub async fn take(&self, said: &Arc<Said>, shards: &Shards) -> Taken {
-        self.listeners.hear(said);
-        let mut taken = Taken::default();
+    pub async fn deliver(&self, message: &Arc<Publication>, shards: &Shards) -> NodeReceipt {
+        self.subscribers.publish(message);
+        let mut taken = NodeReceipt::default();
         if shards.is_empty() {
             return taken;
         }
         let catalog = self.catalog.load_full();
         let (mut names, mut record, mut push) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (name, numbers) in shards {
-            let Some(found) = catalog.type_of(&said.system, name) else { continue };
+            let Some(found) = catalog.type_of(&message.system, name) else { continue };
             let id = found.view.id;
             names.insert(id, Arc::clone(name));
-            let listens = |how| subscriptions(found, &said.channel, how).next().is_some();
+            let listens = |how| subscriptions(found, &message.channel, how).next().is_some();
             let known =
                 numbers.iter().filter(|number| (**number as usize) < found.view.shards.len());
             let places = known.map(|number| (id, *number));
@@ -74,23 +74,24 @@ impl Local {
                 taken.recorded.insert(Arc::clone(name), numbers.clone());
             }
         }
-        let push = if push.is_empty() { push } else { self.listeners.push(said, &push) };
-        for heard in self.ask_workers(said, &record, &push).await {
-            put(&mut taken.recorded, &names, &heard.recorded);
-            put(&mut taken.full, &names, &heard.full);
+        let push =
+            if push.is_empty() { push } else { self.subscribers.mark_pushed(message, &push) };
+        for receipt in self.ask_workers(message, &record, &push).await {
+            put(&mut taken.recorded, &names, &receipt.recorded);
+            put(&mut taken.full, &names, &receipt.full);
         }
         taken
     }
 
     async fn ask_workers(
         &self,
-        said: &Arc<Said>,
-        record: &[Place],
-        push: &[Place],
-    ) -> Vec<HeardHere> {
+        message: &Arc<Publication>,
+        record: &[TypeShard],
+        push: &[TypeShard],
+    ) -> Vec<BroadcastReceipt> {
         let mut waiting = Vec::new();
         for worker in 0..self.workers.count() {
-            let of_worker = |places: &[Place]| -> Vec<Place> {
+            let of_worker = |places: &[TypeShard]| -> Vec<TypeShard> {
                 let mine = places.iter().filter(|(id, at)| self.workers.of(*id, *at) == worker);
                 mine.copied().collect()
             };
@@ -98,20 +99,20 @@ impl Local {
             if record.is_empty() && push.is_empty() {
                 continue;
             }
-            let (to, heard) = oneshot::channel();
-            let here = SaidHere { said: Arc::clone(said), record, push, to };
-            self.workers.send(worker, Message::Said(here)).await;
-            waiting.push(heard);
+            let (to, receipt) = oneshot::channel();
+            let here = WorkerBroadcast { message: Arc::clone(message), record, push, to };
+            self.workers.send(worker, Message::Broadcast(here)).await;
+            waiting.push(receipt);
         }
         let mut answers = Vec::with_capacity(waiting.len());
-        for heard in waiting {
-            answers.push(heard.await.unwrap_or_default());
+        for receipt in waiting {
+            answers.push(receipt.await.unwrap_or_default());
         }
         answers
     }
 }
 
-fn put(into: &mut Shards, names: &BTreeMap<u32, Arc<str>>, places: &[Place]) {
+fn put(into: &mut Shards, names: &BTreeMap<u32, Arc<str>>, places: &[TypeShard]) {
     for (id, number) in places {
         if let Some(name) = names.get(id) {
             into.entry(Arc::clone(name)).or_default().push(*number);

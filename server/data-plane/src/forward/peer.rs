@@ -19,13 +19,16 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{Cancelled, News, Parcel, cancelled, full, maybe_run, peers::Client, too_late, wire};
+use super::{
+    Cancelled, ForwardEvent, PendingForward, cancelled, full, maybe_run, peers::Client, too_late,
+    wire,
+};
 use crate::{
-    answers::Answers,
-    budget::{Budget, Part},
+    budget::{Budget, MemoryCategory},
     call::{self, Reply},
     catalog::{Catalog, CatalogReader},
     metrics,
+    replies::ReplyBuffer,
 };
 
 /// The size in bytes after which no more calls are added to a message.
@@ -43,7 +46,7 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from
 #[derive(Debug)]
 pub(super) enum ToPeer {
     /// Calls to send.
-    Calls(Vec<Parcel>),
+    Calls(Vec<PendingForward>),
     /// Callers have cancelled or disconnected.
     CallersGone(Cancelled),
     /// The cluster view changed, so some calls may have a new owner.
@@ -52,10 +55,10 @@ pub(super) enum ToPeer {
 
 /// A call in flight, with the previous value of [`PendingForward::sent`]. `None` if the caller has stopped waiting: the
 /// call still uses a credit until the peer replies.
-type Flight = Option<(Parcel, bool)>;
+type Flight = Option<(PendingForward, bool)>;
 
 /// An open stream.
-struct Link {
+struct PeerStream {
     calls: mpsc::Sender<ForwardRequest>,
     ends: Streaming<ForwardResponse>,
 }
@@ -66,8 +69,8 @@ pub(super) struct Peer {
     client: Client,
     catalog: CatalogReader,
     inbox: mpsc::Receiver<ToPeer>,
-    custody: mpsc::Sender<News>,
-    waiting: VecDeque<Parcel>,
+    forwarder: mpsc::Sender<ForwardEvent>,
+    waiting: VecDeque<PendingForward>,
     /// The calls in flight, by id. Ids are never reused within a task, so a cancellation that races with a call's reply
     /// cannot affect a later call.
     flights: BTreeMap<u64, Flight>,
@@ -80,9 +83,9 @@ pub(super) struct Peer {
     /// Cancelled calls in flight, to send with the next message.
     cancels: Vec<u64>,
     /// Calls to return to the forwarder.
-    back: Vec<Parcel>,
+    to_return: Vec<PendingForward>,
     sweep_at: Tick,
-    answers: Answers,
+    answers: ReplyBuffer,
     memory: Budget,
     now: Tick,
     failures: u32,
@@ -95,7 +98,7 @@ impl Peer {
         client: Client,
         catalog: CatalogReader,
         inbox: mpsc::Receiver<ToPeer>,
-        custody: mpsc::Sender<News>,
+        forwarder: mpsc::Sender<ForwardEvent>,
         memory: Budget,
     ) -> Self {
         Self {
@@ -103,7 +106,7 @@ impl Peer {
             client,
             catalog,
             inbox,
-            custody,
+            forwarder,
             waiting: VecDeque::new(),
             flights: BTreeMap::new(),
             next_id: 1,
@@ -111,9 +114,9 @@ impl Peer {
             streams: false,
             windows: Vec::new(),
             cancels: Vec::new(),
-            back: Vec::new(),
+            to_return: Vec::new(),
             sweep_at: Tick::NEVER,
-            answers: Answers::default(),
+            answers: ReplyBuffer::default(),
             memory,
             now: Tick::now(),
             failures: 0,
@@ -126,21 +129,21 @@ impl Peer {
         while !self.retired {
             if let Some(link) = self.open().await {
                 let why = self.serve(link).await;
-                self.take_back(&why);
+                self.on_stream_closed(&why);
                 self.answers.flush();
-                self.hand_over().await;
+                self.return_calls().await;
                 self.pause().await;
             }
         }
-        self.back.extend(self.waiting.drain(..));
-        self.hand_over().await;
+        self.to_return.extend(self.waiting.drain(..));
+        self.return_calls().await;
     }
 
     // === without a stream ===
 
     /// Opens a stream once there is a call to send. Returns `None` after a failure and its backoff, or if the task must
     /// stop.
-    async fn open(&mut self) -> Option<Link> {
+    async fn open(&mut self) -> Option<PeerStream> {
         while self.waiting.is_empty() {
             self.wait_round(pending::<()>()).await;
             if self.retired {
@@ -156,7 +159,7 @@ impl Peer {
         };
         let opened = self.wait(opening).await?;
         match opened {
-            Ok(response) => Some(Link { calls, ends: response.into_inner() }),
+            Ok(response) => Some(PeerStream { calls, ends: response.into_inner() }),
             Err(status) => {
                 if self.failures == 0 {
                     tracing::warn!(peer = %self.node, %status, "failed to open a forwarding stream to a peer; retrying");
@@ -195,17 +198,17 @@ impl Peer {
             done = until => return Some(done),
             () = sweep, if self.sweep_at != Tick::NEVER => {}
         }
-        self.on_news(&mut round);
+        self.handle_inbox(&mut round);
         self.answers.flush();
-        self.hand_over().await;
+        self.return_calls().await;
         None
     }
 
     // === with a stream ===
 
     /// Sends and receives until the stream breaks or the task must stop.
-    async fn serve(&mut self, link: Link) -> Status {
-        let Link { calls, mut ends } = link;
+    async fn serve(&mut self, link: PeerStream) -> Status {
+        let PeerStream { calls, mut ends } = link;
         // The channel lives only as long as the stream, because the peer's next incarnation reuses turn ids.
         let (read, mut windows) = mpsc::channel(limits::FORWARDS_IN_FLIGHT_MAX);
         let mut round = Vec::new();
@@ -215,7 +218,7 @@ impl Peer {
             tokio::select! {
                 taken = self.inbox.recv_many(&mut round, ROUND_MAX) => self.retired = taken == 0,
                 message = ends.message() => match message {
-                    Ok(Some(message)) => self.on_ends(message, &read),
+                    Ok(Some(message)) => self.on_response(message, &read),
                     Ok(None) => return Status::unavailable("the peer ended the stream"),
                     Err(status) => return status,
                 },
@@ -230,14 +233,14 @@ impl Peer {
             {
                 round.push(more);
             }
-            self.on_news(&mut round);
+            self.handle_inbox(&mut round);
             if self.is_sendable()
                 && let Ok(permit) = calls.try_reserve()
             {
                 permit.send(self.message());
             }
             self.answers.flush();
-            self.hand_over().await;
+            self.return_calls().await;
             if self.retired {
                 return Status::unavailable("the peer left");
             }
@@ -245,8 +248,10 @@ impl Peer {
     }
 
     fn is_sendable(&self) -> bool {
-        let room = self.flights.len() < self.credits;
-        !self.cancels.is_empty() || !self.windows.is_empty() || (room && !self.waiting.is_empty())
+        let has_credit = self.flights.len() < self.credits;
+        !self.cancels.is_empty()
+            || !self.windows.is_empty()
+            || (has_credit && !self.waiting.is_empty())
     }
 
     /// Builds the next message from the waiting calls, cancellations and window updates.
@@ -259,30 +264,30 @@ impl Peer {
         };
         let mut bytes = 0;
         while bytes < MESSAGE_SOFT_BYTES && self.flights.len() < self.credits {
-            let Some(mut parcel) = self.waiting.pop_front() else {
+            let Some(mut pending) = self.waiting.pop_front() else {
                 break;
             };
-            if parcel.routed.call.deadline <= self.now {
-                parcel.refuse(&mut self.answers, too_late);
+            if pending.routed.call.deadline <= self.now {
+                pending.refuse(&mut self.answers, too_late);
                 continue;
             }
-            if !self.streams && parcel.routed.call.reply_to.outlet().is_some() {
-                parcel.refuse(&mut self.answers, messages::too_old);
+            if !self.streams && pending.routed.call.reply_to.message_sink().is_some() {
+                pending.refuse(&mut self.answers, messages::too_old);
                 continue;
             }
             let id = self.next_id;
             self.next_id += 1;
-            let call = wire::call(&parcel, id, self.now, version);
+            let call = wire::call(&pending, id, self.now, version);
             bytes += wire::size(&call);
             message.calls.push(call);
-            let before = std::mem::replace(&mut parcel.sent, true);
-            self.flights.insert(id, Some((parcel, before)));
+            let before = std::mem::replace(&mut pending.sent, true);
+            self.flights.insert(id, Some((pending, before)));
         }
         metrics::forwarded(message.calls.len());
         message
     }
 
-    fn on_ends(&mut self, message: ForwardResponse, read: &mpsc::Sender<ForwardedWindow>) {
+    fn on_response(&mut self, message: ForwardResponse, read: &mpsc::Sender<ForwardedWindow>) {
         self.now = Tick::now();
         if !message.replies.is_empty() {
             self.failures = 0;
@@ -295,106 +300,109 @@ impl Peer {
             self.on_yielded(yielded, read);
         }
         for end in message.replies {
-            self.on_end(end);
+            self.on_reply(end);
         }
     }
 
-    fn on_end(&mut self, end: ForwardedReply) {
-        let Some(Some((mut parcel, sent_before))) = self.flights.remove(&end.forward_id) else {
+    fn on_reply(&mut self, end: ForwardedReply) {
+        let Some(Some((mut pending, sent_before))) = self.flights.remove(&end.forward_id) else {
             return;
         };
-        if let Some(outlet) = parcel.routed.call.reply_to.outlet_mut() {
-            outlet.complete = end.messages == Some(outlet.passed);
+        if let Some(sink) = pending.routed.call.reply_to.message_sink_mut() {
+            sink.complete = end.messages == Some(sink.sent);
         }
         let refused = match wire::outcome(end) {
             None => ErrorKind::NotOwner,
-            Some(Err(error)) if comes_back(&parcel, &error) => error.kind,
-            Some(Err(error)) if !sent_before && self.moves_on(&mut parcel, &error) => {
-                parcel.sent = false;
-                return self.back.push(parcel);
+            Some(Err(error)) if should_resend(&pending, &error) => error.kind,
+            Some(Err(error)) if !sent_before && self.try_other_instance(&mut pending, &error) => {
+                pending.sent = false;
+                return self.to_return.push(pending);
             }
             Some(Err(error)) if sent_before && error.retry() == Retry::Safe => {
                 // This owner did not run the call, but the previous one may have.
-                parcel.routed.call.begun = true;
-                let error = parcel.routed.call.refused_for(error);
-                return self.answers.refuse(parcel.routed.call.reply_to, error);
+                pending.routed.call.begun = true;
+                let error = pending.routed.call.refused_for(error);
+                return self.answers.refuse(pending.routed.call.reply_to, error);
             }
-            Some(Ok(Reply { next: Some(link), .. })) if parcel.follows() => {
-                return self.follow(parcel, *link);
+            Some(Ok(Reply { next: Some(link), .. })) if pending.follows() => {
+                return self.follow(pending, *link);
             }
             Some(mut outcome) => {
                 if let Ok(Reply { payload, .. }) = &mut outcome {
-                    payload.data =
-                        self.memory.hold(Part::Replies, std::mem::take(&mut payload.data));
+                    payload.data = self
+                        .memory
+                        .hold(MemoryCategory::Replies, std::mem::take(&mut payload.data));
                 }
-                return self.answers.answer(parcel.routed.call.reply_to, outcome);
+                return self.answers.answer(pending.routed.call.reply_to, outcome);
             }
         };
         // An owner that lost its lease may have run the call. The other rejections mean that it did not.
-        parcel.sent = sent_before || refused == ErrorKind::LeaseLost;
-        if refused == ErrorKind::LeaseLost && parcel.is_unguarded() {
-            return parcel.refuse(&mut self.answers, maybe_run);
+        pending.sent = sent_before || refused == ErrorKind::LeaseLost;
+        if refused == ErrorKind::LeaseLost && pending.is_unsafe_to_resend() {
+            return pending.refuse(&mut self.answers, maybe_run);
         }
-        parcel.come_back(self.now);
+        pending.on_rejected(self.now);
         if refused == ErrorKind::DescriptorChanged {
             // Wait for newer descriptors, or the call would be rejected again.
-            parcel.refreshed = true;
-            parcel.not_before = Tick::NEVER;
+            pending.refreshed = true;
+            pending.not_before = Tick::NEVER;
         }
         metrics::redirected();
-        self.back.push(parcel);
+        self.to_return.push(pending);
     }
 
     /// Moves the call to another instance of its pool if its instance is full. Returns true if it did.
-    fn moves_on(&self, parcel: &mut Parcel, error: &CallError) -> bool {
+    fn try_other_instance(&self, pending: &mut PendingForward, error: &CallError) -> bool {
         let full = error.kind == ErrorKind::MailboxFull && error.from_actor.is_none();
-        full && parcel.routed.move_seat(self.catalog.load().view.node)
+        full && pending.routed.move_to_other_instance(self.catalog.load().view.node)
     }
 
     /// Follows the link of a call that was passed on. The forwarder then finds the owner of the linked actor.
-    fn follow(&mut self, mut parcel: Parcel, link: call::Link) {
+    fn follow(&mut self, mut pending: PendingForward, link: call::Link) {
         let catalog = self.catalog.load_full();
-        match parcel.follow(&catalog, link) {
-            Ok(()) => self.back.push(parcel),
-            Err(error) => self.answers.refuse(parcel.routed.call.reply_to, error),
+        match pending.follow(&catalog, link) {
+            Ok(()) => self.to_return.push(pending),
+            Err(error) => self.answers.refuse(pending.routed.call.reply_to, error),
         }
     }
 
     /// Returns all calls to the forwarder after the stream has ended, with the calls in flight first and in their
     /// original order. The peer may have run them. Stored outcomes deduplicate them for durable actors, and calls that
     /// change other actors fail with `OutcomeUnknown`.
-    fn take_back(&mut self, why: &Status) {
+    fn on_stream_closed(&mut self, why: &Status) {
         self.credits = 0;
         self.cancels.clear();
         self.windows.clear();
         let flights = std::mem::take(&mut self.flights);
-        let mut lost: Vec<Parcel> =
-            flights.into_values().flatten().map(|(parcel, _)| parcel).collect();
-        for mut parcel in lost.extract_if(.., |parcel| parcel.is_unguarded()) {
-            parcel.refuse(&mut self.answers, maybe_run);
+        let mut lost: Vec<PendingForward> =
+            flights.into_values().flatten().map(|(pending, _)| pending).collect();
+        for mut pending in lost.extract_if(.., |pending| pending.is_unsafe_to_resend()) {
+            pending.refuse(&mut self.answers, maybe_run);
         }
         tracing::debug!(peer = %self.node, %why, calls = lost.len(), "forwarding stream to a peer ended");
         metrics::resent(lost.len());
         // The owner may have changed, so the forwarder routes the calls again.
-        self.back.extend(lost);
-        self.back.extend(self.waiting.drain(..));
+        self.to_return.extend(lost);
+        self.to_return.extend(self.waiting.drain(..));
     }
 
     // === inbox ===
 
-    fn on_news(&mut self, round: &mut Vec<ToPeer>) {
+    fn handle_inbox(&mut self, round: &mut Vec<ToPeer>) {
         self.now = Tick::now();
-        for news in round.drain(..) {
-            match news {
-                ToPeer::Calls(parcels) => parcels.into_iter().for_each(|parcel| self.take(parcel)),
+        for message in round.drain(..) {
+            match message {
+                ToPeer::Calls(forwards) => {
+                    forwards.into_iter().for_each(|pending| self.take(pending))
+                }
                 ToPeer::CallersGone(unwanted) => self.drop_unwanted(&unwanted),
                 ToPeer::ViewChanged => {
                     let catalog = self.catalog.load_full();
-                    for parcel in std::mem::take(&mut self.waiting) {
-                        if self.owns(&catalog, &parcel) {
-                            self.waiting.push_back(parcel);
+                    for pending in std::mem::take(&mut self.waiting) {
+                        if self.owns(&catalog, &pending) {
+                            self.waiting.push_back(pending);
                         } else {
-                            self.back.push(parcel);
+                            self.to_return.push(pending);
                         }
                     }
                 }
@@ -405,20 +413,20 @@ impl Peer {
         }
     }
 
-    fn take(&mut self, mut parcel: Parcel) {
+    fn take(&mut self, mut pending: PendingForward) {
         if self.waiting.len() + self.flights.len() >= limits::FORWARDS_PER_PEER_MAX {
-            return parcel.refuse(&mut self.answers, full);
+            return pending.refuse(&mut self.answers, full);
         }
         // The delay applied only to the owner that rejected the call.
-        parcel.not_before = Tick(0);
-        let due = parcel.routed.call.deadline.max(self.now.plus_millis(SWEEP_GRAIN_MS));
+        pending.not_before = Tick(0);
+        let due = pending.routed.call.deadline.max(self.now.plus_millis(SWEEP_GRAIN_MS));
         self.sweep_at = self.sweep_at.min(due);
-        self.waiting.push_back(parcel);
+        self.waiting.push_back(pending);
     }
 
-    fn owns(&self, catalog: &Catalog, parcel: &Parcel) -> bool {
-        let view = &parcel.routed.actor_type.view;
-        let shard = parcel.routed.shard as usize;
+    fn owns(&self, catalog: &Catalog, pending: &PendingForward) -> bool {
+        let view = &pending.routed.actor_type.view;
+        let shard = pending.routed.shard as usize;
         let newest = catalog.type_of(&view.system, &view.name);
         let owner = newest.and_then(|newest| newest.view.shards.get(shard));
         owner.is_some_and(|owner| owner.node == self.node && view.shards.get(shard) == Some(owner))
@@ -428,26 +436,26 @@ impl Peer {
     /// replies by the deadline.
     fn sweep(&mut self) {
         let (now, mut next) = (self.now, Tick::NEVER);
-        let mut is_late = |parcel: &Parcel, grace: u64| {
-            let due = parcel.routed.call.deadline.plus_millis(grace);
+        let mut is_late = |pending: &PendingForward, grace: u64| {
+            let due = pending.routed.call.deadline.plus_millis(grace);
             if due > now {
                 next = next.min(due);
             }
             due <= now
         };
         let answers = &mut self.answers;
-        self.waiting.retain_mut(|parcel| {
-            let late = is_late(parcel, 0);
+        self.waiting.retain_mut(|pending| {
+            let late = is_late(pending, 0);
             if late {
-                parcel.refuse(answers, too_late);
+                pending.refuse(answers, too_late);
             }
             !late
         });
         for (id, flight) in &mut self.flights {
-            if let Some((parcel, _)) = flight
-                && is_late(parcel, SWEEP_GRAIN_MS)
+            if let Some((pending, _)) = flight
+                && is_late(pending, SWEEP_GRAIN_MS)
             {
-                parcel.refuse(answers, too_late);
+                pending.refuse(answers, too_late);
                 *flight = None;
                 self.cancels.push(*id);
             }
@@ -458,19 +466,19 @@ impl Peer {
 
     fn drop_unwanted(&mut self, unwanted: &Cancelled) {
         let answers = &mut self.answers;
-        let gone = |parcel: &Parcel| parcel.routed.call.reply_to.is_gone(unwanted);
-        self.waiting.retain_mut(|parcel| {
-            let gone = gone(parcel);
+        let gone = |pending: &PendingForward| pending.routed.call.reply_to.is_gone(unwanted);
+        self.waiting.retain_mut(|pending| {
+            let gone = gone(pending);
             if gone {
-                parcel.refuse(answers, cancelled);
+                pending.refuse(answers, cancelled);
             }
             !gone
         });
         for (id, flight) in &mut self.flights {
-            if let Some((parcel, _)) = flight
-                && gone(parcel)
+            if let Some((pending, _)) = flight
+                && gone(pending)
             {
-                parcel.refuse(answers, cancelled);
+                pending.refuse(answers, cancelled);
                 *flight = None;
                 self.cancels.push(*id);
             }
@@ -478,24 +486,24 @@ impl Peer {
     }
 
     /// Sends the calls that need rerouting back to the forwarder.
-    async fn hand_over(&mut self) {
-        if !self.back.is_empty() {
-            let back = std::mem::take(&mut self.back);
+    async fn return_calls(&mut self) {
+        if !self.to_return.is_empty() {
+            let back = std::mem::take(&mut self.to_return);
             // This cannot deadlock: the forwarder outlives its peer tasks and never waits for them.
-            let _ = self.custody.send(News::Returned(back)).await;
+            let _ = self.forwarder.send(ForwardEvent::Returned(back)).await;
         }
     }
 }
 
 /// Returns true if a call that was rejected with this error should be resent instead of failed. That is the case if the
 /// peer is not the owner, is stopping or has lost its lease, and once if it has different descriptors.
-fn comes_back(parcel: &Parcel, error: &CallError) -> bool {
+fn should_resend(pending: &PendingForward, error: &CallError) -> bool {
     if error.from_actor.is_some() {
         return false;
     }
     match error.kind {
         ErrorKind::NotOwner | ErrorKind::ShuttingDown | ErrorKind::LeaseLost => true,
-        ErrorKind::DescriptorChanged => parcel.routed.call.from_json && !parcel.refreshed,
+        ErrorKind::DescriptorChanged => pending.routed.call.from_json && !pending.refreshed,
         _ => false,
     }
 }

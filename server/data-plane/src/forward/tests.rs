@@ -21,7 +21,7 @@ const NODE: NodeId = NodeId(1);
 /// A forwarding queue on node 1, for a type with one shard.
 pub(super) struct Node {
     pub(super) queue: ForwardQueue,
-    pub(super) custody: Option<Custody>,
+    pub(super) forwarder: Option<Forwarder>,
     pub(super) catalog: CatalogReader,
     views: watch::Sender<Arc<ClusterView>>,
     worker: mpsc::Receiver<Message>,
@@ -51,17 +51,17 @@ impl Node {
         let (mut catalog, follow) = crate::workers::follow(seen, workers.clone());
         tokio::spawn(follow);
         catalog.wait_for(1).await;
-        let (queue, custody) = ForwardQueue::new(
+        let (queue, forwarder) = ForwardQueue::new(
             NODE,
             catalog.clone(),
             workers,
             Peers::new(None, Budget::new(u64::MAX)),
         );
-        Self { queue, custody: Some(custody), catalog, views, worker }
+        Self { queue, forwarder: Some(forwarder), catalog, views, worker }
     }
 
     fn run(&mut self) {
-        tokio::spawn(self.custody.take().expect("run once").run());
+        tokio::spawn(self.forwarder.take().expect("run once").run());
     }
 
     /// Builds a call as a gateway or a worker would pass it to the queue.
@@ -93,7 +93,7 @@ impl Node {
 #[tokio::test]
 async fn more_calls_than_a_node_may_hold_are_refused_at_once_and_places_come_free_again() {
     let node = Node::start(ShardOwner::default()).await;
-    let many = (0..limits::FORWARDS_HELD_MAX).map(|_| node.call(60_000, ReplyTo::Nobody));
+    let many = (0..limits::FORWARDS_HELD_MAX).map(|_| node.call(60_000, ReplyTo::Discard));
     node.queue.send(many.collect());
     let (one_more, outcome) = node.unary(60_000);
     node.queue.send(vec![one_more]);
@@ -105,25 +105,27 @@ async fn more_calls_than_a_node_may_hold_are_refused_at_once_and_places_come_fre
     node.queue.send(vec![begun]);
     let error = outcome.await.expect("answered").expect_err("refused");
     assert_eq!(error.kind, ErrorKind::OutcomeUnknown, "it may have been applied before");
-    drop(node.custody);
+    drop(node.forwarder);
     node.queue.idle().await;
 }
 
 #[tokio::test]
-async fn a_call_of_another_node_is_never_taken_into_custody() {
+async fn call_from_another_node_is_never_queued() {
     let mut node = Node::start(ShardOwner::new(NodeId(2), Epoch(1))).await;
     node.run();
     let (batches, mut answers) = mpsc::channel(1);
     let sink = Arc::new(StreamSink { id: 1, peer: true, memory: Budget::new(u64::MAX), batches });
     let call = node.call(60_000, ReplyTo::Stream { sink, stream_id: 5, extras: None });
     node.queue.send(vec![call]);
-    let [answer] = &answers.recv().await.expect("answered")[..] else { panic!("expected one reply") };
+    let [answer] = &answers.recv().await.expect("answered")[..] else {
+        panic!("expected one reply")
+    };
     let error = answer.outcome.as_ref().expect_err("refused");
     assert_eq!((answer.stream_id, error.kind), (5, ErrorKind::NotOwner));
 }
 
 #[tokio::test]
-async fn a_call_that_its_worker_cannot_serve_waits_for_news_instead_of_coming_back_at_once() {
+async fn call_returned_by_its_worker_waits_for_a_new_view() {
     let mut node = Node::start(ShardOwner::new(NODE, Epoch(1))).await;
     node.run();
     let (call, _waits) = node.unary(60_000);
@@ -139,7 +141,7 @@ async fn a_call_that_its_worker_cannot_serve_waits_for_news_instead_of_coming_ba
 }
 
 #[tokio::test]
-async fn a_worker_gets_a_call_again_after_a_pause_even_if_nothing_was_agreed_on() {
+async fn worker_gets_a_call_again_after_a_delay_without_a_new_view() {
     let mut node = Node::start(ShardOwner::new(NODE, Epoch(1))).await;
     node.run();
     let (call, outcome) = node.unary(60_000);
@@ -152,7 +154,7 @@ async fn a_worker_gets_a_call_again_after_a_pause_even_if_nothing_was_agreed_on(
 }
 
 #[tokio::test]
-async fn what_may_have_been_run_is_not_called_unrun_when_its_deadline_passes() {
+async fn expired_call_that_may_have_run_fails_with_deadline_exceeded() {
     let mut node = Node::start(ShardOwner::default()).await;
     node.run();
     let (fresh, unrun) = node.unary(30);
@@ -171,23 +173,27 @@ async fn a_worker_learns_that_another_node_may_have_run_a_call() {
     let mut node = Node::start(ShardOwner::new(NODE, Epoch(1))).await;
     node.run();
     let (routed, _waits) = node.unary(60_000);
-    let ticket = Ticket::draw(&node.queue.held);
+    let ticket = QueueSlot::acquire(&node.queue.held);
     let not_before = Tick(0);
-    let parcel = Parcel {
+    let pending = PendingForward {
         routed,
         returns: 1,
         not_before,
         sent: true,
         refreshed: false,
-        patience: Tick::NEVER,
-        ticket,
+        expires_at: Tick::NEVER,
+        slot: ticket,
     };
-    node.queue.inbox.send(News::Returned(vec![parcel])).await.expect("the forwarder is running");
+    node.queue
+        .inbox
+        .send(ForwardEvent::Returned(vec![pending]))
+        .await
+        .expect("the forwarder is running");
     assert!(node.arrived().await[0].call.begun);
 }
 
 #[tokio::test]
-async fn calls_of_callers_that_have_gone_leave_custody() {
+async fn calls_of_disconnected_callers_leave_the_queue() {
     let mut node = Node::start(ShardOwner::default()).await;
     node.run();
     let (call, outcome) = node.unary(60_000);

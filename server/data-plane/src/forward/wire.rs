@@ -11,7 +11,7 @@ use callboard_proto::{
 use callboard_transport::status;
 use callboard_types::{ActorId, CallError, ErrorKind, Millis, Tick, limits};
 
-use super::Parcel;
+use super::PendingForward;
 use crate::{
     activation::operate::Tool,
     call::{Call, Hop, Lineage, Link, Outcome, Reply, ReplyExtras, size_of_metadata},
@@ -24,8 +24,13 @@ pub(crate) const REDIRECTS_MAX: u32 = 2;
 const REQUEST_ID_BYTES_MAX: usize = limits::REQUEST_ID_BYTES_MAX + 32 * limits::CHAIN_MAX;
 
 /// Converts a call for sending to its owner. Payloads are shared, not copied.
-pub(super) fn call(parcel: &Parcel, forward_id: u64, now: Tick, version: u64) -> ForwardedCall {
-    let routed = &parcel.routed;
+pub(super) fn call(
+    pending: &PendingForward,
+    forward_id: u64,
+    now: Tick,
+    version: u64,
+) -> ForwardedCall {
+    let routed = &pending.routed;
     let (call, view) = (&routed.call, &routed.actor_type.view);
     let timeout_ms = call.deadline.millis_after(now).clamp(1, limits::CALL_TIMEOUT_MAX_MS);
     let lineage = call.lineage.as_ref();
@@ -54,12 +59,12 @@ pub(super) fn call(parcel: &Parcel, forward_id: u64, now: Tick, version: u64) ->
         } else {
             String::new()
         },
-        redirects: parcel.returns.min(REDIRECTS_MAX),
+        redirects: pending.returns.min(REDIRECTS_MAX),
         activates_only: call.activates_only,
         delivery: call.delivery,
         tries: call.tries,
         after: call.after,
-        reads_messages: call.reply_to.outlet().is_some(),
+        reads_messages: call.reply_to.message_sink().is_some(),
         hops: call.hops.iter().flat_map(|hops| hops.iter()).map(hop_to_proto).collect(),
     }
 }
@@ -84,7 +89,7 @@ pub(super) fn size(call: &ForwardedCall) -> usize {
 pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallError> {
     let argument = convert::payload_from_proto(call.payload);
     // The argument of a restore or import is a state, which was checked against the state size limit instead.
-    if !matches!(Tool::named(&call.action), Some(Tool::Restore | Tool::Import { .. })) {
+    if !matches!(Tool::from_action(&call.action), Some(Tool::Restore | Tool::Import { .. })) {
         convert::check_size(argument.data.len())?;
     }
     convert::check_metadata(&call.metadata)?;

@@ -9,7 +9,7 @@ use callboard_proto::{
     },
     peer::v1::{BroadcastRequest, BroadcastResponse},
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{
     CallError, ErrorKind, Millis, Permission, Target, Tick, limits, settings::check_channel,
 };
@@ -18,12 +18,15 @@ use tokio::sync::oneshot;
 
 use super::{Items, identity::identity};
 use crate::{
-    budget::Part,
-    call::{Payload, sign},
+    budget::MemoryCategory,
+    call::{Payload, set_principal},
     catalog::Catalog,
-    channels::Said,
+    channels::Publication,
     convert,
-    fanout::{Done, FanOutQueue, Item, Job, Listener, Local, from_proto, to_proto},
+    fanout::{
+        FanOutQueue, LocalDelivery, PublishJob, PublishWaiter, Subscriber, SubscriptionItem,
+        from_proto, to_proto,
+    },
     quotas::StreamPermits,
     router::Router,
     transcode,
@@ -34,19 +37,19 @@ use crate::{
 pub struct Channels {
     router: Router,
     queue: FanOutQueue,
-    local: Local,
+    local: LocalDelivery,
 }
 
 impl Channels {
     /// Creates the channels from a node's fan-out queue and its local delivery.
     #[must_use]
-    pub fn new(router: Router, queue: FanOutQueue, local: Local) -> Self {
+    pub fn new(router: Router, queue: FanOutQueue, local: LocalDelivery) -> Self {
         Self { router, queue, local }
     }
 
     /// Rejects new subscriptions and ends the existing ones, whose clients must reconnect to another node.
     pub fn end(&self) {
-        self.local.listeners().end();
+        self.local.subscribers().end();
     }
 
     // === from clients ===
@@ -57,44 +60,48 @@ impl Channels {
     /// Fails if the message is invalid or not permitted, or if it did not reach all of those shards in time.
     pub async fn publish(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: PublishRequest,
     ) -> Result<PublishResponse, CallError> {
-        self.admit(&visitor.needing(Permission::Publish), &request.system, &request.channel)?;
+        self.admit(&auth.needing(Permission::Publish), &request.system, &request.channel)?;
         let now = Tick::now();
         let wall = self.router.clock().at(now);
         if wall == Millis(0) {
-            return Err(crate::router::behind());
+            return Err(crate::router::not_synced());
         }
         let system = convert::system_or_default(&request.system);
-        let _permit = self.router.catalog().systems().let_in(system, now)?;
+        let _permit = self.router.catalog().systems().admit(system, now)?;
         let timeout_ms = request.timeout_ms;
-        let said = Arc::new(self.checked(visitor, request, wall)?);
-        self.check_repetition(&said)?;
+        let message = Arc::new(self.checked(auth, request, wall)?);
+        self.check_id_reuse(&message)?;
         let (done, end) = oneshot::channel();
         let until = now.plus_millis(super::timeout_ms(timeout_ms));
-        let job = Job { said: Arc::clone(&said), until, done: Done::Publisher(done) };
-        self.queue.hand(job).map_err(|(_, error)| error)?;
+        let job = PublishJob {
+            message: Arc::clone(&message),
+            until,
+            done: PublishWaiter::Publisher(done),
+        };
+        self.queue.submit(job).map_err(|(_, error)| error)?;
         let end = end.await.map_err(|_| {
             let text = "the node stopped before it replied; some actors may receive the message. Retry it with the same \
                  request id";
             CallError::new(ErrorKind::OutcomeUnknown, text)
         });
-        Ok(PublishResponse { request_id: said.id.clone(), types: end?? })
+        Ok(PublishResponse { request_id: message.id.clone(), types: end?? })
     }
 
     /// Checks access to a channel, which access rules treat as the type `#CHANNEL`.
-    fn admit(&self, visitor: &Visitor, system: &str, channel: &str) -> Result<(), CallError> {
+    fn admit(&self, auth: &AuthContext, system: &str, channel: &str) -> Result<(), CallError> {
         let system = convert::system_or_default(system);
-        self.router.admit(visitor, &Target::of_type(system, &format!("#{channel}")))
+        self.router.admit(auth, &Target::of_type(system, &format!("#{channel}")))
     }
 
     fn checked(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         mut request: PublishRequest,
         wall: Millis,
-    ) -> Result<Said, CallError> {
+    ) -> Result<Publication, CallError> {
         let system = convert::system_or_default(&request.system);
         check_channel(&request.channel)?;
         self.router.budget().admit()?;
@@ -108,12 +115,12 @@ impl Channels {
             Some(publish_request::Message::Json(json)) => transcode::json_text(json)?,
             Some(publish_request::Message::JsonText(text)) => transcode::checked_text(text)?,
         };
-        payload.data = self.router.budget().hold(Part::Messages, payload.data);
+        payload.data = self.router.budget().hold(MemoryCategory::Messages, payload.data);
         let (id, created_at) =
             identity(request.request_id, (request.created_at_ms, request.age_ms), wall)?;
         check_age(created_at, wall)?;
-        sign(&mut request.metadata, visitor.caller.name());
-        let said = Said {
+        set_principal(&mut request.metadata, auth.caller.name());
+        let message = Publication {
             id,
             system: system.into(),
             channel: request.channel.into(),
@@ -122,16 +129,16 @@ impl Channels {
             source: None,
             published_at: if created_at.0 == 0 { wall } else { created_at },
         };
-        said.check()?;
-        fits(&catalog, &said)?;
-        Ok(said)
+        message.check()?;
+        check_subscribers_can_read(&catalog, &message)?;
+        Ok(message)
     }
 
     /// Rejects a message whose id was used for a different payload. Only messages that this node still buffers are
     /// compared.
-    fn check_repetition(&self, said: &Said) -> Result<(), CallError> {
-        let known = self.local.listeners().find(&said.system, &said.channel, &said.id);
-        if known.is_none_or(|known| known.payload.is_equal_to(&said.payload)) {
+    fn check_id_reuse(&self, message: &Publication) -> Result<(), CallError> {
+        let known = self.local.subscribers().find(&message.system, &message.channel, &message.id);
+        if known.is_none_or(|known| known.payload.is_equal_to(&message.payload)) {
             return Ok(());
         }
         let text = "the request id was used for another message of this channel; nothing was published. Use a new id \
@@ -145,7 +152,7 @@ impl Channels {
     /// Fails if the request is invalid or not permitted, or if this node cannot take the subscription now.
     pub fn subscribe(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: &SubscribeRequest,
     ) -> Result<Items<SubscribeResponse>, CallError> {
         let system = convert::system_or_default(&request.system);
@@ -155,7 +162,7 @@ impl Channels {
             let error = CallError::new(ErrorKind::InvalidArgument, text);
             return Err(error.with("limit", limits::SUBSCRIBE_CHANNELS_MAX));
         }
-        let subscriber = visitor.needing(Permission::Subscribe);
+        let subscriber = auth.needing(Permission::Subscribe);
         request.channels.iter().try_for_each(|channel| {
             subscriber.hold(&Target::of_type(system, &format!("#{channel}")))?;
             check_channel(channel)
@@ -167,14 +174,16 @@ impl Channels {
         if let Some(usage) = self.router.catalog().systems().of(system) {
             permits.enter(usage)?;
         }
-        let listener = self.local.listeners().listen(system, &request.channels, resume)?;
-        let subscribed = Subscribed { resume_token: listener.token().to_string() };
+        let subscriber_stream =
+            self.local.subscribers().subscribe(system, &request.channels, resume)?;
+        let subscribed = Subscribed { resume_token: subscriber_stream.token().to_string() };
         let first = subscribe_response::Item::Subscribed(subscribed);
         let first = stream::iter([Ok(SubscribeResponse { item: Some(first) })]);
         let as_text = request.as_json_text;
-        let heard =
-            stream::unfold(Some((listener, permits)), move |hearing| hear(hearing, as_text));
-        Ok(Box::pin(first.chain(heard)))
+        let items = stream::unfold(Some((subscriber_stream, permits)), move |subscription| {
+            next_item(subscription, as_text)
+        });
+        Ok(Box::pin(first.chain(items)))
     }
 
     // === from other nodes ===
@@ -183,33 +192,36 @@ impl Channels {
     ///
     /// # Errors
     /// Fails if the message is invalid.
-    pub(crate) async fn take(
+    pub(crate) async fn receive_broadcast(
         &self,
         mut request: BroadcastRequest,
     ) -> Result<BroadcastResponse, CallError> {
         let shards = from_proto(std::mem::take(&mut request.shards));
-        let mut said = Said::from_request(&mut request)?;
-        said.payload.data = self.router.budget().hold(Part::Messages, said.payload.data);
-        let said = Arc::new(said);
-        let taken = self.local.take(&said, &shards).await;
+        let mut message = Publication::from_request(&mut request)?;
+        message.payload.data =
+            self.router.budget().hold(MemoryCategory::Messages, message.payload.data);
+        let message = Arc::new(message);
+        let taken = self.local.deliver(&message, &shards).await;
         Ok(BroadcastResponse { recorded: to_proto(taken.recorded), full: to_proto(taken.full) })
     }
 }
 
 /// Returns the next item of a subscription. The stream ends after an error.
-async fn hear(
-    hearing: Option<(Listener, StreamPermits)>,
+async fn next_item(
+    subscription: Option<(Subscriber, StreamPermits)>,
     as_text: bool,
-) -> Option<(Result<SubscribeResponse, CallError>, Option<(Listener, StreamPermits)>)> {
-    let (mut listener, permits) = hearing?;
-    let item = match listener.next().await {
-        Ok(Item::Missed(messages)) => subscribe_response::Item::Missed(Missed { messages }),
-        Ok(Item::Message(said, token)) => {
-            subscribe_response::Item::Message(said.to_listeners(token.to_string(), as_text))
+) -> Option<(Result<SubscribeResponse, CallError>, Option<(Subscriber, StreamPermits)>)> {
+    let (mut subscriber_stream, permits) = subscription?;
+    let item = match subscriber_stream.next().await {
+        Ok(SubscriptionItem::Missed(messages)) => {
+            subscribe_response::Item::Missed(Missed { messages })
+        }
+        Ok(SubscriptionItem::Message(message, token)) => {
+            subscribe_response::Item::Message(message.to_client_message(token.to_string(), as_text))
         }
         Err(error) => return Some((Err(error), None)),
     };
-    Some((Ok(SubscribeResponse { item: Some(item) }), Some((listener, permits))))
+    Some((Ok(SubscribeResponse { item: Some(item) }), Some((subscriber_stream, permits))))
 }
 
 /// Rejects a message from the future, or one so old that shards may have forgotten its id, in which case a retry could
@@ -231,15 +243,15 @@ fn check_age(created_at: Millis, wall: Millis) -> Result<(), CallError> {
 }
 
 /// Checks that every subscribed action can decode the message, so that the publisher gets an error for an invalid one.
-fn fits(catalog: &Catalog, said: &Said) -> Result<(), CallError> {
-    for found in catalog.types().iter().filter(|found| found.view.system == said.system) {
+fn check_subscribers_can_read(catalog: &Catalog, message: &Publication) -> Result<(), CallError> {
+    for found in catalog.types().iter().filter(|found| found.view.system == message.system) {
         let all = found.definition.settings.subscriptions.iter();
-        for listens in all.filter(|listens| *listens.channel == *said.channel) {
-            transcode::heard(found, &listens.action, &said.payload).map_err(|error| {
+        for subscription in all.filter(|subscription| *subscription.channel == *message.channel) {
+            transcode::to_argument(found, &subscription.action, &message.payload).map_err(|error| {
                 let text = format!(
                     "action {} of type {} subscribes to the channel and cannot read the message, so nothing \
                          was published: {}",
-                    listens.action, found.view.name, error.message
+                    subscription.action, found.view.name, error.message
                 );
                 CallError::new(error.kind, text)
             })?;

@@ -1,15 +1,15 @@
 //! Determines the request id and creation time of a call from a client.
 
-use callboard_types::{CallError, Millis, limits, outside_request_id};
+use callboard_types::{CallError, Millis, external_request_id, limits};
 
-use crate::{convert, router::behind};
+use crate::{convert, router::not_synced};
 
 /// The maximum difference between an id's timestamp and its call's time for the id to count as generated for that call.
-const DRAWN_WITHIN_MS: u64 = limits::CREATED_AHEAD_MS.unsigned_abs();
+const ID_TIME_TOLERANCE_MS: u64 = limits::CREATED_AHEAD_MS.unsigned_abs();
 
 /// The same bound for a retry. It is smaller so that a retry uses the id's timestamp only if the first attempt did too,
 /// however long either was in transit.
-const DRAWN_WITHIN_AGAIN_MS: u64 = DRAWN_WITHIN_MS / 4;
+const RETRY_ID_TIME_TOLERANCE_MS: u64 = ID_TIME_TOLERANCE_MS / 4;
 
 /// Returns the request id and creation time of a call.
 ///
@@ -23,30 +23,30 @@ pub(super) fn identity(
 ) -> Result<(String, Millis), CallError> {
     if age_ms.is_some() && wall == Millis(0) {
         // Without the cluster time, every call would look expired.
-        return Err(behind());
+        return Err(not_synced());
     }
     let by_age = |age: u64| wall.plus(i64::try_from(age).map_or(i64::MIN, |age| -age));
-    let said = age_ms.map_or(Millis(created_at_ms), by_age);
+    let stated = age_ms.map_or(Millis(created_at_ms), by_age);
     if given.is_empty() {
-        return Ok((crate::call::draw_id(wall), if said.0 == 0 { wall } else { said }));
+        return Ok((crate::call::generate_id(wall), if stated.0 == 0 { wall } else { stated }));
     }
     convert::check_request_id(&given)?;
-    let drawn = crate::call::drawn_at(&given);
-    if created_at_ms == 0 && age_ms == Some(0) && drawn.0 > 0 {
-        return Ok((given, time_of_key(drawn, wall)));
+    let id_time = crate::call::id_timestamp(&given);
+    if created_at_ms == 0 && age_ms == Some(0) && id_time.0 > 0 {
+        return Ok((given, time_of_key(id_time, wall)));
     }
     let is_again = age_ms.is_some_and(|age| age > 0);
-    let within = if is_again { DRAWN_WITHIN_AGAIN_MS } else { DRAWN_WITHIN_MS };
-    let made_for_this = drawn.0.abs_diff(said.0) < within;
-    Ok((outside_request_id(given), if said.0 == 0 || made_for_this { drawn } else { said }))
+    let within = if is_again { RETRY_ID_TIME_TOLERANCE_MS } else { ID_TIME_TOLERANCE_MS };
+    let made_for_this = id_time.0.abs_diff(stated.0) < within;
+    Ok((external_request_id(given), if stated.0 == 0 || made_for_this { id_time } else { stated }))
 }
 
 /// Returns the time for a call whose idempotency key is a UUIDv7 of any age. The time never equals the key's own
 /// timestamp, so that every attempt is looked up by its key. It is later than that timestamp if possible, so that a
 /// retry that uses the timestamp finds the outcome.
-fn time_of_key(drawn: Millis, wall: Millis) -> Millis {
-    let after = drawn.plus(1);
-    let is_accepted = after.0.abs_diff(wall.0) < DRAWN_WITHIN_MS;
+fn time_of_key(id_time: Millis, wall: Millis) -> Millis {
+    let after = id_time.plus(1);
+    let is_accepted = after.0.abs_diff(wall.0) < ID_TIME_TOLERANCE_MS;
     if is_accepted { after.max(wall) } else { wall }
 }
 
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_callers_clock_may_be_hours_off_if_it_says_how_old_its_call_is() {
-        let own = crate::call::draw_id(WALL.plus(-HOURS));
+        let own = crate::call::generate_id(WALL.plus(-HOURS));
         let time = |id: &str, created_at_ms, age_ms| {
             identity(id.to_owned(), (created_at_ms, age_ms), WALL).expect("an id").1
         };
@@ -68,7 +68,7 @@ mod tests {
             assert_eq!(time(id, asked.0, asked.1), WALL.plus(-2_000), "{id}");
             assert_eq!(time(id, asked.0, None), WALL.plus(-HOURS), "{id}: no age was sent");
         }
-        let right = crate::call::draw_id(WALL.plus(-2_010));
+        let right = crate::call::generate_id(WALL.plus(-2_010));
         assert_eq!(time(&right, WALL.0 - 2_010, Some(2_000)), WALL.plus(-2_010), "that of the id");
         assert_eq!(time("order-17", 0, None), Millis(0), "not known");
         assert!(time("order-17", 0, Some(u64::MAX)) < Millis(0), "long ago");
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn a_key_that_comes_with_an_age_is_new_whatever_it_looks_like() {
-        let old = crate::call::draw_id(WALL.plus(-HOURS));
+        let old = crate::call::generate_id(WALL.plus(-HOURS));
         let digest = "896bd71113487e2a913cef2604d98218";
         let version_1 = "c232ab00-9414-11ec-b3c8-9f6bdeced846";
         for key in [old.as_str(), &format!("{old}/pay"), digest, version_1] {
@@ -97,12 +97,12 @@ mod tests {
 
     #[test]
     fn every_attempt_with_a_key_from_a_clock_that_is_ahead_is_looked_up_by_its_key() {
-        let drawn = WALL.plus(90_000);
-        let key = crate::call::draw_id(drawn);
+        let id_time = WALL.plus(90_000);
+        let key = crate::call::generate_id(id_time);
         for passed in [0, 40_000, 90_000, 100_000] {
             let wall = WALL.plus(passed);
             let (_, time) = identity(key.clone(), (0, Some(0)), wall).expect("an id");
-            assert!(time != drawn && time <= wall.plus(limits::CREATED_AHEAD_MS), "{passed}");
+            assert!(time != id_time && time <= wall.plus(limits::CREATED_AHEAD_MS), "{passed}");
         }
     }
 

@@ -6,16 +6,16 @@ use callboard_proto::{
     gateway::v1::{GetStateRequest, GetStateResponse, SpawnResponse, SpawnResult},
     types::v1 as pb,
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, Durability, ErrorKind, Permission, Tick, limits};
 use tokio::sync::oneshot;
 
 use super::{Gateway, stopped};
 use crate::{
-    call::{Call, Concealed, Outcome, Payload, ReplyTo, draw_id},
+    call::{Call, ErrorRedaction, Outcome, Payload, ReplyTo, generate_id},
     convert,
     router::Route,
-    store::not_read,
+    store::read_error,
     transcode,
 };
 
@@ -23,7 +23,7 @@ impl Gateway {
     /// Activates actors and returns a result for each.
     pub(crate) async fn activate_all(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         actors: Vec<pb::ActorId>,
     ) -> Result<SpawnResponse, CallError> {
         if actors.len() > limits::SPAWN_ACTORS_MAX {
@@ -32,7 +32,7 @@ impl Gateway {
         }
         let mut waiting = Vec::with_capacity(actors.len());
         for actor in actors {
-            waiting.push((actor.clone(), self.activate(visitor, actor).await));
+            waiting.push((actor.clone(), self.activate(auth, actor).await));
         }
         let mut results = Vec::with_capacity(waiting.len());
         for (actor, outcome) in waiting {
@@ -43,10 +43,16 @@ impl Gateway {
             let (error, revision) = match outcome {
                 Ok(reply) => (None, reply.revision.0),
                 Err(error) => {
-                    let sees = visitor.may(Permission::View, &convert::target_of(&actor));
-                    let request_id = draw_id(self.router.clock().now());
-                    let concealed = (!sees).then_some(Concealed { request_id });
-                    (Some(convert::error_to_proto(&Concealed::apply(concealed.as_ref(), error))), 0)
+                    let sees = auth.may(Permission::View, &convert::target_of(&actor));
+                    let request_id = generate_id(self.router.clock().now());
+                    let concealed = (!sees).then_some(ErrorRedaction { request_id });
+                    (
+                        Some(convert::error_to_proto(&ErrorRedaction::apply(
+                            concealed.as_ref(),
+                            error,
+                        ))),
+                        0,
+                    )
                 }
             };
             results.push(SpawnResult { actor: Some(actor), error, revision });
@@ -56,10 +62,10 @@ impl Gateway {
 
     async fn activate(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         actor: pb::ActorId,
     ) -> Result<oneshot::Receiver<Outcome>, CallError> {
-        self.router.admit(visitor, &convert::target_of(&actor))?;
+        self.router.admit(auth, &convert::target_of(&actor))?;
         self.router.budget().admit()?;
         let (to, outcome) = oneshot::channel();
         let catalog = self.router.catalog();
@@ -67,8 +73,8 @@ impl Gateway {
         drop(catalog);
         let queue = self.router.queue_of(&route);
         let now = Tick::now();
-        let permit = route.actor_type.usage().let_in(now)?;
-        let routed = route.carry(Call { permit, ..Call::activation(ReplyTo::Unary(to), now) });
+        let permit = route.actor_type.usage().admit(now)?;
+        let routed = route.with_call(Call { permit, ..Call::activation(ReplyTo::Unary(to), now) });
         self.router.send(queue, vec![routed]).await;
         Ok(outcome)
     }
@@ -79,23 +85,24 @@ impl Gateway {
     /// Fails if the caller may not read the state, the actor's name is invalid, or the store or owner is unavailable.
     pub async fn read_state(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: GetStateRequest,
     ) -> Result<GetStateResponse, CallError> {
         let actor = request.actor.unwrap_or_default();
-        self.router.admit(visitor, &convert::target_of(&actor))?;
+        self.router.admit(auth, &convert::target_of(&actor))?;
         let catalog = self.router.catalog();
         let route = self.router.route(&catalog, actor)?;
         drop(catalog);
-        let _permit = route.actor_type.usage().let_in(Tick::now())?;
-        if route.seat.is_some() {
+        let _permit = route.actor_type.usage().admit(Tick::now())?;
+        if route.pool_permit.is_some() {
             // Instances of a pool have no state.
             return Ok(GetStateResponse::default());
         }
         if route.actor_type.definition.durability == Durability::Volatile {
             return self.read_volatile(route, (request.as_json, request.as_json_text)).await;
         }
-        let rows = self.store.load(&[route.actor_id()]).await.map_err(|error| not_read(&error))?;
+        let rows =
+            self.store.load(&[route.actor_id()]).await.map_err(|error| read_error(&error))?;
         let row = rows.into_iter().next().flatten().filter(|row| !row.deleted);
         let Some(record) = row else {
             return Ok(GetStateResponse::default());
@@ -116,7 +123,7 @@ impl Gateway {
         route: Route,
         shown: (bool, bool),
     ) -> Result<GetStateResponse, CallError> {
-        let seen = self.looker.look(&route).await?;
+        let seen = self.inspector.inspect(&route).await?;
         if !seen.active {
             return Ok(GetStateResponse::default());
         }

@@ -6,14 +6,15 @@ use callboard_proto::{
     gateway::v1::{InvokeRequest, InvokeResponse, stream_action_response::Item},
     peer::v1::ForwardedWindow,
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ErrorKind, Retry, limits};
 use tokio::sync::mpsc;
 
-use super::{Checked, Gateway, Items, respond, stopped};
+use super::{CheckedCall, Gateway, Items, respond, stopped};
 use crate::{
     call::{
-        Concealed, JsonFor, Messages, Payload, Reply, ReplyTo, StreamAnswer, Yielded, interrupted,
+        ErrorRedaction, JsonConversion, Messages, Payload, Reply, ReplyTo, StreamOutcome,
+        StreamedMessage, interrupted,
     },
     convert::target_of,
     quotas::StreamPermits,
@@ -32,14 +33,14 @@ impl Gateway {
     /// Fails if the gateway rejects the call. A rejection by the actor's owner is the stream's first item.
     pub async fn stream(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: InvokeRequest,
     ) -> Result<Items<Item>, CallError> {
         if let Some(actor) = &request.actor {
-            visitor.hold(&target_of(actor).action(&request.action))?;
+            auth.hold(&target_of(actor).action(&request.action))?;
         }
-        let checked = self.check(visitor, &self.router.catalog(), request, self.now())?;
-        let Checked { queue, worker, mut routed, json_for, due, concealed } = checked;
+        let checked = self.check(auth, &self.router.catalog(), request, self.now())?;
+        let CheckedCall { queue, worker, mut routed, json_for, due, concealed } = checked;
         if due.is_some() || routed.call.asynchronous {
             let text = "an asynchronous or delayed call has no messages to read; it was not run. Use Invoke instead";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
@@ -53,7 +54,7 @@ impl Gateway {
             (self.sinks.fetch_add(1, Ordering::Relaxed), self.router.budget().clone());
         let (to, messages, end) = ReplyTo::reader(id, memory, self.router.readers_cut_off());
         routed.call.reply_to = to;
-        let reading = Box::new(Reading {
+        let reading = Box::new(StreamReader {
             router: self.router.clone(),
             worker,
             request_id: routed.call.request_id.clone(),
@@ -77,15 +78,15 @@ impl Gateway {
 }
 
 /// The caller's side of one streaming call.
-struct Reading {
+struct StreamReader {
     router: Router,
     /// The worker that serves the call if it runs on this node.
     worker: usize,
     request_id: String,
-    json_for: Option<JsonFor>,
-    concealed: Option<Concealed>,
+    json_for: Option<JsonConversion>,
+    concealed: Option<ErrorRedaction>,
     messages: Messages,
-    end: mpsc::Receiver<Vec<StreamAnswer>>,
+    end: mpsc::Receiver<Vec<StreamOutcome>>,
     stage: Stage,
     /// True once a message was returned to the caller.
     begun: bool,
@@ -97,19 +98,19 @@ struct Reading {
 enum Stage {
     Running,
     /// The call has completed, but messages may still be buffered.
-    Answered(StreamAnswer),
+    Answered(StreamOutcome),
     /// The single reply of a non-streaming action was returned, and this final item follows.
     Replied(InvokeResponse),
     Over,
 }
 
-impl Reading {
+impl StreamReader {
     async fn next(&mut self) -> Result<Item, CallError> {
         if matches!(self.stage, Stage::Running) {
             tokio::select! {
                 biased;
                 Some((_, message)) = self.messages.recv() => {
-                    self.give_back(&message).await;
+                    self.update_window(&message).await;
                     return self.message(message);
                 }
                 answers = self.end.recv() => {
@@ -124,12 +125,12 @@ impl Reading {
         match std::mem::replace(&mut self.stage, Stage::Over) {
             Stage::Answered(answer) => self.finish(answer),
             Stage::Replied(end) => Ok(Item::End(end)),
-            Stage::Running | Stage::Over => Err(self.explain(stopped())),
+            Stage::Running | Stage::Over => Err(self.reader_error(stopped())),
         }
     }
 
     /// Credits a message that was read back to the turn's window.
-    async fn give_back(&mut self, message: &Yielded) {
+    async fn update_window(&mut self, message: &StreamedMessage) {
         let turn_id = message.turn_id;
         // A call to a pool may have gone to another instance.
         self.worker = self.router.workers().of_turn(turn_id);
@@ -145,8 +146,8 @@ impl Reading {
         }
     }
 
-    fn message(&mut self, message: Yielded) -> Result<Item, CallError> {
-        let Yielded { payload, metadata, .. } = message;
+    fn message(&mut self, message: StreamedMessage) -> Result<Item, CallError> {
+        let StreamedMessage { payload, metadata, .. } = message;
         let request_id = if self.begun { String::new() } else { self.request_id.clone() };
         self.begun = true;
         let response =
@@ -154,8 +155,8 @@ impl Reading {
         Ok(Item::Message(InvokeResponse { metadata, ..response }))
     }
 
-    fn finish(&mut self, answer: StreamAnswer) -> Result<Item, CallError> {
-        let reply = answer.outcome.map_err(|error| self.explain(error))?;
+    fn finish(&mut self, answer: StreamOutcome) -> Result<Item, CallError> {
+        let reply = answer.outcome.map_err(|error| self.reader_error(error))?;
         let request_id = take(&mut self.request_id);
         if !self.begun && !reply.extras.as_ref().is_some_and(|extras| extras.streamed) {
             let end =
@@ -163,7 +164,7 @@ impl Reading {
             self.stage = Stage::Replied(respond(end, request_id.clone(), None)?);
             return respond(reply, request_id, self.json_for.as_ref()).map(Item::Message);
         }
-        if !answer.extras.and_then(|extras| extras.outlet).is_some_and(|outlet| outlet.complete) {
+        if !answer.extras.and_then(|extras| extras.message_sink).is_some_and(|sink| sink.complete) {
             let text = "a call with this request id was already applied and is not run again; the messages of a \
                  streaming action are not stored. Read the actor's state, or call with a new request id";
             return Err(
@@ -175,8 +176,8 @@ impl Reading {
 
     /// Converts an error for a stream reader. Clients automatically retry after most platform errors, which would
     /// duplicate messages, so these become `StreamInterrupted` once a message was returned.
-    fn explain(&self, error: CallError) -> CallError {
-        let error = Concealed::apply(self.concealed.as_ref(), error);
+    fn reader_error(&self, error: CallError) -> CallError {
+        let error = ErrorRedaction::apply(self.concealed.as_ref(), error);
         match error.kind {
             _ if error.from_actor.is_some() || error.retry() == Retry::Never => error,
             ErrorKind::DeadlineExceeded | ErrorKind::StreamInterrupted => error,
@@ -188,7 +189,7 @@ impl Reading {
     }
 }
 
-impl Drop for Reading {
+impl Drop for StreamReader {
     fn drop(&mut self) {
         if matches!(self.stage, Stage::Running) {
             self.end.close();

@@ -22,16 +22,16 @@ use callboard_proto::{
     types::v1 as pb,
 };
 use callboard_statestore::StateStore;
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, ErrorKind, Target};
 use tonic::{Request, Response, Status};
 
-use super::{convert, survey::Surveyor};
+use super::{convert, stats_query::StatsCollector};
 use crate::{
     activation::operate::Tool,
     call::Payload,
-    look::Looker,
-    router::{Asks, Route, Router},
+    inspect::Inspector,
+    router::{Requester, Route, Router},
 };
 
 /// The default number of actors per page.
@@ -44,8 +44,8 @@ const PAGE_MAX: usize = 1_000;
 pub struct Actors {
     pub(super) router: Router,
     pub(super) store: Arc<dyn StateStore>,
-    looker: Looker,
-    surveyor: Surveyor,
+    inspector: Inspector,
+    stats: StatsCollector,
 }
 
 impl std::fmt::Debug for Actors {
@@ -61,26 +61,29 @@ impl Actors {
     pub fn new(
         router: Router,
         store: Arc<dyn StateStore>,
-        looker: Looker,
-        surveyor: Surveyor,
+        inspector: Inspector,
+        stats: StatsCollector,
     ) -> Self {
-        Self { router, store, looker, surveyor }
+        Self { router, store, inspector, stats }
     }
 
     /// Checks that the caller may perform the request on the actor.
     fn admit<T>(&self, request: &Request<T>, actor: Option<&pb::ActorId>) -> Result<(), Status> {
         let none = pb::ActorId::default();
         let target = convert::target_of(actor.unwrap_or(&none));
-        self.router.admit(&Visitor::of(request), &target).map_err(|error| to_status(&error))
+        self.router.admit(&AuthContext::of(request), &target).map_err(|error| to_status(&error))
     }
 
     async fn describe(&self, id: pb::ActorId, timer: &str) -> Result<Actor, CallError> {
         let catalog = Arc::clone(&self.router.catalog());
         // Operators may inspect a specific instance of a pool.
-        let asks =
-            if id.key.is_empty() { Asks::Caller { asynchronous: false } } else { Asks::Node };
+        let asks = if id.key.is_empty() {
+            Requester::Caller { asynchronous: false }
+        } else {
+            Requester::Node
+        };
         let route = self.router.route_for(asks, &catalog, id)?;
-        let seen = self.looker.look(&route).await?;
+        let seen = self.inspector.inspect(&route).await?;
         let (pending, more_pending) =
             pending::Pending::read(&*self.store, &route).await?.into_first(timer);
         if seen.unknown && pending.is_empty() {
@@ -202,10 +205,10 @@ impl ActorsService for Actors {
         &self,
         request: Request<ListActorsRequest>,
     ) -> Result<Response<ListActorsResponse>, Status> {
-        let (visitor, request) = (Visitor::of(&request), request.into_inner());
+        let (auth, request) = (AuthContext::of(&request), request.into_inner());
         let system = convert::system_or_default(&request.system);
         let target = Target::keys(system, &request.r#type, &request.key_prefix);
-        self.router.admit(&visitor, &target).map_err(|error| to_status(&error))?;
+        self.router.admit(&auth, &target).map_err(|error| to_status(&error))?;
         let page = self.list(request).await;
         page.map(Response::new).map_err(|error| to_status(&error))
     }
@@ -228,21 +231,20 @@ impl HostsService for Actors {
         &self,
         request: Request<ListHostsRequest>,
     ) -> Result<Response<ListHostsResponse>, Status> {
-        let (visitor, asked) = (Visitor::of(&request), request.into_inner());
+        let (auth, asked) = (AuthContext::of(&request), request.into_inner());
         let (all, silent_nodes) = match asked.all_nodes {
-            true => self.surveyor.everywhere(About::Hosts(asked)).await,
-            false => (self.surveyor.here(About::Hosts(asked)).await, Vec::new()),
+            true => self.stats.query_cluster(About::Hosts(asked)).await,
+            false => (self.stats.query_local(About::Hosts(asked)).await, Vec::new()),
         };
         let sees = |offered: &String| {
             let (system, name) = offered.split_once('/').unwrap_or_default();
-            visitor.sees(&Target::of_type(system, name))
+            auth.sees(&Target::of_type(system, name))
         };
         // A host is visible to callers that may view all of its types. A host without types is visible to callers that
         // may view the cluster.
         let mut hosts = all.hosts;
         hosts.retain(|host| {
-            host.types.iter().all(sees)
-                && (!host.types.is_empty() || visitor.sees(&Target::CLUSTER))
+            host.types.iter().all(sees) && (!host.types.is_empty() || auth.sees(&Target::CLUSTER))
         });
         hosts.sort_by_key(|host| (host.node_id, host.session_id));
         Ok(Response::new(ListHostsResponse { hosts, silent_nodes }))

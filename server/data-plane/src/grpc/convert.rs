@@ -21,7 +21,10 @@ use callboard_types::{
     settings::{Deliver, History, Pool, RECEIVE_ACTION, Subscription, Timer},
 };
 
-use crate::{activation::machine::TurnEnd, budget::Budget, call::Yielded, workers::SessionCall};
+use crate::{
+    activation::machine::TurnCompletion, budget::Budget, call::StreamedMessage,
+    workers::SessionCall,
+};
 
 pub use workflow::check_action;
 
@@ -39,7 +42,7 @@ pub(super) fn tags_from_proto(tags: HashMap<String, String>) -> Bytes {
 /// Converts a host's turn result, and generates the request ids of its side effects. A result without an outcome
 /// violates the protocol and fails the turn.
 #[must_use]
-pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
+pub fn turn_completion(result: TurnResult, now: Millis) -> TurnCompletion {
     let outcome = match result.outcome {
         Some(turn_result::Outcome::Reply(payload)) => Some(Ok(payload_from_proto(Some(payload)))),
         Some(turn_result::Outcome::Error(error)) => Some(Err(host_error(error))),
@@ -49,7 +52,7 @@ pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
             "the host returned a turn result without an outcome; nothing was applied. Update its SDK",
         ))),
     };
-    TurnEnd {
+    TurnCompletion {
         outcome,
         state: result.state.map(|state| StateBlob {
             content_type: state.content_type,
@@ -67,8 +70,8 @@ pub fn turn_end(result: TurnResult, now: Millis) -> TurnEnd {
 
 /// Converts a message of a streaming action.
 #[must_use]
-pub fn yielded(message: TurnMessage, memory: &Budget) -> Yielded {
-    Yielded::new(
+pub fn streamed_message(message: TurnMessage, memory: &Budget) -> StreamedMessage {
+    StreamedMessage::new(
         message.turn_id,
         payload_from_proto(message.payload),
         message.reply_metadata,
@@ -92,7 +95,7 @@ fn host_error(mut error: pb::CallError) -> CallError {
         return status::from_proto(error);
     }
     let own = status::from_proto(error.clone());
-    if own.is_not_understood() {
+    if own.is_host_mismatch() {
         return own;
     }
     status::from_proto(pb::CallError { from_actor: true, crashed: true, ..error })

@@ -12,7 +12,7 @@ use callboard_proto::{
     types::v1 as pb,
 };
 use callboard_statestore::StateBlob;
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, Durability, ErrorKind, Revision, Tick, limits};
 use futures::future::join_all;
 use tokio::sync::oneshot;
@@ -20,39 +20,41 @@ use tonic::{Request, Response, Status};
 
 use super::{control::Actors, convert, tools::stopped};
 use crate::{
-    activation::operate::{Imported, Past, Tool},
-    budget::Part,
-    call::{Payload, Reply, ReplyTo, draw_id},
+    activation::operate::{ImportOutcome, PastState, Tool},
+    budget::MemoryCategory,
+    call::{Payload, Reply, ReplyTo, generate_id},
     router::Route,
 };
 
 impl Actors {
     async fn import(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: ImportActorsRequest,
     ) -> Result<ImportActorsResponse, CallError> {
-        let calls = try_each(request.actors, |actor| self.check_import(visitor, actor))?;
+        let calls = try_each(request.actors, |actor| self.check_import(auth, actor))?;
         if request.validate_only {
             return Ok(ImportActorsResponse::default());
         }
-        let replies = self.use_on_all(Tool::Import { replace: request.replace }, calls).await?;
-        let results = replies.iter().map(|reply| match Imported::decode(&reply.payload.data) {
-            Some(Imported::Created) => ImportResult::Created,
-            Some(Imported::Replaced) => ImportResult::Replaced,
-            Some(Imported::Unchanged) => ImportResult::Unchanged,
-            Some(Imported::Conflict) => ImportResult::Conflict,
-            None => ImportResult::Unspecified,
-        });
+        let replies =
+            self.run_tool_on_all(Tool::Import { replace: request.replace }, calls).await?;
+        let results =
+            replies.iter().map(|reply| match ImportOutcome::decode(&reply.payload.data) {
+                Some(ImportOutcome::Created) => ImportResult::Created,
+                Some(ImportOutcome::Replaced) => ImportResult::Replaced,
+                Some(ImportOutcome::Unchanged) => ImportResult::Unchanged,
+                Some(ImportOutcome::Conflict) => ImportResult::Conflict,
+                None => ImportResult::Unspecified,
+            });
         Ok(ImportActorsResponse { results: results.map(i32::from).collect() })
     }
 
     fn check_import(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         data: ActorData,
     ) -> Result<(Route, Payload), CallError> {
-        let route = self.admitted(visitor, data.actor.unwrap_or_default())?;
+        let route = self.admitted(auth, data.actor.unwrap_or_default())?;
         let definition = &route.actor_type.definition;
         if definition.durability == Durability::Volatile {
             let text = format!("type {} is volatile and stores no state", definition.name);
@@ -60,7 +62,7 @@ impl Actors {
         }
         let tags = convert::tags_from_proto(data.tags);
         check_size("the tags have", tags.len(), limits::TAGS_BYTES_MAX)?;
-        let mut past = Past { revision: Revision::ZERO, state: None, tags };
+        let mut past = PastState { revision: Revision::ZERO, state: None, tags };
         if let Some(pb::Payload { content_type, type_url, data }) = data.state {
             check_size("the state has", data.len(), limits::STATE_BYTES_MAX)?;
             let names = content_type.len() + type_url.len();
@@ -70,18 +72,18 @@ impl Actors {
         Ok((route, past.encode()))
     }
 
-    async fn purge(&self, visitor: &Visitor, actors: Vec<pb::ActorId>) -> Result<(), CallError> {
-        let calls = try_each(actors, |id| Ok((self.admitted(visitor, id)?, Payload::default())))?;
-        self.use_on_all(Tool::Purge, calls).await.map(drop)
+    async fn purge(&self, auth: &AuthContext, actors: Vec<pb::ActorId>) -> Result<(), CallError> {
+        let calls = try_each(actors, |id| Ok((self.admitted(auth, id)?, Payload::default())))?;
+        self.run_tool_on_all(Tool::Purge, calls).await.map(drop)
     }
 
-    fn admitted(&self, visitor: &Visitor, id: pb::ActorId) -> Result<Route, CallError> {
-        self.router.admit(visitor, &convert::target_of(&id))?;
+    fn admitted(&self, auth: &AuthContext, id: pb::ActorId) -> Result<Route, CallError> {
+        self.router.admit(auth, &convert::target_of(&id))?;
         self.one_actor(Some(id))
     }
 
     /// Runs a tool on many actors. Each worker receives its calls in one batch, so that they share loads and commits.
-    async fn use_on_all(
+    async fn run_tool_on_all(
         &self,
         tool: Tool,
         calls: Vec<(Route, Payload)>,
@@ -93,9 +95,9 @@ impl Actors {
         let mut outcomes = Vec::with_capacity(calls.len());
         for (route, mut argument) in calls {
             let (to, outcome) = oneshot::channel();
-            argument.data = self.router.budget().hold(Part::Calls, argument.data);
-            let call = tool.call(argument, draw_id(now.1), now, ReplyTo::Unary(to));
-            queues[self.router.queue_of(&route)].push(route.carry(call));
+            argument.data = self.router.budget().hold(MemoryCategory::Calls, argument.data);
+            let call = tool.call(argument, generate_id(now.1), now, ReplyTo::Unary(to));
+            queues[self.router.queue_of(&route)].push(route.with_call(call));
             outcomes.push(outcome);
         }
         for (queue, calls) in queues.into_iter().enumerate() {
@@ -142,7 +144,7 @@ impl DataService for Actors {
         &self,
         request: Request<ExportActorsRequest>,
     ) -> Result<Response<ExportActorsResponse>, Status> {
-        let page = self.export(&Visitor::of(&request), request.get_ref()).await;
+        let page = self.export(&AuthContext::of(&request), request.get_ref()).await;
         page.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -150,7 +152,7 @@ impl DataService for Actors {
         &self,
         request: Request<ImportActorsRequest>,
     ) -> Result<Response<ImportActorsResponse>, Status> {
-        let results = self.import(&Visitor::of(&request), request.into_inner()).await;
+        let results = self.import(&AuthContext::of(&request), request.into_inner()).await;
         results.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -158,7 +160,7 @@ impl DataService for Actors {
         &self,
         request: Request<PurgeActorsRequest>,
     ) -> Result<Response<PurgeActorsResponse>, Status> {
-        let purged = self.purge(&Visitor::of(&request), request.into_inner().actors).await;
+        let purged = self.purge(&AuthContext::of(&request), request.into_inner().actors).await;
         purged.map_err(|error| to_status(&error))?;
         Ok(Response::new(PurgeActorsResponse {}))
     }

@@ -13,7 +13,7 @@ use callboard_proto::control::v1::{
     dead_letters_service_server::DeadLettersService,
 };
 use callboard_statestore::{DeadLetterRow, StateStore};
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{
     ActorId, CallError, ErrorKind, Target, Tick,
     actor_id::{check_field, check_name},
@@ -26,28 +26,28 @@ use self::{batch::Batch, filter::Scan};
 use super::{control::page_size, convert};
 use crate::{
     call::{Call, ReplyTo},
-    channels::Said,
+    channels::Publication,
     deliveries::{
         BroadcastItem, CallItem, Item,
-        letter::{Letter, Origin},
-        verdict::{self, Fate},
+        dead_letter::{DeadLetterBody, Origin},
+        result::{self, DeliveryResult},
     },
-    fanout::{Done, FanOutQueue, Job},
-    router::{Router, behind},
-    store::not_read,
+    fanout::{FanOutQueue, PublishJob, PublishWaiter},
+    router::{Router, not_synced},
+    store::read_error,
     transcode,
     workers::RoutedCall,
 };
 
 /// The timeout for a target to accept a retried dead letter.
-const ACCEPT_WITHIN: Duration = Duration::from_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
+const ACCEPT_TIMEOUT: Duration = Duration::from_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
 
 /// The service of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct DeadLetters {
     router: Router,
     store: Arc<dyn StateStore>,
-    said: FanOutQueue,
+    fan_out: FanOutQueue,
 }
 
 impl std::fmt::Debug for DeadLetters {
@@ -59,14 +59,14 @@ impl std::fmt::Debug for DeadLetters {
 impl DeadLetters {
     /// Creates the service. The fan-out queue is used to retry channel messages.
     #[must_use]
-    pub fn new(router: Router, store: Arc<dyn StateStore>, said: FanOutQueue) -> Self {
-        Self { router, store, said }
+    pub fn new(router: Router, store: Arc<dyn StateStore>, message: FanOutQueue) -> Self {
+        Self { router, store, fan_out: message }
     }
 
     /// Checks that the caller may access the dead letters of a system or source type, and starts a scan of them.
     fn scan(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         system: &str,
         source_type: String,
         filter: Option<DeadLetterFilter>,
@@ -76,7 +76,7 @@ impl DeadLetters {
             "" => Target::system(system),
             source_type => Target::of_type(system, source_type),
         };
-        self.router.admit(visitor, &target)?;
+        self.router.admit(auth, &target)?;
         check_name("system", system)?;
         if !source_type.is_empty() {
             check_name("source type", &source_type)?;
@@ -91,10 +91,10 @@ impl DeadLetters {
 
     async fn list(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: ListDeadLettersRequest,
     ) -> Result<ListDeadLettersResponse, CallError> {
-        let scan = self.scan(visitor, &request.system, request.source_type, request.filter)?;
+        let scan = self.scan(auth, &request.system, request.source_type, request.filter)?;
         check_field("page_token", &request.page_token, limits::REQUEST_ID_BYTES_MAX)?;
         let page = scan.page(request.page_token, page_size(request.page_size)).await?;
         Ok(ListDeadLettersResponse {
@@ -106,19 +106,19 @@ impl DeadLetters {
     /// Starts or continues a bulk operation.
     fn batch(&self, scan: Scan, page_token: &str) -> Result<Batch, CallError> {
         if !self.router.clock().is_set() {
-            return Err(behind());
+            return Err(not_synced());
         }
         Batch::new(scan, page_token, self.router.clock().now())
     }
 
     async fn retry_all(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: RetryDeadLettersRequest,
     ) -> Result<RetryDeadLettersResponse, CallError> {
-        let scan = self.scan(visitor, &request.system, request.source_type, request.filter)?;
+        let scan = self.scan(auth, &request.system, request.source_type, request.filter)?;
         let batch = self.batch(scan, &request.page_token)?;
-        let end = batch.run(|id| async move { self.retry(visitor, &id).await }).await?;
+        let end = batch.run(|id| async move { self.retry(auth, &id).await }).await?;
         Ok(RetryDeadLettersResponse {
             retried: end.done,
             failures: end.failures,
@@ -128,12 +128,12 @@ impl DeadLetters {
 
     async fn drop_all(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: DropDeadLettersRequest,
     ) -> Result<DropDeadLettersResponse, CallError> {
-        let scan = self.scan(visitor, &request.system, request.source_type, request.filter)?;
+        let scan = self.scan(auth, &request.system, request.source_type, request.filter)?;
         let batch = self.batch(scan, &request.page_token)?;
-        let end = batch.run(|id| async move { self.forget(visitor, &id).await }).await?;
+        let end = batch.run(|id| async move { self.drop_one(auth, &id).await }).await?;
         Ok(DropDeadLettersResponse {
             dropped: end.done,
             failures: end.failures,
@@ -142,31 +142,31 @@ impl DeadLetters {
     }
 
     /// Retries a dead letter. It is deleted once its target has accepted it, or every subscribed shard has recorded it.
-    async fn retry(&self, visitor: &Visitor, id: &str) -> Result<(), CallError> {
+    async fn retry(&self, auth: &AuthContext, id: &str) -> Result<(), CallError> {
         if !self.router.clock().is_set() {
-            return Err(behind());
+            return Err(not_synced());
         }
-        let row = self.find(visitor, id).await?;
-        let read = Letter::decode(&row.letter)
+        let row = self.find(auth, id).await?;
+        let read = DeadLetterBody::decode(&row.payload)
             .and_then(|letter| Ok((Item::decode(&letter.item)?, letter.error, letter.origin)));
         let (item, error, origin) = read.map_err(|error| unreadable(&error))?;
         match item {
             Item::Call(item) => {
                 let target = &item.target;
                 let target = Target::actor(&target.system, &target.actor_type, &target.key);
-                self.router.admit(visitor, &target)?;
-                let item = again(*item, &error, origin, id);
-                self.call_again(&row.source, origin, item).await?;
+                self.router.admit(auth, &target)?;
+                let item = call_for_retry(*item, &error, origin, id);
+                self.retry_call(&row.source, origin, item).await?;
             }
-            Item::Broadcast(item) => self.say_again(row.source, *item).await?,
+            Item::Broadcast(item) => self.republish(row.source, *item).await?,
         }
-        self.store.drop_dead_letter(id).await.map_err(|error| not_read(&error))?;
+        self.store.drop_dead_letter(id).await.map_err(|error| read_error(&error))?;
         Ok(())
     }
 
     /// Retries the call of a dead letter. A target that already ran the call deduplicates it by its request id. If the
     /// turn was discarded, that id has a stored error, so the call must already have a new id.
-    async fn call_again(
+    async fn retry_call(
         &self,
         source: &ActorId,
         origin: Origin,
@@ -176,7 +176,7 @@ impl DeadLetters {
         let catalog = Arc::clone(&self.router.catalog());
         let actor_type = catalog.require(&item.target.system, &item.target.actor_type)?;
         // The argument of a delayed call may still be JSON, because it did not match the action at the time.
-        let argument = transcode::heard(actor_type, &item.action, &item.argument)?;
+        let argument = transcode::to_argument(actor_type, &item.action, &item.argument)?;
         let item = CallItem { argument, ..item };
         let key = item.target.key.to_string();
         let attempt = item.attempt(source, self.router.clock().now(), ReplyTo::Unary(to));
@@ -186,12 +186,12 @@ impl DeadLetters {
         if origin == Origin::Outside {
             call.lineage = None;
         }
-        let aimed = RoutedCall::aim(self.router.node(), Arc::clone(actor_type), &key, call);
+        let aimed = RoutedCall::route(self.router.node(), Arc::clone(actor_type), &key, call);
         let routed = aimed.map_err(|refused| refused.1)?;
         self.router.send(self.router.queue_for(&routed), vec![routed]).await;
-        match tokio::time::timeout(ACCEPT_WITHIN, outcome).await {
+        match tokio::time::timeout(ACCEPT_TIMEOUT, outcome).await {
             // An error from the action means that the call has run.
-            Ok(Ok(outcome)) if verdict::of(&outcome) == Fate::Delivered => Ok(()),
+            Ok(Ok(outcome)) if result::classify(&outcome) == DeliveryResult::Delivered => Ok(()),
             Ok(Ok(outcome)) => outcome.map(drop),
             Ok(Err(_)) | Err(_) => {
                 let text =
@@ -203,7 +203,7 @@ impl DeadLetters {
 
     /// Republishes the message of a dead letter with its original id, so that shards that already recorded it do not
     /// record it again.
-    async fn say_again(&self, source: ActorId, item: BroadcastItem) -> Result<(), CallError> {
+    async fn republish(&self, source: ActorId, item: BroadcastItem) -> Result<(), CallError> {
         let now = self.router.clock().now();
         if item.created_at.plus(limits::DELIVERED_WINDOW_MS) < now {
             let text = "the message is so old that shards may have forgotten its id, and their actors could receive it \
@@ -211,7 +211,7 @@ impl DeadLetters {
             let error = CallError::new(ErrorKind::RequestExpired, text);
             return Err(error.with("window_ms", limits::DELIVERED_WINDOW_MS));
         }
-        let said = Said {
+        let message = Publication {
             id: item.id,
             system: Arc::clone(&source.system),
             channel: item.channel.into(),
@@ -223,8 +223,9 @@ impl DeadLetters {
         };
         let (done, end) = oneshot::channel();
         let until = Tick::now().plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
-        let job = Job { said: Arc::new(said), until, done: Done::Publisher(done) };
-        self.said.hand(job).map_err(|(_, error)| error)?;
+        let job =
+            PublishJob { message: Arc::new(message), until, done: PublishWaiter::Publisher(done) };
+        self.fan_out.submit(job).map_err(|(_, error)| error)?;
         let end = end.await.map_err(|_| {
             let text = "the node stopped before it replied; the dead letter is kept. Retry it";
             CallError::new(ErrorKind::OutcomeUnknown, text)
@@ -233,29 +234,29 @@ impl DeadLetters {
     }
 
     /// Loads a dead letter, and checks that the caller may access its source actor.
-    async fn find(&self, visitor: &Visitor, id: &str) -> Result<DeadLetterRow, CallError> {
+    async fn find(&self, auth: &AuthContext, id: &str) -> Result<DeadLetterRow, CallError> {
         check_field("id", id, limits::REQUEST_ID_BYTES_MAX)?;
-        let row = self.store.dead_letter(id).await.map_err(|error| not_read(&error))?;
+        let row = self.store.dead_letter(id).await.map_err(|error| read_error(&error))?;
         let row = row.ok_or_else(|| unknown(id))?;
         let source = &row.source;
         let target = Target::actor(&source.system, &source.actor_type, &source.key);
-        self.router.admit(visitor, &target)?;
+        self.router.admit(auth, &target)?;
         Ok(row)
     }
 
-    async fn forget(&self, visitor: &Visitor, id: &str) -> Result<(), CallError> {
-        self.find(visitor, id).await?;
-        let dropped = self.store.drop_dead_letter(id).await.map_err(|error| not_read(&error))?;
+    async fn drop_one(&self, auth: &AuthContext, id: &str) -> Result<(), CallError> {
+        self.find(auth, id).await?;
+        let dropped = self.store.drop_dead_letter(id).await.map_err(|error| read_error(&error))?;
         if dropped { Ok(()) } else { Err(unknown(id)) }
     }
 }
 
 /// Returns the call for retrying a dead letter. If it needs a new request id, that is derived from the dead letter's
 /// id, so that repeated retries are deduplicated.
-fn again(item: CallItem, error: &CallError, origin: Origin, letter: &str) -> CallItem {
+fn call_for_retry(item: CallItem, error: &CallError, origin: Origin, letter: &str) -> CallItem {
     // An accepted call always has its error stored under its id.
     let discarded = origin != Origin::Turn
-        || item.is_ended_by(error)
+        || item.is_final_error(error)
         || matches!(
             error.kind,
             ErrorKind::TurnCrashedHost
@@ -270,14 +271,15 @@ fn again(item: CallItem, error: &CallError, origin: Origin, letter: &str) -> Cal
 
 /// Converts a dead letter for operators. One that cannot be decoded is shown with only its id and source, so that it
 /// can be dropped.
-fn shown(row: DeadLetterRow) -> DeadLetter {
+fn to_proto(row: DeadLetterRow) -> DeadLetter {
     let mut letter = DeadLetter {
         id: row.id,
         source: Some(convert::actor_id_to_proto(&row.source)),
         died_at_ms: row.died_at.0,
         ..DeadLetter::default()
     };
-    let read = Letter::decode(&row.letter).and_then(|read| Ok((Item::decode(&read.item)?, read)));
+    let read =
+        DeadLetterBody::decode(&row.payload).and_then(|read| Ok((Item::decode(&read.item)?, read)));
     match read {
         Ok((item, read)) => {
             letter.error = Some(convert::error_to_proto(&read.error));
@@ -322,8 +324,8 @@ impl DeadLettersService for DeadLetters {
         &self,
         request: Request<ListDeadLettersRequest>,
     ) -> Result<Response<ListDeadLettersResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        let page = self.list(&visitor, request.into_inner()).await;
+        let auth = AuthContext::of(&request);
+        let page = self.list(&auth, request.into_inner()).await;
         page.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -331,7 +333,7 @@ impl DeadLettersService for DeadLetters {
         &self,
         request: Request<RetryDeadLetterRequest>,
     ) -> Result<Response<RetryDeadLetterResponse>, Status> {
-        let retried = self.retry(&Visitor::of(&request), &request.get_ref().id).await;
+        let retried = self.retry(&AuthContext::of(&request), &request.get_ref().id).await;
         retried.map_err(|error| to_status(&error))?;
         Ok(Response::new(RetryDeadLetterResponse {}))
     }
@@ -340,7 +342,7 @@ impl DeadLettersService for DeadLetters {
         &self,
         request: Request<DropDeadLetterRequest>,
     ) -> Result<Response<DropDeadLetterResponse>, Status> {
-        let dropped = self.forget(&Visitor::of(&request), &request.get_ref().id).await;
+        let dropped = self.drop_one(&AuthContext::of(&request), &request.get_ref().id).await;
         dropped.map_err(|error| to_status(&error))?;
         Ok(Response::new(DropDeadLetterResponse {}))
     }
@@ -349,7 +351,7 @@ impl DeadLettersService for DeadLetters {
         &self,
         request: Request<RetryDeadLettersRequest>,
     ) -> Result<Response<RetryDeadLettersResponse>, Status> {
-        let batch = self.retry_all(&Visitor::of(&request), request.into_inner()).await;
+        let batch = self.retry_all(&AuthContext::of(&request), request.into_inner()).await;
         batch.map(Response::new).map_err(|error| to_status(&error))
     }
 
@@ -357,7 +359,7 @@ impl DeadLettersService for DeadLetters {
         &self,
         request: Request<DropDeadLettersRequest>,
     ) -> Result<Response<DropDeadLettersResponse>, Status> {
-        let batch = self.drop_all(&Visitor::of(&request), request.into_inner()).await;
+        let batch = self.drop_all(&AuthContext::of(&request), request.into_inner()).await;
         batch.map(Response::new).map_err(|error| to_status(&error))
     }
 }
@@ -379,8 +381,9 @@ mod tests {
             hops: Vec::new(),
             chain: Vec::new(),
         };
-        let id_of =
-            |origin, kind| again(item.clone(), &CallError::new(kind, "no"), origin, "7").request_id;
+        let id_of = |origin, kind| {
+            call_for_retry(item.clone(), &CallError::new(kind, "no"), origin, "7").request_id
+        };
         let id = |kind| id_of(Origin::Turn, kind);
         assert_eq!(id(ErrorKind::TurnCrashedHost), "retry-7");
         assert_eq!(id(ErrorKind::StateTooLarge), "retry-7");

@@ -3,7 +3,7 @@
 //! The service must be served behind [`callboard_transport::peer::PeerGuard`]. A forwarded call is never forwarded
 //! again. If the shard is not on this node, the sender gets a redirect based on this node's cluster view.
 
-mod ends;
+mod responses;
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -26,16 +26,18 @@ use futures::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{convert, survey::Surveyor};
+use super::{convert, stats_query::StatsCollector};
 use crate::{
-    budget::Part,
-    call::{Messages, Outlet, ReplyTo, StreamAnswer, StreamExtras, StreamSink, Yielded},
+    budget::MemoryCategory,
+    call::{
+        MessageSink, Messages, ReplyTo, StreamExtras, StreamOutcome, StreamSink, StreamedMessage,
+    },
     catalog::{Catalog, CatalogReader},
     forward::wire,
     gateway::Channels,
     insight::check_trace,
-    look::{Looker, told_usage},
-    router::{Asks, Router},
+    inspect::{Inspector, told_usage},
+    router::{Requester, Router},
     workers::{Message, RoutedCall},
 };
 
@@ -46,8 +48,8 @@ const VIEW_WAIT: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 pub struct Forwarding {
     router: Router,
-    looker: Looker,
-    surveyor: Surveyor,
+    inspector: Inspector,
+    stats: StatsCollector,
     channels: Channels,
     /// The counter that generates the ids of this process's streams.
     sinks: Arc<AtomicU64>,
@@ -80,7 +82,8 @@ impl OpenStream {
 
 impl Drop for OpenStream {
     fn drop(&mut self) {
-        let mut open = self.streams.lock().expect("no code panics while it holds the stream counts");
+        let mut open =
+            self.streams.lock().expect("no code panics while it holds the stream counts");
         if let Some(count) = open.get_mut(&self.peer) {
             *count -= 1;
         }
@@ -92,31 +95,31 @@ impl Forwarding {
     #[must_use]
     pub fn new(
         router: Router,
-        looker: Looker,
-        surveyor: Surveyor,
+        inspector: Inspector,
+        stats: StatsCollector,
         channels: Channels,
         sinks: Arc<AtomicU64>,
     ) -> Self {
-        Self { router, looker, surveyor, channels, sinks, streams: Streams::default() }
+        Self { router, inspector, stats, channels, sinks, streams: Streams::default() }
     }
 
     /// Returns the inspector, which queries other nodes.
-    pub(crate) fn looker(&self) -> &Looker {
-        &self.looker
+    pub(crate) fn inspector(&self) -> &Inspector {
+        &self.inspector
     }
 
     async fn read(&self, request: ReadStateRequest) -> Result<Read, CallError> {
         let catalog = self.router.catalog_reader();
-        if !has_view(catalog, request.view_version, &mut 0).await {
+        if !wait_for_view(catalog, request.view_version, &mut 0).await {
             return Err(behind());
         }
         let catalog = Arc::clone(&self.router.catalog());
         let actor = request.actor.unwrap_or_default();
-        let route = self.router.route_for(Asks::Node, &catalog, actor)?;
+        let route = self.router.route_for(Requester::Node, &catalog, actor)?;
         if route.owner().node != self.router.node() {
             return Ok(Read::Redirect(wire::redirect(&catalog, &route.actor_type, route.shard)));
         }
-        Ok(Read::State(self.looker.look_here(&route).await?))
+        Ok(Read::State(self.inspector.inspect_local(&route).await?))
     }
 }
 
@@ -131,7 +134,7 @@ fn sender<T>(request: &Request<T>) -> Result<NodeId, Status> {
 
 /// Waits for a version of the cluster view, and returns false on timeout. `missed` records the version that timed out,
 /// so that only the first call for it waits.
-async fn has_view(mut catalog: CatalogReader, version: u64, missed: &mut u64) -> bool {
+async fn wait_for_view(mut catalog: CatalogReader, version: u64, missed: &mut u64) -> bool {
     if catalog.load().view.version >= version {
         return true;
     }
@@ -155,7 +158,7 @@ fn behind() -> CallError {
 
 #[tonic::async_trait]
 impl ForwardService for Forwarding {
-    type ForwardStream = Ends;
+    type ForwardStream = ForwardResponses;
     type TraceStream = BoxStream<'static, Result<TraceResponse, Status>>;
 
     async fn survey(
@@ -164,8 +167,9 @@ impl ForwardService for Forwarding {
     ) -> Result<Response<SurveyResponse>, Status> {
         sender(&request)?;
         let about = request.into_inner().about;
-        let about = about.ok_or_else(|| Status::unimplemented("this query requires a later release"))?;
-        Ok(Response::new(self.surveyor.here(about).await))
+        let about =
+            about.ok_or_else(|| Status::unimplemented("this query requires a later release"))?;
+        Ok(Response::new(self.stats.query_local(about).await))
     }
 
     async fn trace(
@@ -174,7 +178,7 @@ impl ForwardService for Forwarding {
     ) -> Result<Response<Self::TraceStream>, Status> {
         sender(&request)?;
         let asked = request.into_inner().trace.unwrap_or_default();
-        let begun = async { self.surveyor.trace_here(check_trace(asked)?).await };
+        let begun = async { self.stats.trace_here(check_trace(asked)?).await };
         let turns = begun.await.map_err(|error| to_status(&error))?;
         Ok(Response::new(turns.map(|turns| Ok(TraceResponse { turns: Some(turns) })).boxed()))
     }
@@ -186,20 +190,20 @@ impl ForwardService for Forwarding {
         sender(&request)?;
         let request = request.into_inner();
         // Continue even on timeout: the sender retries the shards that this node's view does not show yet.
-        has_view(self.router.catalog_reader(), request.view_version, &mut 0).await;
-        let taken = self.channels.take(request).await;
+        wait_for_view(self.router.catalog_reader(), request.view_version, &mut 0).await;
+        let taken = self.channels.receive_broadcast(request).await;
         taken.map(Response::new).map_err(|error| to_status(&error))
     }
 
     async fn forward(
         &self,
         request: Request<Streaming<ForwardRequest>>,
-    ) -> Result<Response<Ends>, Status> {
+    ) -> Result<Response<ForwardResponses>, Status> {
         let peer = sender(&request)?;
         let open = OpenStream::count(peer, &self.streams).map_err(|error| to_status(&error))?;
         let id = self.sinks.fetch_add(1, Ordering::Relaxed);
         let (batches, answers) = mpsc::channel(limits::FORWARDS_IN_FLIGHT_MAX);
-        let (outlets, messages) = mpsc::unbounded_channel();
+        let (message_tx, messages) = mpsc::unbounded_channel();
         let (broken, breach) = oneshot::channel();
         let in_flight = Arc::new(AtomicUsize::new(0));
         let memory = self.router.budget().clone();
@@ -207,7 +211,7 @@ impl ForwardService for Forwarding {
             router: self.router.clone(),
             sink: Arc::new(StreamSink { id, peer: true, memory, batches }),
             in_flight: Arc::clone(&in_flight),
-            outlets,
+            message_tx,
             missed: 0,
         };
         let calls = request.into_inner();
@@ -217,7 +221,7 @@ impl ForwardService for Forwarding {
                 let _ = broken.send(to_status(&error));
             }
         });
-        Ok(Response::new(Ends {
+        Ok(Response::new(ForwardResponses {
             router: self.router.clone(),
             answers,
             messages,
@@ -257,7 +261,7 @@ struct Reader {
     sink: Arc<StreamSink>,
     in_flight: Arc<AtomicUsize>,
     /// The channel for the messages of all streaming actions that the peer called.
-    outlets: mpsc::UnboundedSender<(u64, Yielded)>,
+    message_tx: mpsc::UnboundedSender<(u64, StreamedMessage)>,
     /// The last version of the cluster view that did not arrive in time.
     missed: u64,
 }
@@ -305,7 +309,7 @@ impl Reader {
             return Err(error.with("limit", limits::FORWARDS_IN_FLIGHT_MAX));
         }
         let version = calls.iter().map(|call| call.view_version).max().unwrap_or(0);
-        has_view(self.router.catalog_reader(), version, &mut self.missed).await;
+        wait_for_view(self.router.catalog_reader(), version, &mut self.missed).await;
         let now = Tick::now();
         let catalog = self.router.catalog_reader().load_full();
         let mut refused = Vec::new();
@@ -319,7 +323,7 @@ impl Reader {
                 Ok((worker, routed)) => queues[worker].push(routed),
                 Err(refusal) => {
                     let Refusal { error, extras } = *refusal;
-                    refused.push(StreamAnswer { stream_id, outcome: Err(error), extras });
+                    refused.push(StreamOutcome { stream_id, outcome: Err(error), extras });
                 }
             }
         }
@@ -340,11 +344,13 @@ impl Reader {
         }
         let stream_id = call.forward_id;
         let actor = call.actor.take().unwrap_or_default();
-        let route = self.router.route_for(Asks::Node, catalog, actor)?;
+        let route = self.router.route_for(Requester::Node, catalog, actor)?;
         let forwarded = Some((Arc::clone(&route.actor_type), route.shard));
-        let outlet = || Outlet::new(stream_id, self.outlets.clone(), self.router.readers_cut_off());
-        let outlet = call.reads_messages.then(outlet);
-        let extras = Some(Box::new(StreamExtras { forwarded, outlet, ..StreamExtras::default() }));
+        let message_sink =
+            || MessageSink::new(stream_id, self.message_tx.clone(), self.router.readers_cut_off());
+        let message_sink = call.reads_messages.then(message_sink);
+        let extras =
+            Some(Box::new(StreamExtras { forwarded, message_sink, ..StreamExtras::default() }));
         if !route.here {
             let text = "this node does not own the actor's shard; the call was not run. Retry it";
             let error = CallError::new(ErrorKind::NotOwner, text);
@@ -361,9 +367,9 @@ impl Reader {
         // If memory is full, the sender gets a retryable error.
         self.router.budget().admit()?;
         let mut call = wire::from_wire(call, now)?;
-        call.argument.data = self.router.budget().hold(Part::Calls, call.argument.data);
+        call.argument.data = self.router.budget().hold(MemoryCategory::Calls, call.argument.data);
         call.reply_to = ReplyTo::Stream { sink: Arc::clone(&self.sink), stream_id, extras };
-        Ok((route.worker, route.carry(call)))
+        Ok((route.worker, route.with_call(call)))
     }
 }
 
@@ -385,16 +391,16 @@ fn breach(message: &str) -> CallError {
 
 /// The response stream to a peer, which carries the outcomes of its calls.
 #[derive(Debug)]
-pub struct Ends {
+pub struct ForwardResponses {
     router: Router,
-    answers: mpsc::Receiver<Vec<StreamAnswer>>,
+    answers: mpsc::Receiver<Vec<StreamOutcome>>,
     messages: Messages,
     /// Streamed messages that must be sent before the outcomes in `taken`.
-    ahead: VecDeque<(u64, Yielded)>,
+    ahead: VecDeque<(u64, StreamedMessage)>,
     in_flight: Arc<AtomicUsize>,
-    taken: Vec<Vec<StreamAnswer>>,
+    taken: Vec<Vec<StreamOutcome>>,
     /// Outcomes that did not fit into the last message.
-    rest: Vec<StreamAnswer>,
+    rest: Vec<StreamOutcome>,
     /// True once the peer has been sent its credits.
     welcomed: bool,
     /// Receives the error if the peer violates the protocol.

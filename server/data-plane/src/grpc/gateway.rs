@@ -10,12 +10,12 @@ use callboard_proto::gateway::v1::{
     StreamActionResponse, SubscribeRequest, SubscribeResponse,
     gateway_service_server::GatewayService,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::CallError;
 use futures::{Stream, TryStreamExt as _, stream::BoxStream};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::gateway::{Gateway, shorter};
+use crate::gateway::{Gateway, effective_timeout_ms};
 
 pub use stream::Replies;
 
@@ -29,11 +29,11 @@ impl GatewayService for Gateway {
         &self,
         request: Request<InvokeRequest>,
     ) -> Result<Response<InvokeResponse>, Status> {
-        let (visitor, header) = (Visitor::of(&request), grpc_timeout(request.metadata()));
+        let (auth, header) = (AuthContext::of(&request), grpc_timeout(request.metadata()));
         let (headers, _, mut request) = request.into_parts();
-        request.timeout_ms = shorter(request.timeout_ms, header);
+        request.timeout_ms = effective_timeout_ms(request.timeout_ms, header);
         join_trace(&headers, &mut request.metadata);
-        answer(self.call(&visitor, request).await)
+        to_response(self.call(&auth, request).await)
     }
 
     async fn invoke_stream(
@@ -41,8 +41,8 @@ impl GatewayService for Gateway {
         request: Request<Streaming<InvokeStreamRequest>>,
     ) -> Result<Response<Replies>, Status> {
         let id = self.sinks.fetch_add(1, Ordering::Relaxed);
-        let visitor = Visitor::of(&request);
-        Ok(Response::new(stream::open(self.clone(), id, visitor, request.into_inner())))
+        let auth = AuthContext::of(&request);
+        Ok(Response::new(stream::open(self.clone(), id, auth, request.into_inner())))
     }
 
     type StreamActionStream = Messages<StreamActionResponse>;
@@ -51,13 +51,13 @@ impl GatewayService for Gateway {
         &self,
         request: Request<StreamActionRequest>,
     ) -> Result<Response<Self::StreamActionStream>, Status> {
-        let (visitor, header) = (Visitor::of(&request), grpc_timeout(request.metadata()));
+        let (auth, header) = (AuthContext::of(&request), grpc_timeout(request.metadata()));
         let (headers, _, request) = request.into_parts();
         let mut call = request.call.unwrap_or_default();
         join_trace(&headers, &mut call.metadata);
-        call.timeout_ms = shorter(call.timeout_ms, header);
-        let items = self.stream(&visitor, call).await;
-        answer(
+        call.timeout_ms = effective_timeout_ms(call.timeout_ms, header);
+        let items = self.stream(&auth, call).await;
+        to_response(
             items.map(|items| {
                 messages(items.map_ok(|item| StreamActionResponse { item: Some(item) }))
             }),
@@ -68,9 +68,9 @@ impl GatewayService for Gateway {
         &self,
         request: Request<SpawnRequest>,
     ) -> Result<Response<SpawnResponse>, Status> {
-        let visitor = Visitor::of(&request);
+        let auth = AuthContext::of(&request);
         let actors = request.into_inner().actors;
-        answer(self.activate_all(&visitor, actors).await)
+        to_response(self.activate_all(&auth, actors).await)
     }
 
     type SubscribeStream = Messages<SubscribeResponse>;
@@ -79,30 +79,32 @@ impl GatewayService for Gateway {
         &self,
         request: Request<PublishRequest>,
     ) -> Result<Response<PublishResponse>, Status> {
-        let (visitor, header) = (Visitor::of(&request), grpc_timeout(request.metadata()));
+        let (auth, header) = (AuthContext::of(&request), grpc_timeout(request.metadata()));
         let (headers, _, mut request) = request.into_parts();
-        request.timeout_ms = shorter(request.timeout_ms, header);
+        request.timeout_ms = effective_timeout_ms(request.timeout_ms, header);
         join_trace(&headers, &mut request.metadata);
-        answer(self.channels().publish(&visitor, request).await)
+        to_response(self.channels().publish(&auth, request).await)
     }
 
     async fn subscribe(
         &self,
         request: Request<SubscribeRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        answer(self.channels().subscribe(&Visitor::of(&request), request.get_ref()).map(messages))
+        to_response(
+            self.channels().subscribe(&AuthContext::of(&request), request.get_ref()).map(messages),
+        )
     }
 
     async fn get_state(
         &self,
         request: Request<GetStateRequest>,
     ) -> Result<Response<GetStateResponse>, Status> {
-        let visitor = Visitor::of(&request);
-        answer(self.read_state(&visitor, request.into_inner()).await)
+        let auth = AuthContext::of(&request);
+        to_response(self.read_state(&auth, request.into_inner()).await)
     }
 }
 
-fn answer<T>(result: Result<T, CallError>) -> Result<Response<T>, Status> {
+fn to_response<T>(result: Result<T, CallError>) -> Result<Response<T>, Status> {
     result.map(Response::new).map_err(|error| to_status(&error))
 }
 

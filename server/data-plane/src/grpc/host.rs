@@ -3,7 +3,7 @@
 //! One task reads the host's stream. Workers queue frames for the host, which are sent in batches. A session ends when
 //! the host closes its half, violates the protocol or fails to respond to pings, or when a worker closes its link.
 
-mod reach;
+mod access;
 mod reader;
 mod register;
 mod schemas;
@@ -29,7 +29,7 @@ use callboard_proto::{
     },
     types::v1::NodeAddress,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, ClusterView, ErrorKind, Millis, NodeState, SessionId, limits};
 use futures::{Future, Stream};
 use prost::Message as _;
@@ -168,12 +168,12 @@ impl Hosts {
         frames: &mut Streaming<ConnectRequest>,
     ) -> Result<(Hello, Vec<HostFrame>), CallError> {
         let first = tokio::time::timeout(HELLO_TIMEOUT, frames.message()).await;
-        let first = first.map_err(|_| protocol("the host did not send Hello in time"))?;
-        let first = first.map_err(|status| protocol(status.message()))?;
+        let first = first.map_err(|_| protocol_error("the host did not send Hello in time"))?;
+        let first = first.map_err(|status| protocol_error(status.message()))?;
         let mut rest = first.map(|first| first.frames).unwrap_or_default().into_iter();
         let Some(host_frame::Frame::Hello(hello)) = rest.next().and_then(|first| first.frame)
         else {
-            return Err(protocol("the first frame of a host must be Hello"));
+            return Err(protocol_error("the first frame of a host must be Hello"));
         };
         if hello.protocol_major != PROTOCOL.0 {
             return Err(CallError::new(
@@ -186,7 +186,7 @@ impl Hosts {
             ));
         }
         if hello.credits == 0 || hello.credits > limits::CREDITS_MAX {
-            let error = protocol("Hello.credits is out of range");
+            let error = protocol_error("Hello.credits is out of range");
             return Err(error.with("limit", limits::CREDITS_MAX));
         }
         Ok((hello, rest.collect()))
@@ -226,7 +226,7 @@ fn bound(limit: usize) -> u32 {
 }
 
 /// Returns the error for a protocol violation by the host.
-fn protocol(message: impl Into<String>) -> CallError {
+fn protocol_error(message: impl Into<String>) -> CallError {
     CallError::new(ErrorKind::InvalidArgument, message)
 }
 
@@ -238,16 +238,16 @@ impl HostService for Hosts {
         &self,
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Frames>, Status> {
-        let (visitor, remote) = (Visitor::of(&request), request.remote_addr());
+        let (auth, remote) = (AuthContext::of(&request), request.remote_addr());
         let mut stream = request.into_inner();
         let (hello, early) = self.hello(&mut stream).await.map_err(|error| to_status(&error))?;
         let id = SessionId(self.ids.fetch_add(1, Ordering::Relaxed));
-        let (sender, batches) = mpsc::channel(limits::SESSION_OUTBOX_BATCHES);
+        let (sender, batches) = mpsc::channel(limits::SESSION_SEND_BUFFER_BATCHES);
         let link = SessionLink::new(id, host_info(&hello, remote), hello.credits, sender);
         let nodes = addresses(&self.router.catalog().view);
         let welcome = self.welcome(id, nodes.clone());
         link.send(vec![NodeFrame { frame: Some(Frame::Welcome(welcome)) }]);
-        let reader = reader::Reader::new(self.clone(), visitor, Arc::clone(&link));
+        let reader = reader::Reader::new(self.clone(), auth, Arc::clone(&link));
         // The session receives topology updates from here on. The topology may have changed since the Welcome was
         // built.
         let view = Arc::clone(&self.router.catalog().view);

@@ -3,7 +3,7 @@
 
 mod trace;
 
-use std::{cmp::Reverse};
+use std::cmp::Reverse;
 
 use callboard_proto::{
     control::v1::{
@@ -13,12 +13,12 @@ use callboard_proto::{
     },
     peer::v1::survey_request::About,
 };
-use callboard_transport::{door::Visitor, status::to_status};
+use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, Target, actor_id::check_field, limits};
 use futures::{StreamExt as _, stream::BoxStream};
 use tonic::{Request, Response, Status};
 
-use super::{convert, survey::Surveyor};
+use super::{convert, stats_query::StatsCollector};
 use crate::insight::{self, BOUNDS_MICROS};
 
 /// The default number of failures in a response.
@@ -29,42 +29,42 @@ pub(super) fn ended_at(turn: &EndedTurn) -> i64 {
     turn.arrived_at_micros.saturating_add_unsigned(turn.wait_micros + turn.host_micros)
 }
 
-impl Surveyor {
+impl StatsCollector {
     /// Authorises a request for a system, a type or one actor. The results of a broader request are filtered
     /// afterwards.
-    fn admit(&self, visitor: &Visitor, [system, name, key]: [&str; 3]) -> Result<(), CallError> {
+    fn admit(&self, auth: &AuthContext, [system, name, key]: [&str; 3]) -> Result<(), CallError> {
         let catalog = self.router.catalog();
         match (name, key) {
-            ("", "") => return visitor.check_within(system),
-            (_, "") => self.router.admit(visitor, &Target::of_type(system, name))?,
-            _ => self.router.admit(visitor, &Target::actor(system, name, key))?,
+            ("", "") => return auth.check_within(system),
+            (_, "") => self.router.admit(auth, &Target::of_type(system, name))?,
+            _ => self.router.admit(auth, &Target::actor(system, name, key))?,
         }
         check_field("key", key, limits::KEY_BYTES_MAX)?;
-        catalog.require(system, name).map(drop).map_err(|it| self.router.unless_behind(it))
+        catalog.require(system, name).map(drop).map_err(|it| self.router.unless_stale(it))
     }
 
     /// Returns true if the current access rules let the caller see a turn.
-    fn shows(&self, visitor: &Visitor, turn: &EndedTurn) -> bool {
-        turn.actor.as_ref().is_some_and(|actor| visitor.sees(&convert::target_of(actor)))
+    fn shows(&self, auth: &AuthContext, turn: &EndedTurn) -> bool {
+        turn.actor.as_ref().is_some_and(|actor| auth.sees(&convert::target_of(actor)))
     }
 }
 
 #[tonic::async_trait]
-impl InsightService for Surveyor {
+impl InsightService for StatsCollector {
     type TraceTurnsStream = BoxStream<'static, Result<TraceTurnsResponse, Status>>;
 
     async fn get_activity(
         &self,
         request: Request<GetActivityRequest>,
     ) -> Result<Response<GetActivityResponse>, Status> {
-        let (visitor, asked) = (Visitor::of(&request), request.into_inner());
+        let (auth, asked) = (AuthContext::of(&request), request.into_inner());
         if !asked.system.is_empty() {
             let named = [asked.system.as_str(), &asked.r#type, ""];
-            self.admit(&visitor, named).map_err(|error| to_status(&error))?;
+            self.admit(&auth, named).map_err(|error| to_status(&error))?;
         }
-        let (all, silent_nodes) = self.everywhere(About::Activity(asked)).await;
-        let mut types = insight::add_up(all.types);
-        types.retain(|it| visitor.sees(&Target::of_type(&it.system, &it.r#type)));
+        let (all, silent_nodes) = self.query_cluster(About::Activity(asked)).await;
+        let mut types = insight::merge_activity(all.types);
+        types.retain(|it| auth.sees(&Target::of_type(&it.system, &it.r#type)));
         let (bounds_micros, at_ms) = (BOUNDS_MICROS.to_vec(), self.router.clock().now().0);
         Ok(Response::new(GetActivityResponse { types, bounds_micros, at_ms, silent_nodes }))
     }
@@ -73,16 +73,16 @@ impl InsightService for Surveyor {
         &self,
         request: Request<ListFailuresRequest>,
     ) -> Result<Response<ListFailuresResponse>, Status> {
-        let (visitor, mut asked) = (Visitor::of(&request), request.into_inner());
+        let (auth, mut asked) = (AuthContext::of(&request), request.into_inner());
         asked.system = convert::system_or_default(&asked.system).to_owned();
         let named = [asked.system.as_str(), &asked.r#type, &asked.key];
-        self.admit(&visitor, named).map_err(|error| to_status(&error))?;
+        self.admit(&auth, named).map_err(|error| to_status(&error))?;
         let limit = if asked.limit == 0 { FAILURES_DEFAULT } else { asked.limit };
         let request_id = std::mem::take(&mut asked.request_id);
-        let (all, silent_nodes) = self.everywhere(About::Failures(asked)).await;
+        let (all, silent_nodes) = self.query_cluster(About::Failures(asked)).await;
         let mut failures = all.failures;
         failures.retain(|turn| request_id.is_empty() || turn.request_id == request_id);
-        failures.retain(|turn| self.shows(&visitor, turn));
+        failures.retain(|turn| self.shows(&auth, turn));
         failures.sort_by_key(|turn| Reverse(ended_at(turn)));
         failures.truncate(limit.min(limits::FAILURES_LISTED_MAX) as usize);
         Ok(Response::new(ListFailuresResponse { failures, silent_nodes }))
@@ -92,12 +92,12 @@ impl InsightService for Surveyor {
         &self,
         request: Request<TraceTurnsRequest>,
     ) -> Result<Response<Self::TraceTurnsStream>, Status> {
-        let (visitor, asked) = (Visitor::of(&request), request.into_inner());
+        let (auth, asked) = (AuthContext::of(&request), request.into_inner());
         let begun = async {
             let system = convert::system_or_default(&asked.system);
-            self.admit(&visitor, [system, &asked.r#type, &asked.key])?;
+            self.admit(&auth, [system, &asked.r#type, &asked.key])?;
             self.router.catalog().require(system, &asked.r#type)?;
-            self.trace_everywhere(visitor, insight::check_trace(asked)?).await
+            self.trace_everywhere(auth, insight::check_trace(asked)?).await
         };
         let turns = begun.await.map_err(|error| to_status(&error))?;
         Ok(Response::new(turns.map(Ok).boxed()))

@@ -20,10 +20,10 @@ use super::{
     convert,
 };
 use crate::{
-    activation::operate::{Past, Tool, stop_call, withdraw_call},
+    activation::operate::{PastState, Tool, stop_call, withdraw_call},
     call::{Call, Payload, Reply, ReplyTo},
-    router::{Asks, Route},
-    store::not_read,
+    router::{Requester, Route},
+    store::read_error,
     transcode,
 };
 
@@ -49,7 +49,8 @@ impl Actors {
         argument: Payload,
     ) -> Result<Reply, CallError> {
         let route = self.one_actor(id)?;
-        self.ask(route, |request_id, now, to| tool.call(argument, request_id, now, to)).await
+        self.call_internal(route, |request_id, now, to| tool.call(argument, request_id, now, to))
+            .await
     }
 
     /// Permanently cancels a call at the actor's owner. Returns true if the call was found.
@@ -57,10 +58,11 @@ impl Actors {
         let id = request.actor.unwrap_or_default();
         let catalog = Arc::clone(&self.router.catalog());
         // The call may run in a pool, in which case the key names the instance.
-        let route = || self.router.route_for(Asks::Node, &catalog, id.clone());
+        let route = || self.router.route_for(Requester::Node, &catalog, id.clone());
         let request_id = &request.request_id;
-        let reply =
-            self.ask(route()?, |drawn, now, to| stop_call(request_id, drawn, now, to)).await?;
+        let reply = self
+            .call_internal(route()?, |own_id, now, to| stop_call(request_id, own_id, now, to))
+            .await?;
         if !reply.payload.data.is_empty() || request_id.is_empty() {
             return Ok(!reply.payload.data.is_empty());
         }
@@ -77,8 +79,9 @@ impl Actors {
             if let Err(is_due) = not_due(due_at, latest) {
                 // With time 0, the owner removes the row only if its action failed and it waits for a retry.
                 let row = (sequence, Millis(0));
-                let reply =
-                    self.ask(route()?, |drawn, now, to| withdraw_call(row, drawn, now, to)).await?;
+                let reply = self
+                    .call_internal(route()?, |own_id, now, to| withdraw_call(row, own_id, now, to))
+                    .await?;
                 return if reply.payload.data.is_empty() { Err(is_due) } else { Ok(true) };
             }
             if Tick::now() > until {
@@ -86,7 +89,9 @@ impl Actors {
                 return Err(CallError::new(ErrorKind::StoreUnavailable, text));
             }
             let reply = self
-                .ask(route()?, |drawn, now, to| withdraw_call((sequence, due_at), drawn, now, to))
+                .call_internal(route()?, |own_id, now, to| {
+                    withdraw_call((sequence, due_at), own_id, now, to)
+                })
                 .await?;
             if !reply.payload.data.is_empty() {
                 return Ok(true);
@@ -96,7 +101,7 @@ impl Actors {
     }
 
     /// Makes an internal call to an actor at its owner.
-    async fn ask(
+    async fn call_internal(
         &self,
         route: Route,
         call: impl FnOnce(String, (Tick, Millis), ReplyTo) -> Call,
@@ -105,16 +110,17 @@ impl Actors {
         let queue = self.router.queue_of(&route);
         let tick = Tick::now();
         let now = (tick, self.router.clock().at(tick));
-        let call = call(crate::call::draw_id(now.1), now, ReplyTo::Unary(to));
-        self.router.send(queue, vec![route.carry(call)]).await;
+        let call = call(crate::call::generate_id(now.1), now, ReplyTo::Unary(to));
+        self.router.send(queue, vec![route.with_call(call)]).await;
         outcome.await.unwrap_or_else(|_| Err(stopped()))
     }
 
     pub(super) fn one_actor(&self, id: Option<pb::ActorId>) -> Result<Route, CallError> {
         let catalog = Arc::clone(&self.router.catalog());
         let route = self.router.route(&catalog, id.unwrap_or_default())?;
-        if route.seat.is_some() {
-            let text = "pool instances are managed by Callboard and have no state; nothing was done";
+        if route.pool_permit.is_some() {
+            let text =
+                "pool instances are managed by Callboard and have no state; nothing was done";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         Ok(route)
@@ -132,7 +138,7 @@ impl Actors {
         let at = HistoryAt::Below(Revision(below));
         let limit = page_size(request.page_size);
         let rows = self.store.history(&route.actor_id(), at, limit).await;
-        let rows = rows.map_err(|error| not_read(&error))?;
+        let rows = rows.map_err(|error| read_error(&error))?;
         Ok(ListRevisionsResponse { revisions: rows.iter().map(revision).collect() })
     }
 
@@ -175,7 +181,7 @@ impl Actors {
             Some(RestoreAt::TimeMs(time)) => Some(HistoryAt::Time(Millis(time))),
             None => None,
         };
-        let past = Past::from(self.past(&route, at).await?);
+        let past = PastState::from(self.past(&route, at).await?);
         let reply = self.use_tool(request.actor, Tool::Restore, past.encode()).await?;
         Ok(RestoreActorResponse { revision: reply.revision.0, restored: past.revision.0 })
     }
@@ -186,7 +192,7 @@ impl Actors {
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         };
         let rows = self.store.history(&route.actor_id(), at, 1).await;
-        let rows = rows.map_err(|error| not_read(&error))?;
+        let rows = rows.map_err(|error| read_error(&error))?;
         rows.into_iter().next().ok_or_else(|| {
             let text = format!(
                 "no state of {} is kept for that revision or time. The type's history settings determine \

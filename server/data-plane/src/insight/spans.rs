@@ -57,7 +57,7 @@ pub fn trace_id_of(call: &Call) -> String {
 
 /// The phases of a turn, each of which has its own span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum TurnPhase {
     /// Waiting in the mailbox.
     Wait,
     /// Running on the host.
@@ -97,14 +97,14 @@ impl SpanIds {
 
     /// Returns the span id of a phase.
     #[must_use]
-    pub fn part(&self, part: Part) -> u64 {
+    pub fn part(&self, part: TurnPhase) -> u64 {
         xxh3_64_with_seed(&[part as u8], self.turn) | 1
     }
 
     /// Returns the `traceparent` for the host's work in the turn.
     #[must_use]
     pub fn for_host(&self) -> String {
-        sampled(self.trace, self.part(Part::Host))
+        sampled(self.trace, self.part(TurnPhase::Host))
     }
 }
 
@@ -137,22 +137,22 @@ impl Sampler {
         Self { threshold: (share * u64::MAX as f64) as u64, seed, draws: 0, to }
     }
 
-    fn draw(&mut self) -> u64 {
+    fn next_random(&mut self) -> u64 {
         self.draws += 1;
         xxh3_64_with_seed(&self.draws.to_le_bytes(), self.seed)
     }
 
     /// Starts a trace for the call if it is sampled. A call that a turn waits for or passes on never starts one,
     /// because the trace would cover only part of a request.
-    pub fn consider(&mut self, call: &mut Call) {
-        if self.draw() >= self.threshold
+    pub fn maybe_start_trace(&mut self, call: &mut Call) {
+        if self.next_random() >= self.threshold
             || call.lineage.as_ref().is_some_and(|lineage| !lineage.chain.is_empty())
             || call.hops.is_some()
             || Context::of(&call.metadata).is_some()
         {
             return;
         }
-        let trace = u128::from(self.draw() | 1) << 64 | u128::from(self.draw());
+        let trace = u128::from(self.next_random() | 1) << 64 | u128::from(self.next_random());
         let context = sampled(trace, root_of(trace));
         let bytes = size_of_metadata(&call.metadata) + TRACEPARENT.len() + context.len();
         if call.metadata.len() < limits::METADATA_ENTRIES_MAX && bytes <= limits::METADATA_BYTES_MAX
@@ -204,7 +204,7 @@ mod tests {
             let mut sampler = Sampler::new(share, mpsc::channel(1).0);
             let calls = (0..10_000).map(|_| {
                 let mut call = Call::of("add");
-                sampler.consider(&mut call);
+                sampler.maybe_start_trace(&mut call);
                 call
             });
             calls.filter(|call| !call.metadata.is_empty()).collect::<Vec<_>>()

@@ -51,7 +51,7 @@ impl Histogram {
 
 /// Merges the statistics from workers and nodes into one entry per type, sorted by system and name.
 #[must_use]
-pub fn add_up(shares: impl IntoIterator<Item = TypeActivity>) -> Vec<TypeActivity> {
+pub fn merge_activity(shares: impl IntoIterator<Item = TypeActivity>) -> Vec<TypeActivity> {
     let mut types = BTreeMap::<_, (TypeActivity, BTreeMap<String, ActionActivity>)>::new();
     for share in shares {
         let (all, actions) = types.entry((share.system, share.r#type)).or_default();
@@ -103,7 +103,7 @@ mod tests {
             };
             TypeActivity { active: 2, actions: vec![action], ..TypeActivity::default() }
         };
-        let all = add_up([share(&[]), share(&[100, 101]), share(&[0, 700_000_000])]);
+        let all = merge_activity([share(&[]), share(&[100, 101]), share(&[0, 700_000_000])]);
         let action = &all[0].actions[0];
         let host = action.host.as_ref().expect("it is filled in");
         assert_eq!((all.len(), all[0].active, action.failures["NO"]), (1, 6, 3));

@@ -27,30 +27,30 @@ fn usage(limits: Amounts, nodes: u64) -> Arc<Usage> {
 const NOW: Tick = Tick(1_000_000_000);
 
 #[test]
-fn a_place_is_free_again_when_its_call_is_gone_or_was_refused_for_another_reason() {
+fn permit_is_released_when_its_call_ends_or_is_rejected() {
     let limits =
         Amounts { calls_per_second: Some(3), concurrent_calls: Some(2), ..Amounts::default() };
     let usage = usage(limits, 1);
-    let held = [usage.let_in(NOW).expect("one"), usage.let_in(NOW).expect("two")];
-    let refused = usage.let_in(NOW).expect_err("two run");
+    let held = [usage.admit(NOW).expect("one"), usage.admit(NOW).expect("two")];
+    let refused = usage.admit(NOW).expect_err("two run");
     assert_eq!(
         (refused.metadata["quota"].as_str(), refused.retry()),
         ("concurrent_calls", Retry::Safe)
     );
     drop(held);
-    drop(usage.let_in(NOW).expect("the third of this second"));
-    let refused = usage.let_in(NOW).expect_err("the fourth");
+    drop(usage.admit(NOW).expect("the third of this second"));
+    let refused = usage.admit(NOW).expect_err("the fourth");
     assert_eq!(refused.metadata["quota"], "calls_per_second");
-    assert_eq!(usage.shown().concurrent_calls, Some(0));
-    usage.take_up(NOW).expect("what was accepted may take from the next second");
+    assert_eq!(usage.current().concurrent_calls, Some(0));
+    usage.admit_accepted(NOW).expect("what was accepted may take from the next second");
 }
 
 #[test]
-fn of_nodes_each_gets_what_the_others_leave() {
+fn each_node_gets_the_quota_that_the_others_leave_unused() {
     let limits = Amounts { concurrent_calls: Some(4), ..Amounts::default() };
     let usage = usage(limits, 2);
     let permits = |most: usize| {
-        let permits: Vec<_> = (0..most + 1).map_while(|_| usage.let_in(NOW).ok()).collect();
+        let permits: Vec<_> = (0..most + 1).map_while(|_| usage.admit(NOW).ok()).collect();
         permits.len()
     };
     assert_eq!(permits(4), 2, "an equal share while the other nodes' usage is unknown");
@@ -65,20 +65,20 @@ fn of_nodes_each_gets_what_the_others_leave() {
 fn usage_is_kept_from_view_to_view_and_a_system_without_a_quota_is_not_counted() {
     let limits = Amounts { concurrent_calls: Some(1), ..Amounts::default() };
     let first = Systems::next(&Systems::default(), &view(limits, 1));
-    let permit = first.of("shop").expect("there").let_in(NOW).expect("free");
+    let permit = first.of("shop").expect("there").admit(NOW).expect("free");
     let second = Systems::next(&first, &view(limits, 3));
-    second.of("shop").expect("there").let_in(NOW).expect_err("the permit is still held");
-    assert!(second.of("default").expect("there").let_in(NOW).is_ok_and(|permit| permit.is_none()));
+    second.of("shop").expect("there").admit(NOW).expect_err("the permit is still held");
+    assert!(second.of("default").expect("there").admit(NOW).is_ok_and(|permit| permit.is_none()));
     let mut none = view(limits, 1);
     none.quotas = Arc::default();
     let third = Systems::next(&second, &none);
-    assert!(third.of("shop").expect("there").let_in(NOW).is_ok_and(|permit| permit.is_none()));
+    assert!(third.of("shop").expect("there").admit(NOW).is_ok_and(|permit| permit.is_none()));
     assert_eq!(third.limited().count(), 0);
     drop(permit);
 }
 
 #[test]
-fn a_new_actor_counts_from_its_first_call_whatever_the_store_says_meanwhile() {
+fn new_actor_counts_before_the_store_reports_it() {
     let usage = usage(Amounts { actors: Some(3), ..Amounts::default() }, 1);
     let count = |stored| {
         let known = usage.begin_count();
@@ -88,11 +88,11 @@ fn a_new_actor_counts_from_its_first_call_whatever_the_store_says_meanwhile() {
     let under_way = count(1);
     usage.create_actor().expect("the second");
     under_way(&usage);
-    assert_eq!(usage.shown().actors, Some(2), "the count had begun before");
+    assert_eq!(usage.current().actors, Some(2), "the count had begun before");
     count(1)(&usage);
     usage.create_actor().expect("the third: its commit was on its way");
     assert_eq!(usage.create_actor().expect_err("the fourth").metadata["quota"], "actors");
     count(3)(&usage);
     count(3)(&usage);
-    assert_eq!(usage.shown().actors, Some(3));
+    assert_eq!(usage.current().actors, Some(3));
 }

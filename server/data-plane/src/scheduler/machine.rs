@@ -8,17 +8,17 @@
 use std::collections::HashMap;
 
 use callboard_types::{
-    ActorId, CallError, DueCursor, Millis, Occurrence, OccurrenceEnd, Tick,
+    ActorId, CallError, DueCursor, Millis, Occurrence, OccurrenceResult, Tick,
     host_settings::RetryPolicy,
     planted::{self, Bug},
 };
 
-use crate::deliveries::verdict::UNKNOWN_PATIENCE_MS;
+use crate::deliveries::result::UNKNOWN_TARGET_TIMEOUT_MS;
 
 /// The maximum number of calls in flight. Further occurrences stay due until there is capacity.
 pub(super) const FIRINGS_MAX: usize = 16_384;
 /// The maximum number of uncommitted results. Nothing new is fired while it is reached.
-pub(super) const ENDS_MAX: usize = 16_384;
+pub(super) const RESULTS_MAX: usize = 16_384;
 /// The initial and maximum delay before an occurrence is retried, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 5_000);
 /// The delay before an occurrence with an unknown type or system is checked again, in milliseconds.
@@ -35,20 +35,20 @@ const RESTAMPED_AGE_MS: i64 = callboard_types::limits::OUTCOME_WINDOW_MS / 4;
 
 /// Identifies a firing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-struct Name {
+struct FiringId {
     schedule: u64,
     generation: u64,
     number: u64,
 }
 
-impl From<&Occurrence> for Name {
+impl From<&Occurrence> for FiringId {
     fn from(one: &Occurrence) -> Self {
         Self { schedule: one.at.schedule, generation: one.generation, number: one.number }
     }
 }
 
-impl From<&OccurrenceEnd> for Name {
-    fn from(end: &OccurrenceEnd) -> Self {
+impl From<&OccurrenceResult> for FiringId {
+    fn from(end: &OccurrenceResult) -> Self {
         Self { schedule: end.schedule, generation: end.generation, number: end.number }
     }
 }
@@ -57,13 +57,13 @@ impl From<&OccurrenceEnd> for Name {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// The call is in flight.
-    Flying,
+    InFlight,
     /// The call failed temporarily. The first pass after this tick fires it again if it is still due.
     Pausing(Tick),
     /// The firing has completed, but its result is not committed yet.
     Ended,
     /// The result was committed at this tick. This node's replica may still show the occurrence as due.
-    Agreed(Tick),
+    Committed(Tick),
 }
 
 #[derive(Debug)]
@@ -87,7 +87,7 @@ struct Firing {
 
 /// This node's responsibility for an occurrence.
 #[derive(Debug)]
-pub(super) enum Place {
+pub(super) enum Assignment {
     /// This node fires the occurrence.
     Mine,
     /// Another node fires the occurrence, or no node can at the moment.
@@ -95,7 +95,7 @@ pub(super) enum Place {
     /// The type or system is not known on this node yet, so the occurrence is checked again later.
     Unknown,
     /// The occurrence can never be fired, and this node reports the error.
-    Hopeless(CallError),
+    Unfireable(CallError),
 }
 
 /// An occurrence to fire now.
@@ -113,9 +113,9 @@ pub(super) struct Fire {
 
 /// The result of an attempt.
 #[derive(Debug)]
-pub(super) enum Ending {
+pub(super) enum AttemptResult {
     /// The occurrence has completed, with an error if it failed.
-    Over(Option<CallError>),
+    Completed(Option<CallError>),
     /// The attempt failed temporarily and is retried.
     Again,
     /// The action is unknown. The attempt is retried for as long as a delivery would be.
@@ -126,7 +126,7 @@ pub(super) enum Ending {
 
 /// A firing whose result is committed, to be confirmed to its target.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Gone {
+pub(super) struct CompletedFiring {
     pub(super) target: ActorId,
     pub(super) request_id: String,
     pub(super) restamped: bool,
@@ -142,12 +142,12 @@ pub(super) struct Now {
 /// All firings of one node.
 #[derive(Debug, Default)]
 pub(super) struct Firings {
-    known: HashMap<Name, Firing>,
-    tickets: HashMap<u64, Name>,
+    known: HashMap<FiringId, Firing>,
+    tickets: HashMap<u64, FiringId>,
     ticket: u64,
-    ends: Vec<OccurrenceEnd>,
+    results: Vec<OccurrenceResult>,
     /// The number of results that are being reported to the cluster.
-    telling: usize,
+    reporting: usize,
     /// The position of the scan over due occurrences.
     after: DueCursor,
     /// The number of the current pass.
@@ -166,7 +166,7 @@ pub(super) struct Firings {
 
 impl Firings {
     /// Requests a new pass over all due occurrences, because earlier ones may have changed.
-    pub(super) fn look_again(&mut self) {
+    pub(super) fn request_pass(&mut self) {
         self.stale = true;
     }
 
@@ -186,10 +186,10 @@ impl Firings {
 
     /// Returns the position of the next page and its maximum size.
     pub(super) fn next_page(&self, most: usize) -> (DueCursor, usize) {
-        let ends = self.ends.len() + self.telling;
+        let ends = self.results.len() + self.reporting;
         let flying = FIRINGS_MAX.saturating_sub(self.tickets.len());
-        let room = if ends >= ENDS_MAX { 0 } else { flying };
-        (self.after, room.min(most))
+        let capacity = if ends >= RESULTS_MAX { 0 } else { flying };
+        (self.after, capacity.min(most))
     }
 
     /// Returns true while a pass is unfinished because it is waiting for capacity.
@@ -198,17 +198,17 @@ impl Firings {
     }
 
     /// Returns true if there are results to report to the cluster.
-    pub(super) fn has_ends(&self) -> bool {
-        !self.ends.is_empty()
+    pub(super) fn has_results(&self) -> bool {
+        !self.results.is_empty()
     }
 
     /// Handles the next page of due occurrences and returns the ones to fire. `last` is true for the final page.
-    pub(super) fn walk(
+    pub(super) fn on_page(
         &mut self,
         now: Now,
         page: Vec<Occurrence>,
         last: bool,
-        place: impl Fn(&Occurrence) -> Place,
+        assignment: impl Fn(&Occurrence) -> Assignment,
     ) -> Vec<Fire> {
         if now.wall < self.wall {
             // The clock was set back, so occurrences that the scan has passed may not be due yet.
@@ -221,21 +221,21 @@ impl Firings {
             if occurrence.at.due > now.wall {
                 continue;
             }
-            let name = Name::from(&occurrence);
+            let name = FiringId::from(&occurrence);
             if let Some(known) = self.known.get_mut(&name) {
                 known.seen = self.pass;
                 if !known.is_to_fire(now.tick) {
                     continue;
                 }
             }
-            match place(&occurrence) {
-                Place::Mine => fires.push(self.fire(now, name, occurrence)),
-                Place::NotMine => {}
-                Place::Unknown => {
+            match assignment(&occurrence) {
+                Assignment::Mine => fires.push(self.fire(now, name, occurrence)),
+                Assignment::NotMine => {}
+                Assignment::Unknown => {
                     let again = now.tick.plus_millis(UNKNOWN_PAUSE_MS);
                     self.unknown_until.get_or_insert(again);
                 }
-                Place::Hopeless(error) => self.give_up(now, name, &occurrence, error),
+                Assignment::Unfireable(error) => self.give_up(now, name, &occurrence, error),
             }
         }
         if last {
@@ -244,16 +244,16 @@ impl Firings {
         fires
     }
 
-    fn fire(&mut self, now: Now, name: Name, occurrence: Occurrence) -> Fire {
+    fn fire(&mut self, now: Now, name: FiringId, occurrence: Occurrence) -> Fire {
         self.ticket += 1;
         self.tickets.insert(self.ticket, name);
         let pass = self.pass;
         let firing = self.known.entry(name).or_insert_with(|| Firing::new(&occurrence, pass));
-        firing.stage = Stage::Flying;
+        firing.stage = Stage::InFlight;
         firing.attempts += 1;
         firing.fired_at = now.wall;
         if planted::is(Bug::FiringEndedEarly) {
-            self.ends.push(firing.end(name, None));
+            self.results.push(firing.end(name, None));
         }
         let age = now.wall.0.saturating_sub(occurrence.at.due.0);
         firing.restamped |= age > RESTAMPED_AGE_MS;
@@ -261,12 +261,12 @@ impl Firings {
         Fire { ticket: self.ticket, occurrence, created_at, tries: firing.failures }
     }
 
-    fn give_up(&mut self, now: Now, name: Name, occurrence: &Occurrence, error: CallError) {
+    fn give_up(&mut self, now: Now, name: FiringId, occurrence: &Occurrence, error: CallError) {
         let pass = self.pass;
         let firing = self.known.entry(name).or_insert_with(|| Firing::new(occurrence, pass));
         firing.stage = Stage::Ended;
         firing.fired_at = now.wall;
-        self.ends.push(firing.end(name, Some(error)));
+        self.results.push(firing.end(name, Some(error)));
     }
 
     /// Finishes a pass, and forgets the idle firings that it did not return.
@@ -275,14 +275,14 @@ impl Firings {
         let pass = self.pass;
         let mut pause_ends = None;
         self.known.retain(|_, firing| match firing.stage {
-            Stage::Flying | Stage::Ended => true,
+            Stage::InFlight | Stage::Ended => true,
             Stage::Pausing(until) if firing.seen == pass => {
                 pause_ends = Some(pause_ends.map_or(until, |first: Tick| first.min(until)));
                 true
             }
             Stage::Pausing(_) => false,
             // An occurrence that still appears as due this long after its commit is a new one with the same id.
-            Stage::Agreed(since) => {
+            Stage::Committed(since) => {
                 let lags = since.plus_millis(LAG_MAX_MS) > now.tick;
                 lags && (firing.seen == pass || since >= began)
             }
@@ -291,11 +291,11 @@ impl Firings {
     }
 
     /// Handles the result of an attempt. `jitter` is an arbitrary number that spreads out retries.
-    pub(super) fn answered(&mut self, now: Now, ticket: u64, ending: Ending, jitter: u64) {
+    pub(super) fn on_result(&mut self, now: Now, ticket: u64, ending: AttemptResult, jitter: u64) {
         let Some(name) = self.tickets.remove(&ticket) else { return };
         let Some(firing) = self.known.get_mut(&name) else { return };
         let ending = match ending {
-            Ending::Failed(policy, error) => {
+            AttemptResult::Failed(policy, error) => {
                 firing.failures += 1;
                 match policy.pause_after(firing.failures) {
                     Some(pause) => {
@@ -305,23 +305,23 @@ impl Firings {
                         self.pause_ends = Some(first);
                         return;
                     }
-                    None => Ending::Over(error),
+                    None => AttemptResult::Completed(error),
                 }
             }
-            Ending::Unknown(error) => {
+            AttemptResult::Unknown(error) => {
                 let since = *firing.unknown_since.get_or_insert(now.tick);
-                let patient = now.tick < since.plus_millis(UNKNOWN_PATIENCE_MS);
-                if patient { Ending::Again } else { Ending::Over(error) }
+                let within_timeout = now.tick < since.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS);
+                if within_timeout { AttemptResult::Again } else { AttemptResult::Completed(error) }
             }
             ending => ending,
         };
         match ending {
-            Ending::Failed(..) | Ending::Unknown(_) => {}
-            Ending::Over(error) => {
+            AttemptResult::Failed(..) | AttemptResult::Unknown(_) => {}
+            AttemptResult::Completed(error) => {
                 firing.stage = Stage::Ended;
-                self.ends.push(firing.end(name, error));
+                self.results.push(firing.end(name, error));
             }
-            Ending::Again => {
+            AttemptResult::Again => {
                 let doubled = PAUSE_MS.0 << firing.attempts.saturating_sub(1).min(10);
                 let pause = doubled.min(PAUSE_MS.1);
                 let pause = pause / 2 + jitter % (pause / 2 + 1);
@@ -345,48 +345,53 @@ impl Firings {
 
     /// Takes results to report to the cluster. Pass them back to [`on_committed`](Self::on_committed) or
     /// [`on_commit_failed`](Self::on_commit_failed).
-    pub(super) fn take_ends(&mut self, most: usize) -> Vec<OccurrenceEnd> {
-        let count = self.ends.len().min(most);
-        let ends: Vec<OccurrenceEnd> = self.ends.drain(..count).collect();
-        self.telling += ends.len();
+    pub(super) fn take_results(&mut self, most: usize) -> Vec<OccurrenceResult> {
+        let count = self.results.len().min(most);
+        let ends: Vec<OccurrenceResult> = self.results.drain(..count).collect();
+        self.reporting += ends.len();
         ends
     }
 
     /// Returns the due time and number of attempts of a result's occurrence.
-    pub(super) fn due_of(&self, end: &OccurrenceEnd) -> Option<(Millis, u32)> {
-        self.known.get(&Name::from(end)).map(|firing| (firing.due, firing.attempts))
+    pub(super) fn due_of(&self, end: &OccurrenceResult) -> Option<(Millis, u32)> {
+        self.known.get(&FiringId::from(end)).map(|firing| (firing.due, firing.attempts))
     }
 
     /// Requeues results that could not be committed.
-    pub(super) fn not_agreed(&mut self, mut ends: Vec<OccurrenceEnd>) {
-        self.telling -= ends.len();
-        ends.append(&mut self.ends);
-        self.ends = ends;
+    pub(super) fn on_commit_failed(&mut self, mut ends: Vec<OccurrenceResult>) {
+        self.reporting -= ends.len();
+        ends.append(&mut self.results);
+        self.results = ends;
     }
 
     /// Records that results were committed. Returns the firings to confirm to their targets.
-    pub(super) fn agreed(&mut self, now: Now, ends: &[OccurrenceEnd]) -> Vec<Gone> {
-        self.telling -= ends.len();
+    pub(super) fn on_committed(
+        &mut self,
+        now: Now,
+        ends: &[OccurrenceResult],
+    ) -> Vec<CompletedFiring> {
+        self.reporting -= ends.len();
         // A later pass forgets them once the node's replica has dropped them.
         self.stale = true;
-        let mut gone = Vec::with_capacity(ends.len());
+        let mut completed = Vec::with_capacity(ends.len());
         for end in ends {
-            let Some(firing) = self.known.get_mut(&Name::from(end)) else { continue };
-            firing.stage = Stage::Agreed(now.tick);
+            let Some(firing) = self.known.get_mut(&FiringId::from(end)) else { continue };
+            firing.stage = Stage::Committed(now.tick);
             if firing.attempts > 0 {
-                gone.push(Gone {
+                completed.push(CompletedFiring {
                     target: firing.target.clone(),
                     request_id: std::mem::take(&mut firing.request_id),
                     restamped: firing.restamped,
                 });
             }
         }
-        gone
+        completed
     }
 
     /// Returns how long the oldest firing without a committed result has been due, in milliseconds.
     pub(super) fn oldest_ms(&self, now: Now) -> i64 {
-        let open = self.known.values().filter(|firing| !matches!(firing.stage, Stage::Agreed(_)));
+        let open =
+            self.known.values().filter(|firing| !matches!(firing.stage, Stage::Committed(_)));
         open.map(|firing| now.wall.0.saturating_sub(firing.due.0)).max().unwrap_or(0)
     }
 }
@@ -394,7 +399,7 @@ impl Firings {
 impl Firing {
     fn new(occurrence: &Occurrence, seen: u64) -> Self {
         Self {
-            stage: Stage::Flying,
+            stage: Stage::InFlight,
             due: occurrence.at.due,
             attempts: 0,
             failures: 0,
@@ -411,9 +416,9 @@ impl Firing {
         matches!(self.stage, Stage::Pausing(until) if until <= now)
     }
 
-    fn end(&self, name: Name, error: Option<CallError>) -> OccurrenceEnd {
-        let Name { schedule, generation, number } = name;
-        OccurrenceEnd { schedule, generation, number, fired_at: self.fired_at, error }
+    fn end(&self, name: FiringId, error: Option<CallError>) -> OccurrenceResult {
+        let FiringId { schedule, generation, number } = name;
+        OccurrenceResult { schedule, generation, number, fired_at: self.fired_at, error }
     }
 }
 

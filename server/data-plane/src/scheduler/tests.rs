@@ -85,7 +85,7 @@ fn catalog(kind: Kind, input_type: &str) -> Catalog {
 fn fitted_here(catalog: &Catalog, json: &str) -> Result<Call, Box<(Call, CallError)>> {
     let one = occurrence(json);
     let target = one.target.clone();
-    fitted(catalog, &target, call(one, DUE, ReplyTo::Nobody))
+    convert_argument(catalog, &target, call(one, DUE, ReplyTo::Discard))
 }
 
 #[test]
@@ -109,17 +109,17 @@ fn a_pool_is_called_without_the_key_that_its_schedule_holds() {
     let catalog = catalog(Kind::Pooled, "");
     let one = occurrence("5");
     let target = one.target.clone();
-    let aimed = aimed(ME, &catalog, &target, call(one, DUE, ReplyTo::Nobody));
+    let aimed = route_call(ME, &catalog, &target, call(one, DUE, ReplyTo::Discard));
     assert_eq!(aimed.map(|routed| routed.key).map_err(|refused| refused.1), Ok("0".to_owned()));
 }
 
 #[test]
 fn an_unknown_type_is_hopeless_only_once_views_cannot_lag_any_more() {
     let catalog = Catalog::default();
-    let at = |wall| place(&catalog, ME, true, wall, &occurrence("5"));
-    assert!(matches!(at(DUE), Place::Unknown));
-    assert!(matches!(at(DUE.plus(UNKNOWN_PATIENCE)), Place::Unknown));
-    assert!(matches!(at(DUE.plus(UNKNOWN_PATIENCE + 1)), Place::Hopeless(_)));
+    let at = |wall| assignment(&catalog, ME, true, wall, &occurrence("5"));
+    assert!(matches!(at(DUE), Assignment::Unknown));
+    assert!(matches!(at(DUE.plus(UNKNOWN_TYPE_TIMEOUT_MS)), Assignment::Unknown));
+    assert!(matches!(at(DUE.plus(UNKNOWN_TYPE_TIMEOUT_MS + 1)), Assignment::Unfireable(_)));
 }
 
 /// The only schedule of an idle cluster, which becomes due right after the first check.
@@ -141,7 +141,7 @@ impl Schedules for JustMissed {
         self.0.get().copied().filter(|due| *due > after)
     }
 
-    async fn ended(&self, _: Vec<OccurrenceEnd>) -> Result<(), CallError> {
+    async fn ended(&self, _: Vec<OccurrenceResult>) -> Result<(), CallError> {
         unreachable!("nothing is fired")
     }
 
@@ -151,7 +151,7 @@ impl Schedules for JustMissed {
 }
 
 #[tokio::test]
-async fn what_falls_due_between_a_look_and_the_sleep_is_not_slept_through() {
+async fn occurrence_due_between_a_check_and_the_sleep_is_not_missed() {
     let workers = Workers::new(vec![mpsc::channel(1).0]);
     let (catalog, _) = workers::follow(watch::channel(Arc::default()).1, workers.clone());
     let peers = Peers::new(None, Budget::new(u64::MAX));
@@ -166,5 +166,8 @@ async fn what_falls_due_between_a_look_and_the_sleep_is_not_slept_through() {
     }
     assert_eq!(scheduler.sleep(false), Duration::ZERO);
     scheduler.fire().await;
-    assert!(scheduler.sleep(false) > Duration::ZERO, "an occurrence that was already checked does not prevent sleeping");
+    assert!(
+        scheduler.sleep(false) > Duration::ZERO,
+        "an occurrence that was already checked does not prevent sleeping"
+    );
 }

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use callboard_statestore::{
-    ActorRecord, Claimed, Error, InboxEntry, ShardClaim, StateStore, is_full_page,
+    ActorRecord, ClaimResult, Error, InboxEntry, ShardClaim, StateStore, is_full_page,
 };
 use callboard_types::{ActorId, Epoch, Millis, ShardId, limits, shard::key_hash};
 use futures::{
@@ -15,11 +15,13 @@ use futures::{
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    activation::outcome::LookedUp,
-    budget::{Budget, Part},
-    channels::machine_walk::{KEYS_PAGE, ROWS_PAGE},
+    activation::outcome::StoreLookup,
+    budget::{Budget, MemoryCategory},
+    channels::machine_scan::{KEYS_PAGE, ROWS_PAGE},
     deliveries::machine::{Page, StoredRow},
-    workers::{ClaimedShard, LoadedRow, Message, Slot, StoredCall, WalkFound, WalkNews, Workers},
+    workers::{
+        ClaimedShard, LoadedRow, Message, ScanPage, ScanReadResult, Slot, StoredCall, Workers,
+    },
 };
 
 /// The delay before a failed read is retried, in milliseconds.
@@ -27,7 +29,7 @@ const RETRY_MS: u64 = 100;
 /// The maximum delay before a read that the store rejected is retried, in milliseconds.
 const REJECTED_RETRY_MAX_MS: u64 = 10_000;
 /// The delay between loads while memory is full, in milliseconds.
-const ROOM_PAUSE_MS: u64 = 5;
+const MEMORY_FULL_PAUSE_MS: u64 = 5;
 /// The number of inbox index entries per read.
 const INDEX_PAGE: usize = 5_000;
 /// The number of outbox rows per read.
@@ -70,13 +72,13 @@ pub enum ReadJob {
     /// Read a page of a shard's outbox rows.
     Outbox(OutboxRead),
     /// Read a page for a broadcast scan.
-    Walk {
+    Scan {
         /// The id of the scanner, which is returned with the result.
-        walker: u64,
+        scanner: u64,
         /// The scanner's shard.
         shard: ShardId,
         /// The page to read.
-        read: WalkRead,
+        read: ScanRead,
     },
     /// Raise the low-water mark of shards, then delete the data below it.
     RaiseLowWater {
@@ -121,7 +123,7 @@ pub struct OutboxRead {
 
 /// A read for a shard's broadcast scan.
 #[derive(Debug)]
-pub enum WalkRead {
+pub enum ScanRead {
     /// Read the messages after this sequence number.
     Rows(u64),
     /// Read the actor keys after this one, for the scan with this number.
@@ -177,11 +179,11 @@ struct Reads {
 }
 
 #[derive(Default)]
-struct Sorted {
+struct JobsByKind {
     loads: Vec<(usize, Slot, ActorId)>,
     look_ups: Vec<(usize, Slot, ActorId, String, Millis)>,
     claims: Vec<(usize, (u32, u64), Vec<ShardClaim>)>,
-    walks: Vec<(usize, u64, ShardId, WalkRead)>,
+    scans: Vec<(usize, u64, ShardId, ScanRead)>,
     low_water: Vec<(Vec<ShardClaim>, Millis)>,
     outboxes: Vec<(usize, OutboxRead)>,
     inboxes: Vec<(usize, InboxRead)>,
@@ -221,7 +223,7 @@ impl Reader {
                 Some(ended) = claims.next() => ended,
                 count = jobs.recv_many(&mut taken, 64), if open && look_ups.is_none() => {
                     open = count > 0;
-                    let mut sorted = Sorted::default();
+                    let mut sorted = JobsByKind::default();
                     for (worker, jobs) in taken.drain(..) {
                         jobs.into_iter().for_each(|job| sorted.add(worker, job));
                     }
@@ -234,8 +236,8 @@ impl Reader {
                     for (worker, read) in std::mem::take(&mut sorted.inboxes) {
                         claims.push(Box::pin(reads.inbox(worker, read)));
                     }
-                    for (worker, walker, shard, read) in std::mem::take(&mut sorted.walks) {
-                        claims.push(Box::pin(reads.walk(worker, walker, shard, read)));
+                    for (worker, scanner, shard, read) in std::mem::take(&mut sorted.scans) {
+                        claims.push(Box::pin(reads.scan(worker, scanner, shard, read)));
                     }
                     look_ups = Some(Box::pin(reads.look_up_all(sorted)));
                     Some(())
@@ -249,12 +251,12 @@ impl Reader {
 }
 
 impl Reads {
-    async fn look_up_all(&self, sorted: Sorted) -> Option<()> {
+    async fn look_up_all(&self, sorted: JobsByKind) -> Option<()> {
         let mut loads = &sorted.loads[..];
         while !loads.is_empty() {
-            let room =
+            let capacity =
                 self.budget.below(limits::MEMORY_REFUSES_PERCENT) / limits::STATE_BYTES_MAX as u64;
-            let most = usize::try_from(room).unwrap_or(usize::MAX);
+            let most = usize::try_from(capacity).unwrap_or(usize::MAX);
             let (now, later) =
                 loads.split_at(most.clamp(1, limits::LOAD_ACTORS_MAX).min(loads.len()));
             self.load(now).await?;
@@ -262,14 +264,14 @@ impl Reads {
             if most == 0 {
                 // Memory is full, but a call waits for each load. Load them one at a time while other actors are
                 // evicted.
-                tokio::time::sleep(Duration::from_millis(ROOM_PAUSE_MS)).await;
+                tokio::time::sleep(Duration::from_millis(MEMORY_FULL_PAUSE_MS)).await;
             }
         }
         if !sorted.look_ups.is_empty() {
             self.look_up(sorted.look_ups).await?;
         }
         for (claims, to) in sorted.low_water {
-            self.until_done(|| self.store.raise_low_water(&claims, to)).await?;
+            self.retry_until_done(|| self.store.raise_low_water(&claims, to)).await?;
             // A running backup blocks the expiry of tables. Do not retry until it ends, because claims must not wait
             // for it.
             let expire = || async move {
@@ -281,7 +283,7 @@ impl Reads {
                     done => done,
                 }
             };
-            while self.until_done(expire).await? {
+            while self.retry_until_done(expire).await? {
                 tokio::task::yield_now().await;
             }
         }
@@ -294,7 +296,7 @@ impl Reads {
         (type_id, number): (u32, u64),
         claims: Vec<ShardClaim>,
     ) -> Option<()> {
-        let answers = self.until_done(|| self.store.claim(&claims)).await?;
+        let answers = self.retry_until_done(|| self.store.claim(&claims)).await?;
         // A takeover claims many shards, and their calls wait until all inboxes are read.
         let mut reads: Vec<BoxFuture<'_, Option<ClaimedShard>>> = Vec::new();
         for (claim, claimed) in claims.iter().zip(answers) {
@@ -307,13 +309,13 @@ impl Reads {
         Some(())
     }
 
-    async fn take_over(&self, claim: &ShardClaim, claimed: Claimed) -> Option<ClaimedShard> {
+    async fn take_over(&self, claim: &ShardClaim, claimed: ClaimResult) -> Option<ClaimedShard> {
         let mut inbox: Vec<StoredCall> = Vec::new();
-        let mut more = matches!(claimed, Claimed::Held { .. });
+        let mut more = matches!(claimed, ClaimResult::Held { .. });
         while more {
             let after = inbox.last().map_or(0, |call| call.sequence);
             let read = || self.store.inbox_index(&claim.shard, after, INDEX_PAGE);
-            let page = self.until_done(read).await?;
+            let page = self.retry_until_done(read).await?;
             more = page.len() == INDEX_PAGE;
             inbox.extend(page.into_iter().map(|InboxEntry { sequence, key, bytes }| StoredCall {
                 sequence,
@@ -323,16 +325,16 @@ impl Reads {
         }
         let (shard, epoch) = (claim.shard.number, claim.epoch);
         let mut last_row = 0;
-        if matches!(claimed, Claimed::Held { .. }) {
-            let ends = || self.store.outbox_ends(&claim.shard, Millis(i64::MAX));
-            last_row = self.until_done(ends).await?.1;
+        if matches!(claimed, ClaimResult::Held { .. }) {
+            let ends = || self.store.outbox_bounds(&claim.shard, Millis(i64::MAX));
+            last_row = self.retry_until_done(ends).await?.1;
         }
         Some(ClaimedShard { shard, epoch, claimed, inbox, last_row })
     }
 
     async fn inbox(&self, worker: usize, read: InboxRead) -> Option<()> {
         let InboxRead { place, shard, epoch, after, limit, bytes } = read;
-        let rows = self.until_done(|| self.store.inbox(&shard, after, limit)).await?;
+        let rows = self.retry_until_done(|| self.store.inbox(&shard, after, limit)).await?;
         let read = Message::InboxRead { place, epoch, limit, bytes, rows };
         self.workers.send(worker, read).await;
         Some(())
@@ -341,11 +343,12 @@ impl Reads {
     /// Reads a page of an outbox pass. The last page includes the next due time.
     async fn outbox(&self, worker: usize, read: OutboxRead) -> Option<()> {
         let OutboxRead { place, shard, number, after, until } = read;
-        let rows = self.until_done(|| self.store.outbox(&shard, after, until, OUTBOX_PAGE)).await?;
+        let rows =
+            self.retry_until_done(|| self.store.outbox(&shard, after, until, OUTBOX_PAGE)).await?;
         let more = is_full_page(OUTBOX_PAGE, rows.iter().map(|row| row.item.len()));
         let next_due = match more {
             true => None,
-            false => self.until_done(|| self.store.outbox_ends(&shard, until)).await?.0,
+            false => self.retry_until_done(|| self.store.outbox_bounds(&shard, until)).await?.0,
         };
         let rows = rows.into_iter().map(|row| StoredRow {
             key: row.key,
@@ -359,31 +362,38 @@ impl Reads {
     }
 
     /// Reads one page for a broadcast scan. There is at most one such read per shard.
-    async fn walk(&self, worker: usize, walker: u64, shard: ShardId, read: WalkRead) -> Option<()> {
+    async fn scan(
+        &self,
+        worker: usize,
+        scanner: u64,
+        shard: ShardId,
+        read: ScanRead,
+    ) -> Option<()> {
         let found = match read {
-            WalkRead::Rows(after) => {
+            ScanRead::Rows(after) => {
                 let read = || self.store.broadcasts(&shard, after, ROWS_PAGE);
-                let rows = self.until_done(read).await?;
+                let rows = self.retry_until_done(read).await?;
                 let more = is_full_page(ROWS_PAGE, rows.iter().map(|row| row.item.len()));
-                WalkFound::Rows(rows, more)
+                ScanPage::Rows(rows, more)
             }
-            WalkRead::Keys(number, after) => {
+            ScanRead::Keys(number, after) => {
                 let read = || self.store.keys(&shard, &after, KEYS_PAGE);
-                WalkFound::Keys(number, self.until_done(read).await?)
+                ScanPage::Keys(number, self.retry_until_done(read).await?)
             }
         };
-        self.workers.send(worker, Message::Walk(WalkNews { walker, found })).await;
+        self.workers.send(worker, Message::ScanRead(ScanReadResult { scanner, found })).await;
         Some(())
     }
 
     async fn load(&self, loads: &[(usize, Slot, ActorId)]) -> Option<()> {
         let ids: Vec<ActorId> = loads.iter().map(|(_, _, id)| id.clone()).collect();
-        let rows = self.each(&ids, |ids| self.store.load(ids)).await?;
+        let rows = self.read_each(&ids, |ids| self.store.load(ids)).await?;
         let mut per_worker: Vec<Vec<LoadedRow>> = Vec::new();
         per_worker.resize_with(self.workers.count(), Vec::new);
         for ((worker, slot, _), mut row) in loads.iter().zip(rows) {
             if let Ok(Some(ActorRecord { state: Some(state), .. })) = &mut row {
-                state.data = self.budget.hold(Part::States, std::mem::take(&mut state.data));
+                state.data =
+                    self.budget.hold(MemoryCategory::States, std::mem::take(&mut state.data));
             }
             per_worker[*worker].push((*slot, row));
         }
@@ -398,9 +408,9 @@ impl Reads {
     async fn look_up(&self, look_ups: Vec<(usize, Slot, ActorId, String, Millis)>) -> Option<()> {
         let queries: Vec<(ActorId, Millis)> =
             look_ups.iter().map(|(_, _, id, _, at)| (id.clone(), *at)).collect();
-        let packs = self.each(&queries, |queries| self.store.spilled(queries)).await?;
+        let packs = self.read_each(&queries, |queries| self.store.spilled(queries)).await?;
         for ((worker, slot, id, request_id, at), packs) in look_ups.into_iter().zip(packs) {
-            let found = packs.and_then(|packs| LookedUp::in_packs(&packs, &request_id, at));
+            let found = packs.and_then(|packs| StoreLookup::in_packs(&packs, &request_id, at));
             if let Err(error) = &found {
                 tracing::error!(actor = %id, %error, "failed to read stored outcomes");
             }
@@ -411,7 +421,7 @@ impl Reads {
     }
 
     /// Reads items in one batch, or individually if the store rejects the batch. Returns one result per item, in order.
-    async fn each<'a, Q, T, F>(
+    async fn read_each<'a, Q, T, F>(
         &'a self,
         asked: &'a [Q],
         read: impl Fn(&'a [Q]) -> F,
@@ -419,12 +429,12 @@ impl Reads {
     where
         F: Future<Output = Result<Vec<T>, Error>>,
     {
-        if let Ok(found) = self.until_answered(|| read(asked)).await? {
+        if let Ok(found) = self.retry_while_unavailable(|| read(asked)).await? {
             return Some(found.into_iter().map(Ok).collect());
         }
         let mut all = Vec::with_capacity(asked.len());
         for one in asked.chunks(1) {
-            let found = self.until_answered(|| read(one)).await?;
+            let found = self.retry_while_unavailable(|| read(one)).await?;
             all.push(found.and_then(|found| {
                 found.into_iter().next().ok_or_else(|| "the store returned no result".to_owned())
             }));
@@ -433,13 +443,13 @@ impl Reads {
     }
 
     /// Retries a read until it succeeds. Returns `None` if the store has failed permanently.
-    async fn until_done<T, F>(&self, mut read: impl FnMut() -> F) -> Option<T>
+    async fn retry_until_done<T, F>(&self, mut read: impl FnMut() -> F) -> Option<T>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let mut pause = RETRY_MS;
         loop {
-            match self.until_answered(&mut read).await? {
+            match self.retry_while_unavailable(&mut read).await? {
                 Ok(value) => return Some(value),
                 // An operator has to fix the cause.
                 Err(why) => tracing::error!(why, "the store rejected a read; retrying"),
@@ -450,7 +460,10 @@ impl Reads {
     }
 
     /// Retries a read until the store completes or rejects it. Returns `None` if the store has failed permanently.
-    async fn until_answered<T, F>(&self, mut read: impl FnMut() -> F) -> Option<Result<T, String>>
+    async fn retry_while_unavailable<T, F>(
+        &self,
+        mut read: impl FnMut() -> F,
+    ) -> Option<Result<T, String>>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -470,7 +483,7 @@ impl Reads {
     }
 }
 
-impl Sorted {
+impl JobsByKind {
     fn add(&mut self, worker: usize, job: ReadJob) {
         match job {
             ReadJob::Load { slot, id } => self.loads.push((worker, slot, id)),
@@ -482,8 +495,8 @@ impl Sorted {
             }
             ReadJob::Inbox(read) => self.inboxes.push((worker, read)),
             ReadJob::Outbox(read) => self.outboxes.push((worker, read)),
-            ReadJob::Walk { walker, shard, read } => {
-                self.walks.push((worker, walker, shard, read));
+            ReadJob::Scan { scanner, shard, read } => {
+                self.scans.push((worker, scanner, shard, read));
             }
             ReadJob::RaiseLowWater { claims, to } => self.low_water.push((claims, to)),
         }

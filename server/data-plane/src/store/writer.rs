@@ -20,8 +20,8 @@ use std::{
 
 use arc_swap::ArcSwap;
 use callboard_statestore::{
-    ActorCommit, BroadcastChange, BroadcastStep, Claimed, CommitBatch, Error, InboxInsert,
-    OutboxDone, ShardClaim, StateStore, Verdict,
+    ActorCommit, BroadcastChange, BroadcastStep, ClaimResult, CommitBatch, CommitResult, Error,
+    InboxInsert, OutboxDone, ShardClaim, StateStore,
 };
 use callboard_types::{ActorId, Epoch, NodeId, ShardId, Tick, limits};
 use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
@@ -34,7 +34,7 @@ use self::{
 };
 use crate::{
     metrics,
-    workers::{Message, Slot, Workers, Written},
+    workers::{Message, Slot, Workers, WriteKind},
 };
 
 /// A transaction takes at least this many jobs if they are waiting. A smaller one has too much overhead per job.
@@ -43,98 +43,100 @@ const GROUP_JOBS_MIN: usize = 64;
 const QUEUE_TAKES: usize = 64;
 
 #[derive(Debug)]
-enum Payload {
+enum WritePayload {
     Actor(Box<ActorCommit>),
     Inbox(Box<InboxInsert>),
     Done(Box<OutboxDone>),
     Broadcast(Box<BroadcastChange>),
     /// A marker with nothing to write: the activation's later commits were computed after its restart.
-    StartedOver,
+    Restarted,
 }
 
 /// A write to commit for one activation.
 #[derive(Debug)]
 pub struct WriteJob {
     slot: Slot,
-    what: Written,
-    payload: Payload,
+    what: WriteKind,
+    payload: WritePayload,
 }
 
 impl WriteJob {
     /// Creates a job that commits an actor's turns.
     #[must_use]
     pub fn turns(slot: Slot, up_to: u64, commit: ActorCommit) -> Self {
-        Self { slot, what: Written::Turns(up_to), payload: Payload::Actor(Box::new(commit)) }
+        Self { slot, what: WriteKind::Turns(up_to), payload: WritePayload::Actor(Box::new(commit)) }
     }
 
     /// Creates a job that saves the state of a snapshot actor.
     #[must_use]
     pub fn snapshot(slot: Slot, commit: ActorCommit) -> Self {
-        Self { slot, what: Written::Snapshot, payload: Payload::Actor(Box::new(commit)) }
+        Self { slot, what: WriteKind::Snapshot, payload: WritePayload::Actor(Box::new(commit)) }
     }
 
     /// Creates a job that inserts an accepted call.
     #[must_use]
     pub fn accept(slot: Slot, row: InboxInsert) -> Self {
-        let what = Written::Accepted(row.sequence);
-        Self { slot, what, payload: Payload::Inbox(Box::new(row)) }
+        let what = WriteKind::Accepted(row.sequence);
+        Self { slot, what, payload: WritePayload::Inbox(Box::new(row)) }
     }
 
     /// Creates a job that deletes a completed outbox row. `ticket` is returned as [`WriteKind::Delivered`].
     #[must_use]
     pub fn delivered(ticket: u64, done: OutboxDone) -> Self {
-        let what = Written::Delivered(ticket);
-        Self { slot: Slot::NONE, what, payload: Payload::Done(Box::new(done)) }
+        let what = WriteKind::Delivered(ticket);
+        Self { slot: Slot::NONE, what, payload: WritePayload::Done(Box::new(done)) }
     }
 
     /// Creates a job that records a step of a shard's broadcast scan. `ticket` is returned as [`WriteKind::Broadcast`].
     #[must_use]
     pub fn broadcast(ticket: u64, change: BroadcastChange) -> Self {
-        let what = Written::Broadcast(ticket);
-        Self { slot: Slot::NONE, what, payload: Payload::Broadcast(Box::new(change)) }
+        let what = WriteKind::Broadcast(ticket);
+        Self { slot: Slot::NONE, what, payload: WritePayload::Broadcast(Box::new(change)) }
     }
 
     /// Creates the marker that an activation has restarted. The worker must send one after every discarded commit.
     #[must_use]
-    pub fn started_over(slot: Slot) -> Self {
-        Self { slot, what: Written::Turns(0), payload: Payload::StartedOver }
+    pub fn restarted(slot: Slot) -> Self {
+        Self { slot, what: WriteKind::Turns(0), payload: WritePayload::Restarted }
     }
 
     /// Returns the actor whose row or inbox the job writes, if any.
     fn actor(&self) -> Option<&ActorId> {
         match &self.payload {
-            Payload::Actor(commit) => Some(&commit.id),
-            Payload::Inbox(row) => Some(&row.id),
-            Payload::Done(_) | Payload::Broadcast(_) | Payload::StartedOver => None,
+            WritePayload::Actor(commit) => Some(&commit.id),
+            WritePayload::Inbox(row) => Some(&row.id),
+            WritePayload::Done(_) | WritePayload::Broadcast(_) | WritePayload::Restarted => None,
         }
     }
 
     /// Returns the shard that the job writes to, if any.
     fn shard(&self) -> Option<ShardId> {
         match &self.payload {
-            Payload::Actor(commit) => Some(shard_of(&commit.id, commit.shard)),
-            Payload::Inbox(row) => Some(shard_of(&row.id, row.shard)),
-            Payload::Done(done) => Some(done.shard.clone()),
-            Payload::Broadcast(change) => Some(change.shard.clone()),
-            Payload::StartedOver => None,
+            WritePayload::Actor(commit) => Some(shard_of(&commit.id, commit.shard)),
+            WritePayload::Inbox(row) => Some(shard_of(&row.id, row.shard)),
+            WritePayload::Done(done) => Some(done.shard.clone()),
+            WritePayload::Broadcast(change) => Some(change.shard.clone()),
+            WritePayload::Restarted => None,
         }
     }
 
     fn bytes(&self) -> usize {
         match &self.payload {
-            Payload::Actor(commit) => {
+            WritePayload::Actor(commit) => {
                 let record = &commit.record;
                 let outbox: usize = commit.outbox.iter().map(|row| row.item.len()).sum();
                 let state = record.state.as_ref().map_or(0, |state| state.data.len());
                 state + record.outcomes.len() + outbox
             }
-            Payload::Inbox(row) => row.call.len(),
-            Payload::Done(done) => done.dead.as_ref().map_or(64, |dead| dead.letter.len()),
-            Payload::Broadcast(change) => match &change.step {
+            WritePayload::Inbox(row) => row.call.len(),
+            WritePayload::Done(done) => {
+                done.dead_letter.as_ref().map_or(64, |dead| dead.payload.len())
+            }
+            WritePayload::Broadcast(change) => match &change.step {
                 BroadcastStep::Record { item, .. } => item.len(),
                 BroadcastStep::Advance { .. } | BroadcastStep::Done => 64,
             },
-            Payload::StartedOver => 0,
+            WritePayload::Restarted => 0,
         }
     }
 }
@@ -154,8 +156,8 @@ struct Shared {
 impl Shared {
     /// Marks a write partition as failing or healthy. Partitions are tracked separately because they may use different
     /// connections.
-    fn set_down(&self, lane: usize, down: bool) {
-        let bit = 1 << lane.min(63);
+    fn set_down(&self, partition: usize, down: bool) {
+        let bit = 1 << partition.min(63);
         if down {
             self.down.fetch_or(bit, Ordering::Relaxed);
         } else if self.down.load(Ordering::Relaxed) & bit != 0 {
@@ -216,9 +218,9 @@ pub struct Writer {
     committer: Arc<Committer>,
     workers: Workers,
     jobs: mpsc::Receiver<(usize, Vec<WriteJob>)>,
-    lanes: Vec<Lane>,
+    partitions: Vec<WritePartition>,
     /// The actors in the transactions in progress. Their later jobs wait, so that they stay in order.
-    under_way: HashSet<ActorId>,
+    in_progress: HashSet<ActorId>,
     /// The activations whose last commit was discarded and that have not restarted yet. Their further commits are
     /// discarded too.
     discarded: HashSet<(usize, Slot)>,
@@ -234,17 +236,17 @@ struct Committer {
 
 /// The jobs of shards that the store commits sequentially. Different write partitions commit concurrently.
 #[derive(Debug, Default)]
-struct Lane {
+struct WritePartition {
     waiting: VecDeque<(usize, WriteJob)>,
     /// The number of transactions in progress.
-    under_way: usize,
+    in_progress: usize,
 }
 
-impl Lane {
+impl WritePartition {
     /// Returns true if another transaction should start. The first starts as soon as a job is waiting. A second is
     /// queued behind it once enough jobs have accumulated, so that the store never waits for this task.
     fn may_begin(&self) -> bool {
-        match self.under_way {
+        match self.in_progress {
             0 => !self.waiting.is_empty(),
             1 => self.waiting.len() >= GROUP_JOBS_MIN,
             _ => false,
@@ -254,7 +256,7 @@ impl Lane {
 
 /// A finished transaction with its write partition and results. The results are `None` if the store has failed
 /// permanently.
-type Ended = (usize, Group, Option<Vec<Option<Verdict>>>);
+type FinishedTransaction = (usize, Group, Option<Vec<Option<CommitResult>>>);
 
 impl Writer {
     /// Creates a writer and its queue. `fatal` is set if the store fails permanently, which stops the node.
@@ -267,15 +269,15 @@ impl Writer {
         let (sender, jobs) = mpsc::channel(queue_batches);
         let shared = Arc::new(Shared::default());
         let queue = WriteQueue { jobs: sender, shared: Arc::clone(&shared) };
-        let mut lanes = Vec::new();
-        lanes.resize_with(store.lanes().max(1), Lane::default);
+        let mut partitions = Vec::new();
+        partitions.resize_with(store.write_partitions().max(1), WritePartition::default);
         let committer = Arc::new(Committer { store, node, shared, fatal });
         let build = move |workers| Self {
             committer,
             workers,
             jobs,
-            lanes,
-            under_way: HashSet::new(),
+            partitions,
+            in_progress: HashSet::new(),
             discarded: HashSet::new(),
         };
         (build, queue)
@@ -285,23 +287,24 @@ impl Writer {
     pub async fn run(mut self) {
         let mut taken = Vec::new();
         let mut open = true;
-        let mut transactions: FuturesUnordered<BoxFuture<'static, Ended>> = FuturesUnordered::new();
+        let mut transactions: FuturesUnordered<BoxFuture<'static, FinishedTransaction>> =
+            FuturesUnordered::new();
         while open || !transactions.is_empty() {
-            for lane in 0..self.lanes.len() {
-                while self.lanes[lane].may_begin() {
-                    let group = self.next_group(lane);
+            for partition in 0..self.partitions.len() {
+                while self.partitions[partition].may_begin() {
+                    let group = self.next_group(partition);
                     if group.batch.is_empty() {
                         break;
                     }
                     let committer = Arc::clone(&self.committer);
-                    transactions.push(Box::pin(committer.commit(lane, group)));
+                    transactions.push(Box::pin(committer.commit(partition, group)));
                 }
             }
             tokio::select! {
                 biased;
-                Some((lane, group, verdicts)) = transactions.next() => {
-                    let Some(verdicts) = verdicts else { return };
-                    self.end(lane, group, &verdicts).await;
+                Some((partition, group, results)) = transactions.next() => {
+                    let Some(results) = results else { return };
+                    self.end(partition, group, &results).await;
                 }
                 count = self.jobs.recv_many(&mut taken, QUEUE_TAKES), if open => {
                     open = count > 0;
@@ -316,32 +319,33 @@ impl Writer {
     fn take(&mut self, worker: usize, job: WriteJob) {
         let place = (worker, job.slot);
         let dropped = match job.payload {
-            Payload::StartedOver => {
+            WritePayload::Restarted => {
                 self.discarded.remove(&place);
                 true
             }
-            Payload::Actor(_) => self.discarded.contains(&place),
-            Payload::Inbox(_) | Payload::Done(_) | Payload::Broadcast(_) => false,
+            WritePayload::Actor(_) => self.discarded.contains(&place),
+            WritePayload::Inbox(_) | WritePayload::Done(_) | WritePayload::Broadcast(_) => false,
         };
         if dropped {
             self.committer.shared.waiting.fetch_sub(1, Ordering::AcqRel);
         } else {
-            let lane = self.lane_of(&job);
-            self.lanes[lane].waiting.push_back((worker, job));
+            let partition = self.partition_of(&job);
+            self.partitions[partition].waiting.push_back((worker, job));
         }
     }
 
-    fn lane_of(&self, job: &WriteJob) -> usize {
-        let shard = if self.lanes.len() > 1 { job.shard() } else { None };
-        shard.map_or(0, |shard| self.committer.store.lane(&shard) % self.lanes.len())
+    fn partition_of(&self, job: &WriteJob) -> usize {
+        let shard = if self.partitions.len() > 1 { job.shard() } else { None };
+        shard
+            .map_or(0, |shard| self.committer.store.write_partition(&shard) % self.partitions.len())
     }
 
     /// Groups jobs from the front of a write partition into one transaction. Consecutive commits of an actor are merged
     /// into one row.
-    fn next_group(&mut self, lane: usize) -> Group {
+    fn next_group(&mut self, partition: usize) -> Group {
         // Take only half of the jobs. Otherwise all calls would wait in one transaction, and the store would then be
         // idle until their successors arrive. Half keeps both the hosts and the store busy.
-        let mut waiting = std::mem::take(&mut self.lanes[lane].waiting);
+        let mut waiting = std::mem::take(&mut self.partitions[partition].waiting);
         let most = (waiting.len() / 2).max(GROUP_JOBS_MIN);
         let mut group = Group::default();
         let mut at_actor: HashMap<ActorId, usize> = HashMap::new();
@@ -354,7 +358,7 @@ impl Writer {
         {
             let Some((worker, job)) = waiting.pop_front() else { break };
             let actor = job.actor();
-            if actor.is_some_and(|id| self.under_way.contains(id) || postponed.contains(id)) {
+            if actor.is_some_and(|id| self.in_progress.contains(id) || postponed.contains(id)) {
                 later.push_back((worker, job));
                 continue;
             }
@@ -368,35 +372,35 @@ impl Writer {
             group.add(worker, job, &mut at_actor);
         }
         later.append(&mut waiting);
-        self.lanes[lane].waiting = later;
+        self.partitions[partition].waiting = later;
         self.committer.shared.waiting.fetch_sub(jobs, Ordering::AcqRel);
-        self.under_way.extend(group.ids().cloned());
-        self.lanes[lane].under_way += usize::from(!group.batch.is_empty());
+        self.in_progress.extend(group.ids().cloned());
+        self.partitions[partition].in_progress += usize::from(!group.batch.is_empty());
         group
     }
 
-    async fn end(&mut self, lane: usize, group: Group, verdicts: &[Option<Verdict>]) {
-        self.lanes[lane].under_way -= 1;
+    async fn end(&mut self, partition: usize, group: Group, results: &[Option<CommitResult>]) {
+        self.partitions[partition].in_progress -= 1;
         for id in group.ids() {
-            self.under_way.remove(id);
+            self.in_progress.remove(id);
         }
-        self.discard_later(lane, &group, verdicts);
-        self.tell(&group, verdicts).await;
+        self.discard_later(partition, &group, results);
+        self.report(&group, results).await;
         if self.committer.shared.starved.swap(false, Ordering::AcqRel) {
             self.workers.send_all(|| Message::WriterReady).await;
         }
     }
 
     /// Drops the waiting commits that were computed on top of a discarded one, because they omit its changes.
-    fn discard_later(&mut self, lane: usize, group: &Group, verdicts: &[Option<Verdict>]) {
-        let places: HashSet<(usize, Slot)> = group.discarded(verdicts).collect();
+    fn discard_later(&mut self, partition: usize, group: &Group, results: &[Option<CommitResult>]) {
+        let places: HashSet<(usize, Slot)> = group.discarded(results).collect();
         if places.is_empty() {
             return;
         }
-        let waiting = &mut self.lanes[lane].waiting;
+        let waiting = &mut self.partitions[partition].waiting;
         let before = waiting.len();
         waiting.retain(|(worker, job)| {
-            let commits = matches!(job.payload, Payload::Actor(_));
+            let commits = matches!(job.payload, WritePayload::Actor(_));
             !(commits && places.contains(&(*worker, job.slot)))
         });
         let dropped = before - waiting.len();
@@ -404,50 +408,50 @@ impl Writer {
         self.discarded.extend(places);
     }
 
-    async fn tell(&self, group: &Group, verdicts: &[Option<Verdict>]) {
-        let news = group.news(self.workers.count(), verdicts);
-        for (worker, verdicts) in news.into_iter().enumerate() {
-            if !verdicts.is_empty() {
-                self.workers.send(worker, Message::Written(verdicts)).await;
+    async fn report(&self, group: &Group, results: &[Option<CommitResult>]) {
+        let by_worker = group.results_by_worker(self.workers.count(), results);
+        for (worker, results) in by_worker.into_iter().enumerate() {
+            if !results.is_empty() {
+                self.workers.send(worker, Message::WriteResults(results)).await;
             }
         }
     }
 }
 
 impl Committer {
-    async fn commit(self: Arc<Self>, lane: usize, group: Group) -> Ended {
+    async fn commit(self: Arc<Self>, partition: usize, group: Group) -> FinishedTransaction {
         let started = Tick::now();
-        let verdicts = self.commit_until_known(lane, &group.batch).await;
+        let results = self.commit_until_known(partition, &group.batch).await;
         metrics::commit(Tick::now().micros_since(started), group.batch.actors.len());
-        (lane, group, verdicts)
+        (partition, group, results)
     }
 
     /// Retries a batch until it has a result for each item. An item's result is `None` if it is unknown. Returns `None`
     /// if the store has failed permanently.
     async fn commit_until_known(
         &self,
-        lane: usize,
+        partition: usize,
         batch: &CommitBatch,
-    ) -> Option<Vec<Option<Verdict>>> {
-        let mut failures = Failures::none(&self.shared, lane);
+    ) -> Option<Vec<Option<CommitResult>>> {
+        let mut failures = Failures::none(&self.shared, partition);
         loop {
             match failures.watch(self.store.commit(batch.clone())).await {
-                Ok(verdicts) => {
-                    failures.over();
-                    return Some(verdicts.into_iter().map(Some).collect());
+                Ok(results) => {
+                    failures.finish();
+                    return Some(results.into_iter().map(Some).collect());
                 }
                 Err(Error::Unavailable(why)) => {
                     tracing::warn!(%why, failures = failures.count + 1, "failed to commit; retrying");
-                    failures.one_more(&why).await;
+                    failures.record_and_back_off(&why).await;
                 }
                 Err(Error::OutcomeUnknown(why)) => {
                     tracing::warn!(%why, "the outcome of a commit is unknown; reloading its actors");
                     let lost = self.claim_again(batch, failures).await?;
-                    return Some(verdicts_unknown(batch, &lost));
+                    return Some(unknown_results(batch, &lost));
                 }
                 Err(Error::Rejected(_)) => {
-                    failures.over();
-                    return self.commit_in_parts(lane, batch).await;
+                    failures.finish();
+                    return self.commit_in_parts(partition, batch).await;
                 }
                 Err(error @ (Error::Fatal(_) | Error::Refused(_))) => {
                     self.give_up(&error);
@@ -460,20 +464,20 @@ impl Committer {
     /// Bisects a rejected batch to find the items that the store rejects, and commits the others.
     async fn commit_in_parts(
         &self,
-        lane: usize,
+        partition: usize,
         batch: &CommitBatch,
-    ) -> Option<Vec<Option<Verdict>>> {
+    ) -> Option<Vec<Option<CommitResult>>> {
         let Some(halves) = parts::halve(batch) else {
-            return Some(vec![Some(Verdict::Rejected); batch.len()]);
+            return Some(vec![Some(CommitResult::Rejected); batch.len()]);
         };
-        let mut verdicts = vec![None; batch.len()];
+        let mut results = vec![None; batch.len()];
         for part in halves {
-            let found = Box::pin(self.commit_until_known(lane, &part.batch)).await?;
-            for (at, verdict) in part.places.into_iter().zip(found) {
-                verdicts[at] = verdict;
+            let found = Box::pin(self.commit_until_known(partition, &part.batch)).await?;
+            for (at, result) in part.indexes.into_iter().zip(found) {
+                results[at] = result;
             }
         }
-        Some(verdicts)
+        Some(results)
     }
 
     /// Claims a batch's shards again, which waits for or excludes the transaction whose outcome is unknown. No row may
@@ -486,8 +490,8 @@ impl Committer {
         let actors = batch.actors.iter().map(|item| (shard_of(&item.id, item.shard), item.epoch));
         let inbox = batch.inbox.iter().map(|item| (shard_of(&item.id, item.shard), item.epoch));
         let done = batch.outbox_done.iter().map(|item| (item.shard.clone(), item.epoch));
-        let said = batch.broadcasts.iter().map(|item| (item.shard.clone(), item.epoch));
-        let shards: HashSet<_> = actors.chain(inbox).chain(done).chain(said).collect();
+        let broadcasts = batch.broadcasts.iter().map(|item| (item.shard.clone(), item.epoch));
+        let shards: HashSet<_> = actors.chain(inbox).chain(done).chain(broadcasts).collect();
         let claims: Vec<ShardClaim> = shards
             .into_iter()
             .map(|(shard, epoch)| ShardClaim { shard, epoch, node: self.node })
@@ -495,9 +499,9 @@ impl Committer {
         loop {
             match self.store.claim(&claims).await {
                 Ok(answers) => {
-                    failures.over();
+                    failures.finish();
                     let lost = claims.into_iter().zip(answers).filter_map(|(claim, answer)| {
-                        let Claimed::Lost { stored } = answer else { return None };
+                        let ClaimResult::Lost { stored } = answer else { return None };
                         Some((claim.shard, stored))
                     });
                     return Some(lost.collect());
@@ -512,7 +516,7 @@ impl Committer {
                     if let Error::Unavailable(why) = &error {
                         failures.add_cause(why);
                     }
-                    failures.one_more(UNCONFIRMED).await;
+                    failures.record_and_back_off(UNCONFIRMED).await;
                 }
             }
         }
@@ -528,16 +532,19 @@ impl Committer {
 
 /// Returns the results of a batch with an unknown outcome after its shards were claimed again. Items of lost shards are
 /// left to the next owner. The others are unknown and can be read back.
-fn verdicts_unknown(batch: &CommitBatch, lost: &HashMap<ShardId, Epoch>) -> Vec<Option<Verdict>> {
+fn unknown_results(
+    batch: &CommitBatch,
+    lost: &HashMap<ShardId, Epoch>,
+) -> Vec<Option<CommitResult>> {
     let of = |shard: &ShardId| {
         let stored = *lost.get(shard)?;
-        Some(Verdict::FenceLost { stored })
+        Some(CommitResult::FenceLost { stored })
     };
     let actors = batch.actors.iter().map(|item| of(&shard_of(&item.id, item.shard)));
     let inbox = batch.inbox.iter().map(|item| of(&shard_of(&item.id, item.shard)));
     let done = batch.outbox_done.iter().map(|item| of(&item.shard));
-    let said = batch.broadcasts.iter().map(|item| of(&item.shard));
-    actors.chain(inbox).chain(done).chain(said).collect()
+    let broadcasts = batch.broadcasts.iter().map(|item| of(&item.shard));
+    actors.chain(inbox).chain(done).chain(broadcasts).collect()
 }
 
 fn shard_of(id: &ActorId, number: u32) -> ShardId {

@@ -114,14 +114,14 @@ impl TypeState {
             low_water: state.low_water,
             hosted: !self.offers.is_empty(),
             other_hosts: self.offers.len() > 1,
-            kept: shard < self.resident_shards(),
+            keep_in_memory: shard < self.resident_shards(),
             quiet: state.moving,
             system: &self.runtime.view.system,
             key,
             outbox_full: false,
-            behind: 0,
-            stays: false,
-            prints_whole: false,
+            backlog_len: 0,
+            use_backlog: false,
+            full_fingerprints: false,
             before_version_12: false,
         }
     }
@@ -137,7 +137,7 @@ impl TypeState {
         match self.runtime.definition.kind {
             Kind::Named => 1,
             Kind::Unnamed => 0,
-            Kind::Pooled => self.runtime.instances_kept(),
+            Kind::Pooled => self.runtime.min_instances(),
         }
     }
 
@@ -172,7 +172,7 @@ impl TypeState {
         // The settings of the newest session take precedence.
         self.settings = HostSettings::default();
         for offer in self.offers.iter().rev() {
-            self.settings.join(&offer.settings);
+            self.settings.merge(&offer.settings);
         }
         let all = &self.extended.as_deref().unwrap_or(&self.runtime.definition).actions;
         for offer in &mut self.offers {

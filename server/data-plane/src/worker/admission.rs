@@ -26,9 +26,9 @@ use crate::{
         machine::{Env, cancelled_by_caller},
         operate::Tool,
     },
-    budget::Part,
+    budget::MemoryCategory,
     call::{Call, Reply, ReplyTo},
-    catalog::Place,
+    catalog::TypeShard,
     deliveries::confirm::CONFIRM_ACTION,
     workers::{RoutedCall, Slot},
 };
@@ -58,7 +58,7 @@ impl Admission {
         self.parked.len() + executor.calls_held()
     }
 
-    pub(super) fn has_parked(&self, shard: Place) -> bool {
+    pub(super) fn has_parked(&self, shard: TypeShard) -> bool {
         self.parked.contains(shard)
     }
 
@@ -111,7 +111,7 @@ impl Admission {
         if executor.backlog.blocks(&routed) {
             return self.parked.push(routed);
         }
-        let deactivates = Tool::named(&routed.call.action) == Some(Tool::Deactivate);
+        let deactivates = Tool::from_action(&routed.call.action) == Some(Tool::Deactivate);
         if deactivates && executor.find(&routed).is_none() {
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
@@ -122,7 +122,7 @@ impl Admission {
     }
 
     /// Admits the parked calls of a shard again, after its state has changed.
-    pub(super) fn readmit(&mut self, executor: &mut Executor, shard: Place) {
+    pub(super) fn readmit(&mut self, executor: &mut Executor, shard: TypeShard) {
         for routed in self.parked.take_shard(shard) {
             self.on_call(executor, routed);
         }
@@ -152,7 +152,7 @@ impl Admission {
             // A rejection would become the stored outcome of a calling turn.
             let can_retry = !matches!(
                 routed.call.reply_to,
-                ReplyTo::Turn { .. } | ReplyTo::Nobody | ReplyTo::Walk(_)
+                ReplyTo::Turn { .. } | ReplyTo::Discard | ReplyTo::Scan(_)
             );
             can_retry && is_claimed(cx, routed.shard_key())
         });
@@ -196,7 +196,7 @@ impl Admission {
     /// rejection as its outcome, so its call waits, and so does an accepted call.
     fn on_call_unleased(&mut self, cx: &mut Context, routed: RoutedCall) {
         match &routed.call.reply_to {
-            ReplyTo::Turn { .. } | ReplyTo::Nobody => self.unleased.push_back(routed),
+            ReplyTo::Turn { .. } | ReplyTo::Discard => self.unleased.push_back(routed),
             to if to.is_peer() => {
                 let error = not_served(&routed.call);
                 cx.reject(routed.call.reply_to, error);
@@ -264,8 +264,8 @@ fn try_other_instance(
 ) -> Option<RoutedCall> {
     let limit = routed.actor_type.definition.mailbox_limit as usize;
     let is_full = || executor.table.get(slot).is_some_and(|it| it.activation.depth() >= limit);
-    let may_move = routed.call.seat.is_some() && !routed.call.reply_to.is_peer();
-    if !may_move || !is_full() || !routed.move_seat(executor.cx.shards.node) {
+    let may_move = routed.call.pool_permit.is_some() && !routed.call.reply_to.is_peer();
+    if !may_move || !is_full() || !routed.move_to_other_instance(executor.cx.shards.node) {
         return Some(routed);
     }
     executor.cx.send(routed);
@@ -280,16 +280,23 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
     let behind = entry.map_or(0, |it| executor.backlog.of_actor(it.shard_key(), &it.key));
     let stays = behind > 0 || executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT);
     executor.step(slot, |activation, env, fx| {
-        activation.on_call(Env { behind, stays, ..env }, call, sequence, false, fx)
+        activation.on_call(
+            Env { backlog_len: behind, use_backlog: stays, ..env },
+            call,
+            sequence,
+            false,
+            fx,
+        )
     });
 }
 
 /// Puts accepted calls from the store back into their actors' mailboxes. They were admitted when they were accepted.
-pub(super) fn replay(executor: &mut Executor, shard: Place, rows: Vec<InboxRow>) {
+pub(super) fn replay(executor: &mut Executor, shard: TypeShard, rows: Vec<InboxRow>) {
     for row in rows {
         match inbox_record::decode(&row.call) {
             Ok(mut call) => {
-                call.argument.data = executor.cx.budget.hold(Part::Calls, call.argument.data);
+                call.argument.data =
+                    executor.cx.budget.hold(MemoryCategory::Calls, call.argument.data);
                 let slot = executor.activate(shard, &row.id.key, key_hash(&row.id.key));
                 executor.step(slot, |activation, env, fx| {
                     activation.on_call(env, call, row.sequence, true, fx)
@@ -303,7 +310,7 @@ pub(super) fn replay(executor: &mut Executor, shard: Place, rows: Vec<InboxRow>)
     }
 }
 
-fn is_claimed(cx: &Context, shard: Place) -> bool {
+fn is_claimed(cx: &Context, shard: TypeShard) -> bool {
     cx.shards.get(shard).is_some_and(|state| state.claim == ClaimState::Held)
 }
 
@@ -316,7 +323,7 @@ fn store_unavailable(cx: &Context) -> CallError {
 }
 
 /// Explains why a parked call did not run before its deadline.
-fn parked_too_long(cx: &Context, shard: Place) -> CallError {
+fn parked_too_long(cx: &Context, shard: TypeShard) -> CallError {
     let (kind, cause) = if !is_claimed(cx, shard) {
         (ErrorKind::DeadlineExceeded, "before the node had claimed the actor's shard")
     } else if cx.shards.has_host(shard.0) {

@@ -14,7 +14,7 @@ use callboard_types::{Epoch, limits, shard::key_hash};
 use super::{context::Context, table::Entry};
 use crate::{
     activation::outcome::id_hash,
-    catalog::Place,
+    catalog::TypeShard,
     store::{InboxRead, ReadJob},
     workers::{RoutedCall, StoredCall},
 };
@@ -23,9 +23,9 @@ use rows::{Page, Row, ShardBacklog};
 /// The backlogs of a worker's shards.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    shards: BTreeMap<Place, ShardBacklog>,
+    shards: BTreeMap<TypeShard, ShardBacklog>,
     /// The shard that is read first next time, so that no shard is always last.
-    cursor: Place,
+    cursor: TypeShard,
     /// The approximate size of the reads in flight.
     bytes_in_flight: u64,
 }
@@ -37,15 +37,17 @@ impl Backlog {
     /// that is already there.
     pub(super) fn blocks(&self, routed: &RoutedCall) -> bool {
         let backlog = self.shards.get(&routed.shard_key());
-        let Some(backlog) = backlog.filter(|it| it.of(routed.key_hash) > 0) else { return false };
+        let Some(backlog) = backlog.filter(|it| it.count_for(routed.key_hash) > 0) else {
+            return false;
+        };
         let call = &routed.call;
         let joins = call.asynchronous && !call.delivery && !call.action.starts_with('$');
         !(joins && backlog.is_new(routed.key_hash, id_hash(&call.request_id)))
     }
 
     /// Returns the number of calls in one actor's backlog.
-    pub(super) fn of_actor(&self, shard: Place, key: &str) -> usize {
-        self.shards.get(&shard).map_or(0, |backlog| backlog.of(key_hash(key)))
+    pub(super) fn of_actor(&self, shard: TypeShard, key: &str) -> usize {
+        self.shards.get(&shard).map_or(0, |backlog| backlog.count_for(key_hash(key)))
     }
 
     /// Returns the number of calls in the backlogs of one type.
@@ -65,7 +67,7 @@ impl Backlog {
     }
 
     /// Adds the calls that were found when a shard was claimed.
-    pub(super) fn add_stored(&mut self, shard: Place, calls: Vec<StoredCall>) {
+    pub(super) fn add_stored(&mut self, shard: TypeShard, calls: Vec<StoredCall>) {
         for StoredCall { sequence, key_hash, bytes } in calls {
             let row = Row { key_hash, id_hash: None, bytes };
             self.shards.entry(shard).or_default().add(sequence, row);
@@ -73,7 +75,7 @@ impl Backlog {
     }
 
     /// Forgets a shard whose epoch has ended.
-    pub(super) fn forget(&mut self, shard: Place) {
+    pub(super) fn forget(&mut self, shard: TypeShard) {
         self.shards.remove(&shard);
     }
 
@@ -86,7 +88,7 @@ impl Backlog {
         &mut self,
         cx: &mut Context,
         trickle: bool,
-        has_waiting_calls: impl Fn(Place) -> bool,
+        has_waiting_calls: impl Fn(TypeShard) -> bool,
     ) {
         if self.shards.is_empty() {
             return;
@@ -124,7 +126,7 @@ impl Backlog {
     pub(super) fn on_page(
         &mut self,
         cx: &Context,
-        (shard, epoch): (Place, Epoch),
+        (shard, epoch): (TypeShard, Epoch),
         (limit, bytes): (usize, u64),
         rows: Vec<InboxRow>,
     ) -> Option<Vec<InboxRow>> {

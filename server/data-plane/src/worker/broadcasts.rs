@@ -9,13 +9,13 @@ mod recorder;
 mod scans;
 mod writes;
 
-use callboard_statestore::Verdict;
+use callboard_statestore::CommitResult;
 use callboard_types::{Epoch, Tick};
 
 use super::{actor_type::ShardStatus, context::Context, executor::Executor};
 use crate::{
-    catalog::Place,
-    workers::{SaidHere, WalkNews},
+    catalog::TypeShard,
+    workers::{ScanReadResult, WorkerBroadcast},
 };
 use recorder::Recorder;
 use scans::Scans;
@@ -40,27 +40,27 @@ impl Broadcasts {
     }
 
     /// Takes a published message for some of this worker's shards.
-    pub(super) fn on_published(&mut self, executor: &mut Executor, published: SaidHere) {
-        let SaidHere { said: message, record, push, to } = published;
+    pub(super) fn on_published(&mut self, executor: &mut Executor, published: WorkerBroadcast) {
+        let WorkerBroadcast { message, record, push, to } = published;
         active::deliver(&mut executor.cx, &executor.table, &message, &push);
         let Self { recorder, scans, writes } = self;
         recorder.record_all(&mut executor.cx, (scans, writes), &message, record, to);
     }
 
     /// Resumes the undelivered messages of a claimed shard, and records those that waited for the claim.
-    pub(super) fn open(&mut self, cx: &mut Context, shard: Place) {
+    pub(super) fn open(&mut self, cx: &mut Context, shard: TypeShard) {
         self.scans.open(cx, shard);
         self.recorder.on_claimed(cx, (&self.scans, &mut self.writes), shard);
     }
 
     /// Forgets a shard that is moving or whose epoch has ended.
-    pub(super) fn forget(&mut self, shard: Place) {
+    pub(super) fn forget(&mut self, shard: TypeShard) {
         self.scans.forget(shard);
         self.recorder.forget(shard);
     }
 
     /// Passes rows or keys from the store to the scan that requested them.
-    pub(super) fn on_read(&mut self, cx: &Context, read: WalkNews) {
+    pub(super) fn on_read(&mut self, cx: &Context, read: ScanReadResult) {
         self.scans.on_read(cx, read);
     }
 
@@ -69,11 +69,11 @@ impl Broadcasts {
         &mut self,
         executor: &mut Executor,
         ticket: u64,
-        result: Option<Verdict>,
-    ) -> Option<(Place, Epoch)> {
+        result: Option<CommitResult>,
+    ) -> Option<(TypeShard, Epoch)> {
         let shard = match self.writes.take(ticket)? {
             Write::Record { shard, epoch, request, id } => {
-                let durable = result == Some(Verdict::Committed);
+                let durable = result == Some(CommitResult::Committed);
                 self.recorder.on_written(request, shard, &id, durable);
                 let shards = &executor.cx.shards;
                 if shards.epoch(shard) != epoch {
@@ -89,7 +89,7 @@ impl Broadcasts {
             }
         };
         match result {
-            Some(Verdict::FenceLost { stored }) => Some((shard, stored)),
+            Some(CommitResult::FenceLost { stored }) => Some((shard, stored)),
             _ => None,
         }
     }

@@ -5,10 +5,10 @@ use callboard_statestore::ShardClaim;
 use callboard_types::{Durability, Epoch};
 
 use super::{actor_type::ClaimState, context::Context};
-use crate::{catalog::Place, store::ReadJob};
+use crate::{catalog::TypeShard, store::ReadJob};
 
 /// Claims one shard, unless it is claimed or being claimed.
-pub(super) fn claim_shard(cx: &mut Context, shard: Place) {
+pub(super) fn claim_shard(cx: &mut Context, shard: TypeShard) {
     claim(cx, shard.0, [shard.1]);
 }
 

@@ -1,13 +1,13 @@
 //! Moves the state of activations to and from the store: loads, commits, snapshots and their results.
 
-use callboard_statestore::{ActorRecord, Verdict};
+use callboard_statestore::{ActorRecord, CommitResult};
 use callboard_types::{CallError, ErrorKind};
 
 use super::{deliveries::dead_letter, executor::Executor};
 use crate::{
-    budget::Part,
+    budget::MemoryCategory,
     store::WriteJob,
-    workers::{LoadedRow, Slot, Written},
+    workers::{LoadedRow, Slot, WriteKind},
 };
 
 /// Passes loaded rows to their activations.
@@ -41,7 +41,7 @@ fn check_actor_quota(
     row: Option<&ActorRecord>,
 ) -> Option<CallError> {
     let entry = executor.table.get(slot)?;
-    let is_new = row.is_none_or(|row| row.deleted) && entry.activation.is_only_asked();
+    let is_new = row.is_none_or(|row| row.deleted) && entry.activation.has_only_rejectable_calls();
     let actor_type = executor.cx.shards.actor_type(entry.type_id).filter(|_| is_new)?;
     actor_type.runtime.usage().create_actor().err()
 }
@@ -56,12 +56,12 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
     let before = actor_type.shards[entry.shard as usize].next_row;
     let mut next_row = before;
     if let Some(mut unit) = entry.activation.take_commit(env, id, entry.shard, &mut next_row) {
-        for dead in unit.given_up {
+        for dead in unit.dead_letters {
             cx.metrics.call_given_up();
-            unit.commit.letters.push(dead_letter(dead, cx.round.wall));
+            unit.commit.dead_letters.push(dead_letter(dead, cx.round.wall));
         }
         for row in &mut unit.commit.outbox {
-            row.item = cx.budget.hold(Part::Commits, std::mem::take(&mut row.item));
+            row.item = cx.budget.hold(MemoryCategory::Commits, std::mem::take(&mut row.item));
         }
         cx.out.write(WriteJob::turns(slot, unit.up_to, unit.commit));
     }
@@ -98,37 +98,37 @@ pub(super) fn next_sequence(executor: &mut Executor, slot: Slot) -> u64 {
 pub(super) fn on_written(
     executor: &mut Executor,
     slot: Slot,
-    written: Written,
-    result: Option<Verdict>,
+    written: WriteKind,
+    result: Option<CommitResult>,
 ) {
     match result {
-        Some(Verdict::Committed) => {
-            if let Written::Turns(up_to) = written
+        Some(CommitResult::Committed) => {
+            if let WriteKind::Turns(up_to) = written
                 && let Some(entry) = executor.table.get(slot)
             {
                 executor.stats.on_committed(executor.cx.round.now, slot, entry, up_to);
             }
             executor.step(slot, |activation, env, fx| match written {
-                Written::Turns(up_to) => activation.on_committed(env, up_to, fx),
-                Written::Accepted(sequence) => activation.on_accepted(sequence, fx),
-                Written::Snapshot => activation.on_snapshot_saved(env, fx),
-                Written::Delivered(_) | Written::Broadcast(_) => {}
+                WriteKind::Turns(up_to) => activation.on_committed(env, up_to, fx),
+                WriteKind::Accepted(sequence) => activation.on_accepted(sequence, fx),
+                WriteKind::Snapshot => activation.on_snapshot_saved(env, fx),
+                WriteKind::Delivered(_) | WriteKind::Broadcast(_) => {}
             });
         }
-        Some(Verdict::FenceLost { .. }) => executor.cx.out.write(WriteJob::started_over(slot)),
-        Some(Verdict::Rejected) => {
-            executor.cx.out.write(WriteJob::started_over(slot));
+        Some(CommitResult::FenceLost { .. }) => executor.cx.out.write(WriteJob::restarted(slot)),
+        Some(CommitResult::Rejected) => {
+            executor.cx.out.write(WriteJob::restarted(slot));
             let text = "the store rejected the actor's commit; nothing was applied. The node's log has the cause";
             executor.fail(slot, &CallError::new(ErrorKind::Internal, text));
         }
-        None if let Written::Accepted(sequence) = written => {
+        None if let WriteKind::Accepted(sequence) = written => {
             let next = next_sequence(executor, slot);
             executor.step(slot, |activation, _, fx| {
                 activation.on_acceptance_unknown(sequence, next, fx);
             });
         }
-        Some(Verdict::RevisionMismatch { .. }) | None => {
-            executor.cx.out.write(WriteJob::started_over(slot));
+        Some(CommitResult::RevisionMismatch { .. }) | None => {
+            executor.cx.out.write(WriteJob::restarted(slot));
             reload(executor, slot);
         }
     }

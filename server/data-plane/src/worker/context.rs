@@ -52,7 +52,7 @@ impl Context {
             Ok(found) => Arc::clone(found),
             Err(error) => return self.out.reply(call.reply_to, Err(error)),
         };
-        match RoutedCall::aim(self.shards.node, actor_type, &target.key, call) {
+        match RoutedCall::route(self.shards.node, actor_type, &target.key, call) {
             Ok(routed) => self.send(routed),
             Err(rejected) => self.out.reply(rejected.0.reply_to, Err(rejected.1)),
         }
@@ -84,7 +84,7 @@ impl Context {
     /// Passes on a call whose shard belongs to another node.
     pub(super) fn redirect(&mut self, routed: RoutedCall) {
         // A peer keeps its call in its own forwarding queue, and the shard's next owner resumes a broadcast scan.
-        let is_scan = matches!(routed.call.reply_to, ReplyTo::Walk(_));
+        let is_scan = matches!(routed.call.reply_to, ReplyTo::Scan(_));
         if is_scan || routed.call.reply_to.is_peer() {
             let error = not_served(&routed.call);
             self.out.reply(routed.call.reply_to, Err(error));

@@ -6,24 +6,24 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use callboard_statestore::{DeadLetterRow, OutboxDone, Verdict};
+use callboard_statestore::{CommitResult, DeadLetterRow, OutboxDone};
 use callboard_types::{ActorId, CallError, Durability, Epoch, ErrorKind, Millis, Tick, limits};
 use tokio::sync::mpsc;
 
 use super::context::Context;
 use crate::{
     activation::{
-        machine::{Deliver, TurnCall},
+        machine::{TurnCall, TurnOutputs},
         named_timers::Timer,
         operate::cancel_reply,
     },
-    call::{DeliveryEnd, DeliveryWaiter, ReplyTo},
-    catalog::Place,
+    call::{DeliveryOutcome, DeliveryWaiter, ReplyTo},
+    catalog::TypeShard,
     deliveries::{
         BroadcastJob, BroadcastQueue, Item,
-        confirm::{self, Confirmed},
-        letter::Letter,
-        machine::{Dead, Deliveries, Effect, Now, Page},
+        confirm::{self, Confirmation},
+        dead_letter::DeadLetterBody,
+        machine::{Deliveries, Effect, FailedDelivery, Now, Page},
     },
     store::{OutboxRead, ReadJob, WriteJob},
 };
@@ -38,13 +38,13 @@ pub(super) fn first_sequence(epoch: Epoch) -> u64 {
 }
 
 /// Logs a call that has failed permanently and builds its dead letter.
-pub(super) fn dead_letter(dead: Dead, now: Millis) -> DeadLetterRow {
-    let Dead { source, item, due_at, error, attempts, origin } = dead;
+pub(super) fn dead_letter(dead: FailedDelivery, now: Millis) -> DeadLetterRow {
+    let FailedDelivery { source, item, due_at, error, attempts, origin } = dead;
     tracing::warn!(%source, %error, attempts, ?origin, "call failed permanently; storing it as a dead letter");
     DeadLetterRow {
-        id: crate::call::draw_id(now),
+        id: crate::call::generate_id(now),
         source,
-        letter: Letter { item, error, attempts, due_at, origin }.encode(),
+        payload: DeadLetterBody { item, error, attempts, due_at, origin }.encode(),
         died_at: now,
     }
 }
@@ -54,14 +54,14 @@ pub(super) fn dead_letter(dead: Dead, now: Millis) -> DeadLetterRow {
 pub(super) struct LocalConfirmation {
     pub(super) type_id: u32,
     pub(super) key: Arc<str>,
-    pub(super) confirmed: Confirmed,
+    pub(super) confirmed: Confirmation,
 }
 
 /// Delivers the side effects of a worker's actors.
 #[derive(Debug)]
 pub(super) struct DeliveryRunner {
     machine: Deliveries,
-    results: mpsc::Sender<DeliveryEnd>,
+    results: mpsc::Sender<DeliveryOutcome>,
     broadcasts: Arc<dyn BroadcastQueue>,
     /// Operators who are waiting for a cancelled row to be deleted, by the ticket of the deletion.
     cancellations: BTreeMap<u64, ReplyTo>,
@@ -78,10 +78,10 @@ impl DeliveryRunner {
     pub(super) fn new(
         broadcasts: Arc<dyn BroadcastQueue>,
         memory: u64,
-    ) -> (Self, mpsc::Receiver<DeliveryEnd>) {
+    ) -> (Self, mpsc::Receiver<DeliveryOutcome>) {
         let (results, receiver) = mpsc::channel(limits::DELIVERIES_IN_FLIGHT_MAX);
         let runner = Self {
-            machine: Deliveries::within(memory),
+            machine: Deliveries::with_memory_limit(memory),
             results,
             broadcasts,
             cancellations: BTreeMap::new(),
@@ -106,23 +106,23 @@ impl DeliveryRunner {
     /// Starts the attempts and reads that are due. Called at the end of each round.
     pub(super) fn advance(&mut self, cx: &mut Context) {
         self.machine.pause(!cx.round.leased);
-        self.step(cx, |machine, now, fx| machine.turn(now, fx));
+        self.step(cx, |machine, now, fx| machine.poll(now, fx));
     }
 
     /// Retries waiting deliveries early, because a host has connected.
     pub(super) fn retry_now(&mut self) {
-        self.machine.kick();
+        self.machine.retry_all();
     }
 
     /// Stops taking up stored rows, because the node is draining.
     pub(super) fn drain(&mut self) {
-        self.machine.close_down();
+        self.machine.shut_down();
     }
 
     // === shards ===
 
     /// Starts delivering the outbox rows of a claimed shard.
-    pub(super) fn open(&mut self, cx: &mut Context, shard: Place, epoch: Epoch) {
+    pub(super) fn open(&mut self, cx: &mut Context, shard: TypeShard, epoch: Epoch) {
         let Some(actor_type) = cx.shards.actor_type(shard.0) else { return };
         let view = &actor_type.runtime.view;
         let names = (Arc::clone(&view.system), Arc::clone(&view.name));
@@ -130,27 +130,33 @@ impl DeliveryRunner {
     }
 
     /// Stops delivering the outbox rows of a shard.
-    pub(super) fn close(&mut self, shard: Place) {
+    pub(super) fn close(&mut self, shard: TypeShard) {
         self.machine.close(shard);
     }
 
     /// Reads a shard's outbox again, because a commit with an unknown result may have added rows.
-    pub(super) fn reread(&mut self, cx: &mut Context, shard: Place) {
-        self.step(cx, |machine, now, fx| machine.doubt(shard, now, fx));
+    pub(super) fn reread(&mut self, cx: &mut Context, shard: TypeShard) {
+        self.step(cx, |machine, now, fx| machine.reload(shard, now, fx));
     }
 
     // === effects of activations ===
 
     /// Adds the side effects of a turn that has committed or needs no commit.
-    pub(super) fn add(&mut self, cx: &Context, shard: Place, source: &ActorId, turn: Deliver) {
-        self.machine.fresh(shard, source, turn.first_sequence, turn.outputs, now(cx));
+    pub(super) fn add(
+        &mut self,
+        cx: &Context,
+        shard: TypeShard,
+        source: &ActorId,
+        turn: TurnOutputs,
+    ) {
+        self.machine.add_outputs(shard, source, turn.first_sequence, turn.outputs, now(cx));
     }
 
     /// Deletes an outbox row for an operator, if the row is not due yet or its call is waiting for a retry.
     pub(super) fn cancel(
         &mut self,
         cx: &mut Context,
-        shard: Place,
+        shard: TypeShard,
         sequence: u64,
         due_at: Millis,
         to: ReplyTo,
@@ -173,7 +179,7 @@ impl DeliveryRunner {
     pub(super) fn drop_timer(
         &mut self,
         cx: &mut Context,
-        shard: Place,
+        shard: TypeShard,
         actor: &ActorId,
         timer: Timer,
     ) {
@@ -185,11 +191,13 @@ impl DeliveryRunner {
 
     // === results ===
 
-    pub(super) fn on_attempt_result(&mut self, cx: &mut Context, result: &DeliveryEnd) {
-        self.step(cx, |machine, now, fx| machine.answered(result.ticket, &result.outcome, now, fx));
+    pub(super) fn on_attempt_result(&mut self, cx: &mut Context, result: &DeliveryOutcome) {
+        self.step(cx, |machine, now, fx| {
+            machine.on_result(result.ticket, &result.outcome, now, fx)
+        });
     }
 
-    pub(super) fn on_page(&mut self, cx: &mut Context, shard: Place, page: Page) {
+    pub(super) fn on_page(&mut self, cx: &mut Context, shard: TypeShard, page: Page) {
         self.step(cx, |machine, now, fx| machine.read(shard, page, now, fx));
     }
 
@@ -199,23 +207,26 @@ impl DeliveryRunner {
         &mut self,
         cx: &mut Context,
         ticket: u64,
-        result: Option<Verdict>,
+        result: Option<CommitResult>,
     ) -> Option<LocalConfirmation> {
         if let Some(to) = self.cancellations.remove(&ticket) {
             let text = "the store did not confirm the cancellation, which may still take effect; check the pending calls";
-            let outcome = matches!(result, Some(Verdict::Committed)).then(|| cancel_reply(true));
+            let outcome =
+                matches!(result, Some(CommitResult::Committed)).then(|| cancel_reply(true));
             let unconfirmed = || CallError::new(ErrorKind::StoreUnavailable, text);
             cx.out.reply(to, outcome.ok_or_else(unconfirmed));
         }
         let durable = match result {
-            Some(Verdict::Committed) => Some(()),
+            Some(CommitResult::Committed) => Some(()),
             None => None,
             // The row is left to the shard's next owner.
             Some(
-                Verdict::FenceLost { .. } | Verdict::RevisionMismatch { .. } | Verdict::Rejected,
+                CommitResult::FenceLost { .. }
+                | CommitResult::RevisionMismatch { .. }
+                | CommitResult::Rejected,
             ) => return None,
         };
-        self.step(cx, |machine, now, fx| machine.done(ticket, durable, now, fx))
+        self.step(cx, |machine, now, fx| machine.on_row_deleted(ticket, durable, now, fx))
     }
 
     /// Lets the target of a deleted row drop its delivery marker. Confirmations for other workers are batched into calls.
@@ -223,7 +234,7 @@ impl DeliveryRunner {
         &mut self,
         cx: &Context,
         target: ActorId,
-        confirmed: Confirmed,
+        confirmed: Confirmation,
     ) -> Option<LocalConfirmation> {
         let actor_type = cx.shards.catalog().require(&target.system, &target.actor_type).ok()?;
         if actor_type.definition.durability != Durability::Durable {
@@ -234,7 +245,7 @@ impl DeliveryRunner {
         if cx.round.leased && cx.shards.serves(shard) {
             return Some(LocalConfirmation { type_id: shard.0, key: target.key, confirmed });
         }
-        self.machine.gather(target, confirmed, now(cx));
+        self.machine.batch_confirmation(target, confirmed, now(cx));
         None
     }
 
@@ -258,13 +269,13 @@ impl DeliveryRunner {
                     let Some(shard) = cx.shards.id(place) else { continue };
                     cx.metrics.delivery_ended(dead.is_some());
                     let dead = dead.map(|dead| dead_letter(*dead, cx.round.wall));
-                    let done = OutboxDone { shard, epoch, sequence, dead };
+                    let done = OutboxDone { shard, epoch, sequence, dead_letter: dead };
                     cx.out.write(WriteJob::delivered(ticket, done));
                 }
                 Effect::Confirm { target, confirmed } => {
                     local = self.confirm(cx, target, confirmed);
                 }
-                Effect::Tell { target, confirmed } => {
+                Effect::SendConfirmations { target, confirmed } => {
                     let call = confirm::call(confirmed, cx.round.now);
                     cx.route(TurnCall { target, call });
                 }
@@ -280,7 +291,7 @@ impl DeliveryRunner {
 
     fn attempt(&mut self, cx: &mut Context, ticket: u64) {
         let waiter = DeliveryWaiter::new(self.results.clone(), ticket);
-        let Some(flight) = self.machine.flight(ticket, now(cx)) else { return };
+        let Some(flight) = self.machine.attempt(ticket, now(cx)) else { return };
         match flight.item {
             Item::Call(item) => {
                 let to = ReplyTo::Delivery(waiter);
@@ -303,9 +314,9 @@ impl DeliveryRunner {
 }
 
 /// Deletes a row that is not due yet, and returns true if it did. The state machine holds only rows that are due.
-fn delete_if_not_due(cx: &mut Context, shard: Place, sequence: u64, due_at: Millis) -> bool {
+fn delete_if_not_due(cx: &mut Context, shard: TypeShard, sequence: u64, due_at: Millis) -> bool {
     let Some(id) = cx.shards.id(shard).filter(|_| due_at > cx.round.wall) else { return false };
-    let done = OutboxDone { shard: id, epoch: cx.shards.epoch(shard), sequence, dead: None };
+    let done = OutboxDone { shard: id, epoch: cx.shards.epoch(shard), sequence, dead_letter: None };
     cx.out.write(WriteJob::delivered(NO_TICKET, done));
     true
 }

@@ -10,7 +10,7 @@ use callboard_types::{SessionId, limits};
 
 use super::{commits, executor::Executor, shards::Shards, table::turn_id};
 use crate::workers::Slot;
-use host_choice::{Reserved, Unserved, Wanted};
+use host_choice::{Reservation, ReserveError, RunRequirements};
 
 /// Assigns turns to hosts.
 #[derive(Debug, Default)]
@@ -53,28 +53,28 @@ impl Dispatcher {
         let state_bytes = state.map_or(0, |state| state.data.len());
         let by_size = (limits::PAYLOAD_BYTES_MAX / state_bytes.max(1)).max(1);
         let init = actor_type.runtime.definition.init_action();
-        let wanted = Wanted {
+        let wanted = RunRequirements {
             key: &entry.key,
             action: entry.activation.next_action().or(init).unwrap_or_default(),
             state_version: state_version(state),
-            avoided: entry.activation.avoided(),
+            avoided: entry.activation.avoided_session(),
             turns: to_u32(ready.min(by_size)),
         };
         let is_overdue = || entry.activation.is_overdue(executor.cx.round.now);
-        let Reserved { link, credits, only } =
+        let Reservation { link, credits, only } =
             match host_choice::reserve(actor_type, wanted, is_overdue) {
                 Ok(reserved) => reserved,
                 Err(reason) => {
-                    if reason == Unserved::NoHost {
+                    if reason == ReserveError::NoHost {
                         executor.step_untouched(slot, |actor, env, _| actor.on_unserved(env));
                     }
                     self.enqueue(executor, slot);
-                    return reason != Unserved::Full;
+                    return reason != ReserveError::Full;
                 }
             };
         let turns_max = only.map_or(credits as usize, |definition| {
             let host_has = |action: &str| definition.actions.contains_key(action);
-            entry.activation.able_prefix(host_has).clamp(1, credits as usize)
+            entry.activation.runnable_prefix_len(host_has).clamp(1, credits as usize)
         });
         let worker = executor.cx.shards.worker;
         let next_id = || {

@@ -23,7 +23,7 @@ fn release_waiting_calls(executor: &mut Executor, slot: Slot) {
     let Some(entry) = executor.table.get(slot) else { return };
     let actor = &entry.activation;
     let only_waits =
-        actor.depth() > 0 && actor.held() == actor.depth() && actor.run().next().is_none();
+        actor.depth() > 0 && actor.call_count() == actor.depth() && actor.run().next().is_none();
     if !only_waits || actor.is_loading() {
         return;
     }
@@ -37,7 +37,7 @@ fn release_waiting_calls(executor: &mut Executor, slot: Slot) {
     let out = &mut executor.cx.out;
     for routed in out.local_calls.split_off(before) {
         // A calling turn would store the rejection as its outcome, and a call without a row or a caller would be lost.
-        if matches!(routed.call.reply_to, ReplyTo::Turn { .. } | ReplyTo::Nobody) {
+        if matches!(routed.call.reply_to, ReplyTo::Turn { .. } | ReplyTo::Discard) {
             out.local_calls.push_back(routed);
         } else {
             let error = routed.call.refused_for(shutting_down());

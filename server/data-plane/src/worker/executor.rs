@@ -10,10 +10,10 @@ use super::{
     statistics::Statistics, table::Table,
 };
 use crate::{
-    activation::machine::{Activation, Effect, Env, Timer, TurnCall},
-    budget::Part,
+    activation::machine::{Activation, Effect, Env, TurnCall, WakeResult},
+    budget::MemoryCategory,
     call::{Call, Link},
-    catalog::Place,
+    catalog::TypeShard,
     deliveries::outcome_call,
     store::{ReadJob, WriteJob},
     workers::{RoutedCall, Slot},
@@ -94,12 +94,14 @@ impl Executor {
         let env = shards.actor_type(entry.type_id)?.env(round, entry.shard, &entry.key);
         let outbox_full = self.deliveries.is_full();
         let quiet = env.quiet || round.is_paused();
-        let ClusterView { prints_whole, before_version_12, .. } = *shards.catalog().view;
-        let env = Env { outbox_full, quiet, prints_whole, before_version_12, ..env };
-        let before = entry.activation.held();
+        let ClusterView { fingerprints_arguments: prints_whole, before_version_12, .. } =
+            *shards.catalog().view;
+        let env =
+            Env { outbox_full, quiet, full_fingerprints: prints_whole, before_version_12, ..env };
+        let before = entry.activation.call_count();
         let mut effects = std::mem::take(&mut self.effects);
         let result = step(&mut entry.activation, env, &mut effects);
-        self.calls_held = (self.calls_held + entry.activation.held()).saturating_sub(before);
+        self.calls_held = (self.calls_held + entry.activation.call_count()).saturating_sub(before);
         if !entry.listed && entry.activation.is_busy() {
             entry.listed = true;
             self.busy.push(slot);
@@ -139,14 +141,14 @@ impl Executor {
         true
     }
 
-    fn apply(&mut self, slot: Slot, shard: Place, effect: Effect) {
+    fn apply(&mut self, slot: Slot, shard: TypeShard, effect: Effect) {
         match effect {
-            Effect::Answer { to, outcome } => {
+            Effect::Reply { to, outcome } => {
                 self.cx.metrics.answered(&outcome);
                 self.cx.out.reply(to, outcome);
             }
             Effect::HandBack(call) => self.reroute(slot, *call),
-            Effect::Leave => {
+            Effect::Deactivate => {
                 self.evict(slot);
                 if !self.to_reactivate.contains(&shard.0) {
                     self.to_reactivate.push(shard.0);
@@ -160,11 +162,11 @@ impl Executor {
             Effect::Accept { sequence, call } => {
                 let Some(id) = self.actor_id(slot) else { return };
                 let epoch = self.cx.shards.epoch(shard);
-                let call = self.cx.budget.hold(Part::Commits, call);
+                let call = self.cx.budget.hold(MemoryCategory::Commits, call);
                 let row = InboxInsert { id, shard: shard.1, epoch, sequence, call };
                 self.cx.out.write(WriteJob::accept(slot, row));
             }
-            Effect::Stay { sequence, id_hash, bytes } => {
+            Effect::Backlog { sequence, id_hash, bytes } => {
                 let Some(entry) = self.table.get(slot) else { return };
                 self.backlog.add(entry, sequence, id_hash, bytes);
             }
@@ -213,7 +215,7 @@ impl Executor {
     // === activation and eviction ===
 
     /// Returns the actor's activation, creating it if necessary.
-    pub(super) fn activate(&mut self, shard: Place, key: &str, key_hash: u64) -> Slot {
+    pub(super) fn activate(&mut self, shard: TypeShard, key: &str, key_hash: u64) -> Slot {
         if let Some(slot) = self.table.find(shard.0, key, key_hash) {
             return slot;
         }
@@ -300,7 +302,7 @@ impl Executor {
             let Some(entry) = self.table.get(slot) else { continue };
             self.stats.on_timer(&self.cx, slot, entry);
             let timer = self.step(slot, |activation, env, fx| activation.on_timer(env, fx));
-            if timer == Some(Timer::Evict) {
+            if timer == Some(WakeResult::Evict) {
                 self.evict(slot);
             }
         }

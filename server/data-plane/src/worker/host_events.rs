@@ -7,8 +7,8 @@ use callboard_types::{SessionId, limits};
 
 use super::{actor_type::HostOffer, errors::lease_lost, executor::Executor, turn_calls};
 use crate::{
-    activation::machine::{Answered, Passage, TurnEnd},
-    call::Yielded,
+    activation::machine::{MessageRoute, ResultStatus, TurnCompletion},
+    call::StreamedMessage,
     session::SessionLink,
     workers::{Offered, Slot},
 };
@@ -52,7 +52,7 @@ pub(super) fn on_result(
     executor: &mut Executor,
     session: &SessionLink,
     turn_id: u64,
-    mut end: TurnEnd,
+    mut end: TurnCompletion,
 ) {
     let slot = executor.table.slot_of_turn(turn_id);
     let Some((slot, entry)) = slot.and_then(|slot| Some((slot, executor.table.get(slot)?))) else {
@@ -67,9 +67,9 @@ pub(super) fn on_result(
     });
     executor.stats.after_result(executor.cx.round.now, slot, executor.table.get(slot));
     match handled {
-        Some((Answered::Taken, micros)) => executor.cx.metrics.host_answered(micros),
-        Some((Answered::Stale, _)) | None => executor.cx.metrics.stale_result(),
-        Some((Answered::OutOfOrder, _)) => {
+        Some((ResultStatus::Accepted, micros)) => executor.cx.metrics.host_answered(micros),
+        Some((ResultStatus::Stale, _)) | None => executor.cx.metrics.stale_result(),
+        Some((ResultStatus::OutOfOrder, _)) => {
             tracing::warn!(session = %session.id, "host sent turn results out of order; closing its session");
             session.close();
         }
@@ -77,7 +77,7 @@ pub(super) fn on_result(
 }
 
 /// Counts a turn whose state is close to the size limit, and logs the turn that crosses the warning threshold.
-fn warn_of_large_state(executor: &Executor, slot: Slot, end: &TurnEnd) {
+fn warn_of_large_state(executor: &Executor, slot: Slot, end: &TurnCompletion) {
     let size = |state: Option<&StateBlob>| state.map_or(0, |state| state.data.len());
     let bytes = size(end.state.as_ref());
     if bytes < limits::STATE_BYTES_WARNING {
@@ -100,7 +100,7 @@ fn warn_of_large_state(executor: &Executor, slot: Slot, end: &TurnEnd) {
 pub(super) fn on_heartbeat(executor: &mut Executor, session: SessionId, turns: &[u64]) {
     for turn_id in turns {
         let Some(slot) = executor.table.slot_of_turn(*turn_id) else { continue };
-        executor.step_untouched(slot, |actor, env, _| actor.on_alive(env, session, *turn_id));
+        executor.step_untouched(slot, |actor, env, _| actor.on_heartbeat(env, session, *turn_id));
     }
 }
 
@@ -109,7 +109,7 @@ pub(super) fn on_heartbeat(executor: &mut Executor, session: SessionId, turns: &
 pub(super) fn on_stream_messages(
     executor: &mut Executor,
     session: &SessionLink,
-    messages: Vec<Yielded>,
+    messages: Vec<StreamedMessage>,
 ) {
     // No commit covers a message, so it needs the lease. All of these messages were computed before this check.
     let leased = executor.cx.lease_is_valid();
@@ -118,11 +118,11 @@ pub(super) fn on_stream_messages(
         let Some(slot) = executor.table.slot_of_turn(message.turn_id) else { continue };
         executor.step(slot, |activation, env, fx| {
             let sent = match activation.on_message(env, session.id, &message) {
-                Passage::To(sink) if leased => sink.pass(message, &budget),
-                Passage::To(_) => Err(lease_lost()),
-                Passage::Refused(error) => Err(error),
-                Passage::Dropped => return,
-                Passage::Overstepped => {
+                MessageRoute::To(sink) if leased => sink.send(message, &budget),
+                MessageRoute::To(_) => Err(lease_lost()),
+                MessageRoute::Refused(error) => Err(error),
+                MessageRoute::Dropped => return,
+                MessageRoute::WindowExceeded => {
                     tracing::warn!(session = %session.id, "host exceeded a turn's flow-control window; closing its session");
                     session.cut_off();
                     // Fail the run now. A later result would otherwise complete a stream that lacks this message.

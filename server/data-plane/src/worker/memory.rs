@@ -3,7 +3,7 @@
 use callboard_types::{Tick, limits};
 
 use super::{commits, executor::Executor};
-use crate::{budget::Part, workers::Slot};
+use crate::{budget::MemoryCategory, workers::Slot};
 
 /// The most table slots that one tick examines, so that eviction does not delay calls.
 const SLOTS_PER_TICK: usize = 16_384;
@@ -24,18 +24,18 @@ impl MemoryMonitor {
         let overhead = calls_held * limits::MEMORY_PER_CALL_BYTES
             + table.len() * limits::MEMORY_PER_ACTOR_BYTES;
         let overhead = i64::try_from(overhead).unwrap_or(i64::MAX);
-        cx.budget.note(Part::Small, overhead - self.reported);
+        cx.budget.adjust(MemoryCategory::Small, overhead - self.reported);
         self.reported = overhead;
         let stored_calls = backlog.len();
         cx.metrics.backlog(stored_calls);
         let overhead = stored_calls.saturating_mul(limits::MEMORY_PER_STORED_CALL_BYTES);
         let overhead = i64::try_from(overhead).unwrap_or(i64::MAX);
-        cx.budget.note(Part::Backlog, overhead - self.backlog_reported);
+        cx.budget.adjust(MemoryCategory::Backlog, overhead - self.backlog_reported);
         self.backlog_reported = overhead;
         if cx.shards.worker == 0 {
             cx.budget.report();
         }
-        let excess = cx.budget.above(limits::MEMORY_IDLE_LEAVE_PERCENT);
+        let excess = cx.budget.above(limits::MEMORY_IDLE_EVICT_PERCENT);
         if excess > 0 {
             // Each worker frees an equal share. Any remainder is shared out again at the next tick.
             let share = excess / cx.shards.workers.count() as u64 + 1;
@@ -65,9 +65,9 @@ impl MemoryMonitor {
             }
             freed += size;
             commits::save_snapshot(executor, slot, true);
-            if executor.step(slot, |activation, _, _| activation.leaves_early()) == Some(true) {
+            if executor.step(slot, |activation, _, _| activation.prepare_eviction()) == Some(true) {
                 executor.evict(slot);
-                executor.cx.metrics.left_early();
+                executor.cx.metrics.evicted_early();
             }
         }
     }

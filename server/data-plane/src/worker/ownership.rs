@@ -10,7 +10,7 @@ mod steady_clock;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use callboard_statestore::Claimed;
+use callboard_statestore::ClaimResult;
 use callboard_types::{Epoch, Tick};
 
 use super::{
@@ -23,7 +23,7 @@ use super::{
     shards::ShardChange,
 };
 use crate::{
-    catalog::Place,
+    catalog::TypeShard,
     ports::Directory,
     workers::{ClaimedShard, Slot},
 };
@@ -137,7 +137,7 @@ impl Ownership {
                 continue;
             }
             match claimed {
-                Claimed::Held { low_water } => {
+                ClaimResult::Held { low_water } => {
                     let next_sequence = inbox.last().map_or(1, |call| call.sequence + 1);
                     state.claim = ClaimState::Held;
                     state.low_water = state.low_water.max(low_water);
@@ -148,7 +148,7 @@ impl Ownership {
                     users.broadcasts.open(&mut executor.cx, shard);
                     users.admission.readmit(executor, shard);
                 }
-                Claimed::Lost { stored } => self.on_fence_lost(users, shard, stored),
+                ClaimResult::Lost { stored } => self.on_fence_lost(users, shard, stored),
             }
         }
         let ShardUsers { executor, admission, .. } = users;
@@ -161,7 +161,7 @@ impl Ownership {
     pub(super) fn on_fence_lost(
         &mut self,
         users: &mut ShardUsers<'_>,
-        shard: Place,
+        shard: TypeShard,
         stored: Epoch,
     ) {
         let executor = &mut *users.executor;

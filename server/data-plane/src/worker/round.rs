@@ -21,7 +21,7 @@ pub(super) struct Round {
 impl Round {
     pub(super) fn new(lease: Lease) -> Self {
         let (now, wall) = (Tick::now(), lease.clock().now());
-        Self { now, wall, latest: wall, leased: lease.holds_for(now, 0), draining: false, lease }
+        Self { now, wall, latest: wall, leased: lease.is_valid_for(now, 0), draining: false, lease }
     }
 
     /// Reads the lease and the cluster time. Returns true if the node has just regained its lease.
@@ -30,7 +30,7 @@ impl Round {
     /// moved to another node and back during the gap would be served at its old epoch.
     pub(super) fn refresh(&mut self, view_version: u64) -> bool {
         let was_leased = self.leased;
-        self.leased = self.lease.holds_for(self.now, view_version);
+        self.leased = self.lease.is_valid_for(self.now, view_version);
         // Read after the lease, because a node that holds a lease has also received the cluster time.
         self.wall = self.lease.clock().at_after(self.now, self.wall);
         self.latest = self.lease.clock().latest_at(self.now).max(self.wall);
@@ -39,7 +39,7 @@ impl Round {
 
     /// Checks the lease against the current time, for output that is about to leave the node.
     pub(super) fn lease_is_valid(&self, view_version: u64) -> bool {
-        self.lease.holds_for(Tick::now(), view_version)
+        self.lease.is_valid_for(Tick::now(), view_version)
     }
 
     /// Returns true if the worker must not start work on its own initiative.

@@ -10,10 +10,10 @@ use callboard_types::SessionId;
 
 use super::errors::lease_lost;
 use crate::{
-    answers::Answers,
-    call::{Outcome, ReplyTo, WalkTicket},
+    call::{Outcome, ReplyTo, ScanTicket},
     forward::ForwardQueue,
     metrics,
+    replies::ReplyBuffer,
     session::SessionLink,
     store::{ReadJob, ReadQueue, WriteJob, WriteQueue},
     workers::RoutedCall,
@@ -25,9 +25,9 @@ pub(super) struct SendBuffer {
     /// Calls to this worker's own actors. They are admitted before the round ends.
     pub(super) local_calls: VecDeque<RoutedCall>,
     /// Results of the calls that this worker's broadcast scans made.
-    pub(super) scan_results: VecDeque<(WalkTicket, Outcome)>,
+    pub(super) scan_results: VecDeque<(ScanTicket, Outcome)>,
     worker: usize,
-    replies: Answers,
+    replies: ReplyBuffer,
     forwards: ForwardQueue,
     unsent_forwards: Vec<RoutedCall>,
     /// Cancelled calls to report to the forwarding queue. `None` if no caller has disconnected.
@@ -50,7 +50,7 @@ impl SendBuffer {
             local_calls: VecDeque::new(),
             scan_results: VecDeque::new(),
             worker,
-            replies: Answers::default(),
+            replies: ReplyBuffer::default(),
             forwards,
             unsent_forwards: Vec::new(),
             cancelled: None,
@@ -64,7 +64,7 @@ impl SendBuffer {
     /// Queues the outcome of a call for its caller.
     pub(super) fn reply(&mut self, to: ReplyTo, outcome: Outcome) {
         match to {
-            ReplyTo::Walk(Some(ticket)) => self.scan_results.push_back((*ticket, outcome)),
+            ReplyTo::Scan(Some(ticket)) => self.scan_results.push_back((*ticket, outcome)),
             to => self.replies.answer(to, outcome),
         }
     }
@@ -76,11 +76,11 @@ impl SendBuffer {
 
     /// Registers a session, so that frames can be addressed by its id.
     pub(super) fn add_session(&mut self, link: &Arc<SessionLink>) {
-        self.replies.know(link);
+        self.replies.register_session(link);
     }
 
     pub(super) fn remove_session(&mut self, session: SessionId) {
-        self.replies.forget(session);
+        self.replies.remove_session(session);
     }
 
     pub(super) fn cancel_turn(&mut self, session: SessionId, turn_id: u64) {

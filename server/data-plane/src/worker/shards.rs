@@ -9,14 +9,14 @@ use super::{
     table::Entry,
 };
 use crate::{
-    catalog::{Catalog, Place},
+    catalog::{Catalog, TypeShard},
     workers::Workers,
 };
 
 /// A change of a shard's ownership.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ShardChange {
-    pub(super) shard: Place,
+    pub(super) shard: TypeShard,
     /// The epoch in which this node owns the shard, or zero if it does not.
     pub(super) epoch: Epoch,
     /// Whether the shard is to move to another node.
@@ -130,33 +130,33 @@ impl Shards {
         self.actor_type(type_id).is_some_and(|actor_type| !actor_type.offers.is_empty())
     }
 
-    pub(super) fn get(&self, (type_id, number): Place) -> Option<&ShardState> {
+    pub(super) fn get(&self, (type_id, number): TypeShard) -> Option<&ShardState> {
         self.actor_type(type_id)?.shards.get(number as usize)
     }
 
-    pub(super) fn get_mut(&mut self, (type_id, number): Place) -> Option<&mut ShardState> {
+    pub(super) fn get_mut(&mut self, (type_id, number): TypeShard) -> Option<&mut ShardState> {
         self.actor_type_mut(type_id)?.shards.get_mut(number as usize)
     }
 
-    pub(super) fn id(&self, (type_id, number): Place) -> Option<ShardId> {
+    pub(super) fn id(&self, (type_id, number): TypeShard) -> Option<ShardId> {
         Some(self.actor_type(type_id)?.runtime.view.shard_id(number))
     }
 
-    pub(super) fn epoch(&self, shard: Place) -> Epoch {
+    pub(super) fn epoch(&self, shard: TypeShard) -> Epoch {
         self.get(shard).map_or(Epoch::ZERO, |state| state.epoch)
     }
 
-    pub(super) fn status(&self, (type_id, number): Place) -> ShardStatus {
+    pub(super) fn status(&self, (type_id, number): TypeShard) -> ShardStatus {
         self.actor_type(type_id).map_or(ShardStatus::NotOwned, |it| it.status(number))
     }
 
     /// Returns true if this worker is responsible for the shard whenever this node owns it.
-    pub(super) fn is_assigned(&self, (type_id, number): Place) -> bool {
+    pub(super) fn is_assigned(&self, (type_id, number): TypeShard) -> bool {
         self.workers.of(type_id, number) == self.worker
     }
 
     /// Returns true if this worker can run calls of the shard now.
-    pub(super) fn serves(&self, shard: Place) -> bool {
+    pub(super) fn serves(&self, shard: TypeShard) -> bool {
         self.is_assigned(shard) && self.status(shard) == ShardStatus::Serving
     }
 

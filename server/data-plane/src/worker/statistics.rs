@@ -12,9 +12,9 @@ use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits};
 
 use super::{context::Context, table::Entry};
 use crate::{
-    activation::machine::TurnEnd,
+    activation::machine::TurnCompletion,
     call::Call,
-    insight::{Sampler, SpanIds, TRACEPARENT, Watch},
+    insight::{LiveTrace, Sampler, SpanIds, TRACEPARENT},
     session::SessionLink,
     workers::Slot,
 };
@@ -38,7 +38,7 @@ pub(super) struct Statistics {
 }
 
 impl Statistics {
-    pub(super) fn add_live_trace(&mut self, trace: Arc<Watch>) {
+    pub(super) fn add_live_trace(&mut self, trace: Arc<LiveTrace>) {
         self.traces.add_live(trace);
     }
 
@@ -70,7 +70,7 @@ impl Statistics {
         entry: &Entry,
         host: &SessionLink,
         turn_id: u64,
-        end: &mut TurnEnd,
+        end: &mut TurnCompletion,
     ) {
         if entry.activation.running_as(host.id, turn_id).is_none() {
             return;
@@ -162,7 +162,7 @@ impl Statistics {
         if self.counts.len() <= at {
             self.counts.resize_with(at + 1, Counts::default);
         }
-        self.counts[at].of(action, &mut self.counted_actions)
+        self.counts[at].for_action(action, &mut self.counted_actions)
     }
 
     fn record_lost(
@@ -175,7 +175,7 @@ impl Statistics {
         let text = format!("{cause}; the turn is retried unless this was the last attempt");
         let error = CallError::new(ErrorKind::TurnCrashedHost, text);
         let error = pb::CallError { reason: reason.to_owned(), ..error_summary(&error) };
-        self.record(cx, entry, running_host(cx, entry), Some(&error), &TurnEnd::default());
+        self.record(cx, entry, running_host(cx, entry), Some(&error), &TurnCompletion::default());
         self.after_result(cx.round.now, slot, Some(entry));
     }
 
@@ -186,7 +186,7 @@ impl Statistics {
         entry: &Entry,
         host: Option<&SessionLink>,
         error: Option<&pb::CallError>,
-        end: &TurnEnd,
+        end: &TurnCompletion,
     ) -> Option<SpanIds> {
         let (.., turn) = entry.activation.running()?;
         let actor_type = &cx.shards.actor_type(entry.type_id)?.runtime;
@@ -195,7 +195,7 @@ impl Statistics {
         counts.host.record(cx.round.now.micros_since(turn.since));
         let record = TurnRecord { cx, actor_type, entry, turn, host, error, end };
         if let Some(error) = error {
-            counts.failed(&error.reason);
+            counts.record_failure(&error.reason);
             self.failures.add(record.to_proto());
         }
         self.traces.capture(&record)

@@ -12,7 +12,7 @@ use slab::Slab;
 use crate::{
     activation::machine::Activation,
     call::Call,
-    catalog::{Place, TypeRuntime},
+    catalog::{TypeRuntime, TypeShard},
     workers::{RoutedCall, Slot},
 };
 
@@ -38,7 +38,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn shard_key(&self) -> Place {
+    pub(super) fn shard_key(&self) -> TypeShard {
         (self.type_id, self.shard)
     }
 
@@ -137,8 +137,11 @@ impl Table {
     }
 
     /// Returns the activations of the given shards, in one pass over the table.
-    pub(super) fn slots_by_shard(&self, shards: &BTreeSet<Place>) -> HashMap<Place, Vec<Slot>> {
-        let mut found: HashMap<Place, Vec<Slot>> = HashMap::new();
+    pub(super) fn slots_by_shard(
+        &self,
+        shards: &BTreeSet<TypeShard>,
+    ) -> HashMap<TypeShard, Vec<Slot>> {
+        let mut found: HashMap<TypeShard, Vec<Slot>> = HashMap::new();
         if shards.is_empty() {
             return found;
         }
@@ -157,8 +160,8 @@ impl Table {
     /// Scans `count` table indexes, starting at `from`. Returns the occupied slots and the index at which to continue,
     /// which wraps to 0 at the end of the table.
     #[must_use]
-    pub(super) fn slots_from(&self, from: usize, places: usize) -> (Vec<Slot>, usize) {
-        let end = from.saturating_add(places).min(self.entries.capacity());
+    pub(super) fn slots_from(&self, from: usize, count: usize) -> (Vec<Slot>, usize) {
+        let end = from.saturating_add(count).min(self.entries.capacity());
         let at = (from..end).filter_map(|at| u32::try_from(at).ok());
         let slots = at.filter_map(|at| self.at_index(at)).collect();
         (slots, if end < self.entries.capacity() { end } else { 0 })

@@ -17,7 +17,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_proto::host::v1::{NodeFrame, Turn, TurnCallResult, node_frame::Frame};
 use callboard_statestore::{
-    ActorRecord, Claimed, CommitBatch, Error, ShardClaim, StateBlob, StateStore, Verdict,
+    ActorRecord, ClaimResult, CommitBatch, CommitResult, Error, ShardClaim, StateBlob, StateStore,
     memory::MemoryStore,
 };
 use callboard_types::{
@@ -29,11 +29,11 @@ use tokio::sync::{Semaphore, watch};
 
 use super::*;
 use crate::{
-    activation::machine::TurnEnd,
+    activation::machine::TurnCompletion,
     budget::Budget,
-    call::{Call, Metadata, Outcome, Payload, ReplyTo, StreamAnswer, StreamSink},
-    deliveries::broadcast::NobodyListens,
-    forward::News,
+    call::{Call, Metadata, Outcome, Payload, ReplyTo, StreamOutcome, StreamSink},
+    deliveries::broadcast::NoSubscribers,
+    forward::ForwardEvent,
     ports::{Directory, Hosting},
     session::{HostInfo, SessionLink},
     store::{Reader, Writer},
@@ -43,59 +43,59 @@ use crate::{
 const ME: NodeId = NodeId(1);
 const OTHER: NodeId = NodeId(2);
 /// The timeout for test waits. An in-memory store never takes this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 // === a store with gates ===
 
 /// An in-memory store whose claims and commits can be blocked.
-struct Doors {
+struct GatedStore {
     store: MemoryStore,
     claims: Semaphore,
     commits: Semaphore,
     /// Gains one permit for each commit that reaches the gate.
-    came: Semaphore,
+    arrived: Semaphore,
     /// If true, the next commit is applied but returns `OutcomeUnknown`.
-    lose_answer: Mutex<bool>,
+    lose_result: Mutex<bool>,
 }
 
 const WIDE_OPEN: usize = 1_000_000;
 
-impl Doors {
+impl GatedStore {
     fn new() -> Arc<Self> {
         Arc::new(Self {
             store: MemoryStore::new(),
             claims: Semaphore::new(WIDE_OPEN),
             commits: Semaphore::new(WIDE_OPEN),
-            came: Semaphore::new(0),
-            lose_answer: Mutex::new(false),
+            arrived: Semaphore::new(0),
+            lose_result: Mutex::new(false),
         })
     }
 
-    async fn pass(door: &Semaphore) {
-        door.acquire().await.expect("never closed").forget();
+    async fn pass(gate: &Semaphore) {
+        gate.acquire().await.expect("never closed").forget();
     }
 
     /// Blocks all operations at this gate until [`open`](Self::open) is called.
-    fn shut(door: &Semaphore) {
-        door.forget_permits(WIDE_OPEN);
+    fn shut(gate: &Semaphore) {
+        gate.forget_permits(WIDE_OPEN);
     }
 
-    fn open(door: &Semaphore) {
-        door.add_permits(WIDE_OPEN);
+    fn open(gate: &Semaphore) {
+        gate.add_permits(WIDE_OPEN);
     }
 }
 
-callboard_statestore::state_store_front!(Doors, store, {
-    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error> {
+callboard_statestore::state_store_front!(GatedStore, store, {
+    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
         Self::pass(&self.claims).await;
         self.store.claim(claims).await
     }
 
-    async fn commit(&self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
-        self.came.add_permits(1);
+    async fn commit(&self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
+        self.arrived.add_permits(1);
         Self::pass(&self.commits).await;
         let done = self.store.commit(batch).await;
-        if std::mem::take(&mut *self.lose_answer.lock()) {
+        if std::mem::take(&mut *self.lose_result.lock()) {
             return Err(Error::OutcomeUnknown("the answer was lost".into()));
         }
         done
@@ -106,14 +106,14 @@ callboard_statestore::state_store_front!(Doors, store, {
 
 /// A fake control plane that records the worker's reports.
 #[derive(Debug)]
-struct Script {
+struct FakeDirectory {
     views: watch::Sender<Arc<ClusterView>>,
     released: Mutex<Vec<(u32, Epoch)>>,
     too_low: Mutex<Vec<(u32, Epoch)>>,
 }
 
 #[async_trait]
-impl Directory for Script {
+impl Directory for FakeDirectory {
     fn view(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.views.subscribe()
     }
@@ -146,16 +146,16 @@ impl Directory for Script {
 
 // === the harness ===
 
-struct Stage {
+struct Harness {
     worker: Worker,
-    doors: Arc<Doors>,
-    script: Arc<Script>,
+    gates: Arc<GatedStore>,
+    script: Arc<FakeDirectory>,
     lease: Lease,
-    forwards: mpsc::Receiver<News>,
+    forwards: mpsc::Receiver<ForwardEvent>,
     session: Arc<SessionLink>,
     frames: mpsc::Receiver<Vec<NodeFrame>>,
     seen: VecDeque<Frame>,
-    peer: (Arc<StreamSink>, mpsc::Receiver<Vec<StreamAnswer>>),
+    peer: (Arc<StreamSink>, mpsc::Receiver<Vec<StreamOutcome>>),
     definition: TypeDefinition,
     catalog: Arc<Catalog>,
     now: Tick,
@@ -172,16 +172,16 @@ fn counter(durability: Durability) -> TypeDefinition {
     definition
 }
 
-impl Stage {
+impl Harness {
     fn new(definition: TypeDefinition) -> Self {
-        Self::over(Doors::new(), u64::MAX, definition)
+        Self::with_store(GatedStore::new(), u64::MAX, definition)
     }
 
     /// Creates a harness with the given store and a memory budget of `memory` bytes.
-    fn over(doors: Arc<Doors>, memory: u64, definition: TypeDefinition) -> Self {
+    fn with_store(gates: Arc<GatedStore>, memory: u64, definition: TypeDefinition) -> Self {
         let (fatal, _) = watch::channel(None);
         let budget = Budget::new(memory);
-        let store: Arc<dyn StateStore> = Arc::clone(&doors) as _;
+        let store: Arc<dyn StateStore> = Arc::clone(&gates) as _;
         let (sender, inbox) = mpsc::channel(64);
         let workers = Workers::new(vec![sender]);
         let (writer, writes) = Writer::new(Arc::clone(&store), ME, 64, fatal.clone());
@@ -199,7 +199,7 @@ impl Stage {
             spawn(Box::pin(reader(read_jobs).run())),
             spawn(Box::pin(reader(chore_jobs).run())),
         ];
-        let script = Arc::new(Script {
+        let script = Arc::new(FakeDirectory {
             views: watch::channel(Arc::default()).0,
             released: Mutex::default(),
             too_low: Mutex::default(),
@@ -216,7 +216,7 @@ impl Stage {
             forwards,
             lease: lease.clone(),
             directory: Arc::clone(&script) as _,
-            broadcasts: Arc::new(NobodyListens),
+            broadcasts: Arc::new(NoSubscribers),
             budget: budget.clone(),
         });
         let (to_host, frames) = mpsc::channel(64);
@@ -224,7 +224,7 @@ impl Stage {
         let sink = Arc::new(StreamSink { id: 77, peer: true, memory: budget, batches: to_peer });
         Self {
             worker,
-            doors,
+            gates,
             script,
             lease,
             forwards: given_away,
@@ -241,10 +241,10 @@ impl Stage {
 
     /// Creates a harness with a connected host, in which this node owns the shard at epoch 1.
     fn serving(definition: TypeDefinition) -> Self {
-        let mut stage = Self::new(definition);
-        stage.agree(ShardOwner::new(ME, Epoch(1)));
-        stage.offer();
-        stage
+        let mut harness = Self::new(definition);
+        harness.set_owner(ShardOwner::new(ME, Epoch(1)));
+        harness.offer();
+        harness
     }
 
     fn offer(&mut self) {
@@ -254,13 +254,13 @@ impl Stage {
     }
 
     /// Delivers a cluster view with the given shard owner to the worker.
-    fn agree(&mut self, owner: ShardOwner) {
-        let news = self.agreed(owner);
+    fn set_owner(&mut self, owner: ShardOwner) {
+        let news = self.owner_message(owner);
         self.round(vec![news]);
     }
 
     /// Builds the message for a cluster view with the given shard owner, without delivering it.
-    fn agreed(&mut self, owner: ShardOwner) -> Message {
+    fn owner_message(&mut self, owner: ShardOwner) -> Message {
         let version = self.catalog.view.version + 1;
         let mut view = ClusterView { version, node: ME, ..ClusterView::default() };
         view.systems = vec!["default".into()];
@@ -277,9 +277,9 @@ impl Stage {
         Message::Catalog(Arc::clone(&self.catalog))
     }
 
-    fn agree_on_move(&mut self, epoch: u64) {
+    fn begin_move(&mut self, epoch: u64) {
         let owner = ShardOwner::new(ME, Epoch(epoch));
-        self.agree(ShardOwner { moving_to: OTHER, ..owner });
+        self.set_owner(ShardOwner { moving_to: OTHER, ..owner });
     }
 
     fn round(&mut self, messages: Vec<Message>) {
@@ -290,7 +290,7 @@ impl Stage {
         self.worker.end_round();
     }
 
-    fn pass(&mut self, millis: u64) {
+    fn advance(&mut self, millis: u64) {
         self.now = self.now.plus_millis(millis);
         self.round(vec![]);
     }
@@ -301,7 +301,7 @@ impl Stage {
             if let Some(found) = found(self) {
                 return found;
             }
-            let message = tokio::time::timeout(PATIENCE, self.worker.inbox.recv()).await;
+            let message = tokio::time::timeout(TIMEOUT, self.worker.inbox.recv()).await;
             let message = message.unwrap_or_else(|_| panic!("timed out waiting for {what}"));
             self.round(vec![message.expect("the harness holds a sender")]);
         }
@@ -371,14 +371,14 @@ impl Stage {
     }
 
     /// Returns the request ids of the calls handed to the forwarding queue since the last check, in order.
-    fn given_away(&mut self) -> Vec<String> {
-        self.calls_given_away().into_iter().map(|routed| routed.call.request_id).collect()
+    fn forwarded_ids(&mut self) -> Vec<String> {
+        self.forwarded_calls().into_iter().map(|routed| routed.call.request_id).collect()
     }
 
-    fn calls_given_away(&mut self) -> Vec<RoutedCall> {
+    fn forwarded_calls(&mut self) -> Vec<RoutedCall> {
         let mut calls = Vec::new();
         while let Ok(news) = self.forwards.try_recv() {
-            let News::Calls(parcels) = news else { continue };
+            let ForwardEvent::Calls(parcels) = news else { continue };
             calls.extend(parcels.into_iter().map(|parcel| parcel.routed));
         }
         calls
@@ -404,23 +404,23 @@ impl Stage {
 
     /// Completes a turn as the host would, with a reply and a new state.
     fn answer(&mut self, turn: &Turn, state: &str) {
-        let answered = self.answered(turn, state);
+        let answered = self.result_message(turn, state);
         self.round(vec![answered]);
     }
 
     /// Builds the host's result message for a turn, without delivering it.
-    fn answered(&mut self, turn: &Turn, state: &str) -> Message {
+    fn result_message(&mut self, turn: &Turn, state: &str) -> Message {
         let reply = Payload { content_type: "text".into(), ..Payload::default() };
         let state = StateBlob {
             content_type: "text".into(),
             type_url: String::new(),
             data: state.to_owned().into(),
         };
-        let end = TurnEnd {
+        let end = TurnCompletion {
             outcome: Some(Ok(reply)),
             state: Some(state),
             tags: None,
-            ..TurnEnd::default()
+            ..TurnCompletion::default()
         };
         let session = Arc::clone(&self.session);
         self.session.release(1);
@@ -439,7 +439,7 @@ impl Stage {
 
     async fn row(&self) -> ActorRecord {
         let id = ActorId::parse("default", &self.definition.name, "a").expect("a valid name");
-        let rows = self.doors.store.load(&[id]).await.expect("the store responds");
+        let rows = self.gates.store.load(&[id]).await.expect("the store responds");
         rows.into_iter().next().flatten().unwrap_or_default()
     }
 }

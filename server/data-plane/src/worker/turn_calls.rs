@@ -7,10 +7,10 @@ use callboard_types::{ActorId, CallError, ErrorKind, Millis, limits};
 use super::{executor::Executor, round::Round, shards::Shards, table::Entry};
 use crate::{
     activation::{
-        machine::{TurnCall, TurnEnd},
-        workflow::breaks_a_rule,
+        machine::{TurnCall, TurnCompletion},
+        workflow::invalid_side_effects,
     },
-    call::{Call, Lineage, ReplyTo, sign_for, turn_call_id},
+    call::{Call, Lineage, ReplyTo, inherit_principal, turn_call_id},
     catalog::Catalog,
     insight::{TRACE_CONTEXT, TRACEPARENT},
     session::SessionLink,
@@ -46,7 +46,7 @@ pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, reque
 }
 
 /// Resolves the targets of a turn's side effects. If one cannot be resolved, the turn fails.
-pub(super) fn resolve_outputs(shards: &Shards, entry: &Entry, end: &mut TurnEnd) {
+pub(super) fn resolve_outputs(shards: &Shards, entry: &Entry, end: &mut TurnCompletion) {
     let Some(Ok(flow)) = &mut end.workflow else { return };
     if flow.targets().all(|target| !target.key.is_empty()) {
         return;
@@ -54,7 +54,7 @@ pub(super) fn resolve_outputs(shards: &Shards, entry: &Entry, end: &mut TurnEnd)
     let Some(own) = shards.actor_id(entry) else { return };
     let resolved = flow.targets().try_for_each(|target| resolve(shards.catalog(), &own, target));
     if let Err(error) = resolved {
-        end.workflow = Some(Err(breaks_a_rule(error)));
+        end.workflow = Some(Err(invalid_side_effects(error)));
     }
 }
 
@@ -106,7 +106,7 @@ fn build(
             request.metadata.insert(name.to_owned(), value.clone());
         }
     }
-    sign_for(&mut request.metadata, &parent.metadata);
+    inherit_principal(&mut request.metadata, &parent.metadata);
     let timeout_ms = match request.timeout_ms {
         0 => limits::CALL_TIMEOUT_DEFAULT_MS,
         millis => u64::from(millis),

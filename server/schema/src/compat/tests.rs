@@ -8,7 +8,7 @@ use crate::descriptors::{
 };
 
 /// Returns the breaking changes for a type with the state `M` and the service `S`.
-fn breaks(old: &Descriptors, new: &Descriptors) -> Vec<Break> {
+fn breaks(old: &Descriptors, new: &Descriptors) -> Vec<BreakingChange> {
     let [was, now] = [old, new].map(|descriptors| {
         let mut interface =
             Interface { service: "p.S".into(), state_type: "p.M".into(), ..Interface::default() };

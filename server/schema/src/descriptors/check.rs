@@ -24,7 +24,7 @@ pub(super) fn at_most(what: &str, count: usize, most: usize) -> Result<(), CallE
 }
 
 /// Checks the limits and structural rules that must hold before a descriptor pool is built.
-pub(super) fn shape(set: &Set) -> Result<(), CallError> {
+pub(super) fn check_structure(set: &Set) -> Result<(), CallError> {
     let short = |name: &str| at_most("bytes in a name", name.len(), limits::PROTO_NAME_BYTES_MAX);
     let few = |count| at_most("declarations", count, limits::PROTO_DECLARATIONS_MAX);
     let mut count = 0;
@@ -33,13 +33,13 @@ pub(super) fn shape(set: &Set) -> Result<(), CallError> {
         few(count)?;
         short(file.name())?;
         short(file.package())?;
-        compiled(file.name(), file.options())?;
+        check_options(file.name(), file.options())?;
         for Element { name, path, part } in elements(file) {
             count += 1;
             few(count)?;
             short(&name)?;
             at_most("levels of nesting", path.len() / 2, limits::PROTO_NESTING_MAX)?;
-            compiled(&name, part.options().1)?;
+            check_options(&name, part.options().1)?;
             ranges(&name, part)?;
         }
     }
@@ -47,7 +47,7 @@ pub(super) fn shape(set: &Set) -> Result<(), CallError> {
 }
 
 /// Rejects uninterpreted (textual) options, which the library parses with unbounded recursion.
-fn compiled(name: &str, options: &[u8]) -> Result<(), CallError> {
+fn check_options(name: &str, options: &[u8]) -> Result<(), CallError> {
     if AnyOptions::decode(options).map_err(unreadable)?.uninterpreted_option.is_empty() {
         return Ok(());
     }
@@ -71,11 +71,7 @@ fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
         }
         _ => false,
     };
-    if overlaps {
-        Err(unreadable(format!("{name} uses a reserved number")))
-    } else {
-        Ok(())
-    }
+    if overlaps { Err(unreadable(format!("{name} uses a reserved number"))) } else { Ok(()) }
 }
 
 /// Sorts the files so that each comes after its imports. Rejects cycles, missing imports and excessive depth.
@@ -128,7 +124,8 @@ impl<'a> Imports<'a> {
         let mut own = Visited { depth: 0, steps };
         self.open.push(name);
         for (at, import) in (0..).zip(&file.dependency) {
-            let missing = || unreadable(format!("{name} imports {import}, which is missing from the set"));
+            let missing =
+                || unreadable(format!("{name} imports {import}, which is missing from the set"));
             let import =
                 self.visit(self.files.get(import.as_str()).copied().ok_or_else(missing)?)?;
             own.depth = own.depth.max(import.depth + 1);

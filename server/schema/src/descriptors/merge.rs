@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use prost_types::field_descriptor_proto::{Label, Type};
 
 use super::{
-    is_provided,
+    is_bundled,
     raw::{Enum, Field, File, Message, Service, Set},
     walk::{Element, Part, elements, full_name},
 };
@@ -17,7 +17,7 @@ pub(super) fn merge(set: Set, other: &Set) -> Set {
     let mut files = Files::new(set.file);
     let mut names = Names::of(&files.list);
     for file in &other.file {
-        if is_provided(file) && files.by_name.contains_key(file.name()) {
+        if is_bundled(file) && files.by_name.contains_key(file.name()) {
             continue;
         }
         let kept = names.merge_file(&mut files.list, file);

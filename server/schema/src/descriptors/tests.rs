@@ -35,7 +35,7 @@ pub(crate) fn compile(body: &str) -> Descriptors {
 }
 
 #[test]
-fn a_merged_set_has_what_either_version_has_with_its_options_and_comments() {
+fn a_merged_set_has_the_declarations_options_and_comments_of_both_versions() {
     let old = "import 'google/protobuf/empty.proto';
         message M { string id = 1 KEY; map<string, Gone> gone = 2; oneof o { int32 a = 3; } MORE }
         // Kept.
@@ -49,7 +49,7 @@ fn a_merged_set_has_what_either_version_has_with_its_options_and_comments() {
     );
     let both = compile(&old.replace("MORE", "optional bool b = 4;"));
     let old = compile(&old.replace("MORE", ""));
-    let merged = Descriptors::read(&new.covering(&old).unwrap().encode()).unwrap();
+    let merged = Descriptors::read(&new.merged_with(&old).unwrap().encode()).unwrap();
     assert_eq!(merged.fingerprint(), both.fingerprint());
     assert_ne!(merged.fingerprint(), old.fingerprint());
     assert_eq!(merged.comments["p.Gone"], " Kept.\n");
@@ -58,12 +58,12 @@ fn a_merged_set_has_what_either_version_has_with_its_options_and_comments() {
     let message = merged.pool.get_message_by_name("p.M").unwrap();
     assert_eq!(message.oneofs().map(|it| it.name().to_owned()).collect::<Vec<_>>(), ["o", "_b"]);
     for again in [old, new] {
-        assert_eq!(again.covering(&merged).unwrap().fingerprint(), merged.fingerprint());
+        assert_eq!(again.merged_with(&merged).unwrap().fingerprint(), merged.fingerprint());
     }
 }
 
 #[test]
-fn where_versions_contradict_each_other_the_first_counts() {
+fn the_first_version_wins_a_conflict() {
     for [new, old, merged] in [
         ["message M { int32 b = 1; }", "message M { string a = 1; }", "message M { int32 b = 1; }"],
         [
@@ -78,7 +78,7 @@ fn where_versions_contradict_each_other_the_first_counts() {
             "enum New { A = 0; } message M { int32 e = 1; }",
         ],
     ] {
-        let found = compile(new).covering(&compile(old)).expect(new);
+        let found = compile(new).merged_with(&compile(old)).expect(new);
         assert_eq!(found.fingerprint(), compile(merged).fingerprint(), "{new}");
     }
 }
@@ -89,7 +89,7 @@ fn files_and_packages_may_be_renamed() {
     for (file, package) in [("b.proto", "p"), ("a.proto", "q")] {
         let new =
             compile_file(file, format!("syntax = 'proto3'; package {package}; message M {{}}"));
-        let merged = new.covering(&old).expect(file);
+        let merged = new.merged_with(&old).expect(file);
         assert_eq!(merged.pool.get_message_by_name("p.M").unwrap().fields().len(), 1);
     }
 }
@@ -136,7 +136,7 @@ fn importing(name: usize, imports: impl IntoIterator<Item = usize>) -> File {
 }
 
 #[test]
-fn sets_that_no_compiler_writes_are_refused_with_the_cause() {
+fn malformed_sets_are_rejected_with_the_cause() {
     let nested = |depth| {
         (0..depth)
             .fold(message("M"), |inner, _| Message { nested_type: vec![inner], ..message("M") })

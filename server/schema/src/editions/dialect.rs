@@ -34,13 +34,13 @@ pub(super) fn choose(
     }
     let mut users: HashMap<Name, Vec<usize>> = HashMap::new();
     for (index, file) in editions {
-        let mut survey = Survey::default();
-        survey.scope(file, Features::EDITION_2023);
-        if let Some(field) = survey.delimited {
+        let mut usage = FileUsage::default();
+        usage.scope(file, Features::EDITION_2023);
+        if let Some(field) = usage.delimited {
             return Err(Error::Delimited { file: text(file, "name"), field });
         }
-        proto2.extend(survey.needs_proto2.then_some(*index));
-        survey.enums.into_iter().for_each(|name| users.entry(name).or_default().push(*index));
+        proto2.extend(usage.needs_proto2.then_some(*index));
+        usage.enums.into_iter().for_each(|name| users.entry(name).or_default().push(*index));
     }
     // A proto3 file may not use a proto2 enum, so every file that uses one becomes proto2 too.
     let mut dialects = vec![Syntax::Proto3; set.file.len()];
@@ -82,14 +82,14 @@ fn add_enums(
 
 /// The features and enums that one file uses.
 #[derive(Default)]
-struct Survey {
+struct FileUsage {
     needs_proto2: bool,
     enums: HashSet<Name>,
     /// The name of a field that uses the delimited (group) encoding.
     delimited: Option<String>,
 }
 
-impl Survey {
+impl FileUsage {
     /// Records the features that a file or message uses, recursively.
     fn scope(&mut self, node: &mut DynamicMessage, inherited: Features) {
         let features = features_of(node, inherited);

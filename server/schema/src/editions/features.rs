@@ -43,14 +43,16 @@ impl Features {
     #[must_use]
     pub fn with(self, options: &DynamicMessage) -> Features {
         let own = options.get_field_by_name("features");
-        let said = |name: &str| {
+        let specified = |name: &str| {
             let value = own.as_ref()?.as_message()?.get_field_by_name(name)?;
             value.as_enum_number().filter(|number| *number != 0)
         };
         // The numbers are the enum values in google.protobuf.FeatureSet.
-        let is = |name, number, inherited| said(name).map_or(inherited, |said| said == number);
+        let is = |name, number, inherited| {
+            specified(name).map_or(inherited, |specified| specified == number)
+        };
         Features {
-            presence: match said("field_presence") {
+            presence: match specified("field_presence") {
                 Some(1) => Presence::Explicit,
                 Some(2) => Presence::Implicit,
                 Some(3) => Presence::Required,

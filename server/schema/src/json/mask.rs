@@ -66,9 +66,9 @@ pub(super) fn write(paths: &[String]) -> Result<String, Error> {
 /// characters.
 fn split(text: &str, separator: char) -> impl Iterator<Item = &str> {
     let (is_balanced, mut is_quoted) = (text.matches('`').count().is_multiple_of(2), false);
-    text.split(move |letter| {
-        is_quoted ^= is_balanced && letter == '`';
-        letter == separator && !is_quoted
+    text.split(move |character| {
+        is_quoted ^= is_balanced && character == '`';
+        character == separator && !is_quoted
     })
 }
 
@@ -78,11 +78,11 @@ fn snake_case(name: &str) -> String {
         return name.to_owned();
     }
     let mut snake = String::with_capacity(name.len());
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() {
+    for character in name.chars() {
+        if character.is_ascii_uppercase() {
             snake.push('_');
         }
-        snake.push(letter.to_ascii_lowercase());
+        snake.push(character.to_ascii_lowercase());
     }
     snake
 }
@@ -90,9 +90,9 @@ fn snake_case(name: &str) -> String {
 fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();
-    for mut letters in words.map(str::chars) {
-        camel.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        camel.extend(letters);
+    for mut characters in words.map(str::chars) {
+        camel.extend(characters.next().map(|first| first.to_ascii_uppercase()));
+        camel.extend(characters);
     }
     camel
 }

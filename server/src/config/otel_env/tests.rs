@@ -120,6 +120,9 @@ fn an_endpoint_that_cannot_be_used_is_explained() {
         (&[(ENDPOINT, "localhost:4317")], BAD_URL),
         (&[COLLECTOR, (HEADERS.0, "key")], BAD_HEADERS),
     ] {
-        assert_eq!((otlp_passed_over(&owned(env)), sent(env)), (Some(why), Default::default()));
+        assert_eq!(
+            (otlp_endpoint_ignored(&owned(env)), sent(env)),
+            (Some(why), Default::default())
+        );
     }
 }

@@ -50,7 +50,7 @@ fn refused(listen: &ListenConfig) -> String {
 }
 
 #[test]
-fn what_cannot_be_used_names_the_setting_the_file_and_the_reason() {
+fn errors_name_the_setting_the_file_and_the_reason() {
     let folder = Folder::new();
     let listen = folder.listen();
     let names = |path: &Path| path.display().to_string();
@@ -89,13 +89,13 @@ fn a_new_certificate_is_taken_once_it_is_whole_and_a_broken_one_never() {
     let is_old = |certificates: &Certificates| certificates.used == before;
     // The new certificate is written before its key.
     folder.write("cert", &new.0);
-    certificates.look().expect_err("no pair");
+    certificates.reload().expect_err("no pair");
     assert!(is_old(&certificates));
     folder.write("key", &new.1);
-    certificates.look().expect("a pair");
+    certificates.reload().expect("a pair");
     assert!(!is_old(&certificates));
     put((&old.0, "nonsense"));
-    certificates.look().expect_err("no key");
+    certificates.reload().expect_err("no key");
     assert!(!is_old(&certificates), "the node keeps the last valid certificate");
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use callboard_data_plane::insight::{Part, SampledTurn};
+use callboard_data_plane::insight::{SampledTurn, TurnPhase};
 use callboard_types::limits;
 use opentelemetry_proto::tonic::metrics::v1::{
     AggregationTemporality, Exemplar, Gauge, Histogram, HistogramDataPoint, Metric,
@@ -24,9 +24,9 @@ impl Exemplars {
     pub(super) fn note(&mut self, SampledTurn { ids, turn, .. }: &SampledTurn) {
         let Some(actor) = &turn.actor else { return };
         for (name, part, micros) in [
-            (TURN_WAIT_SECONDS, Part::Wait, turn.wait_micros),
-            (TURN_HOST_SECONDS, Part::Host, turn.host_micros),
-            (TURN_COMMIT_SECONDS, Part::Commit, turn.commit_micros),
+            (TURN_WAIT_SECONDS, TurnPhase::Wait, turn.wait_micros),
+            (TURN_HOST_SECONDS, TurnPhase::Host, turn.host_micros),
+            (TURN_COMMIT_SECONDS, TurnPhase::Commit, turn.commit_micros),
         ] {
             let series =
                 [name, &actor.system, &actor.r#type, &turn.action].map(str::to_owned).to_vec();
@@ -35,7 +35,7 @@ impl Exemplars {
                 None => self.0.len() < 3 * limits::ACTIONS_COUNTED_MAX,
             };
             // A turn without a commit has no commit span.
-            if is_slowest && (micros > 0 || part != Part::Commit) {
+            if is_slowest && (micros > 0 || part != TurnPhase::Commit) {
                 let exemplar = Exemplar {
                     time_unix_nano: nanos(turn.arrived_at_micros),
                     trace_id: ids.trace.to_be_bytes().to_vec(),
@@ -56,7 +56,11 @@ impl Exemplars {
 }
 
 /// Converts the metrics. `period` is the start and the end of the time that they cover, in Unix nanoseconds.
-pub(super) fn encode(snapshot: &Snapshot, period: (u64, u64), exemplars: &Exemplars) -> Vec<Metric> {
+pub(super) fn encode(
+    snapshot: &Snapshot,
+    period: (u64, u64),
+    exemplars: &Exemplars,
+) -> Vec<Metric> {
     let metrics = snapshot.families().map(|family| Metric {
         name: family.name().to_owned(),
         description: family.help().to_owned(),

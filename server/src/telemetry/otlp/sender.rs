@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::{now_nanos, response::Outcome};
 use crate::{
     config::{Destination, Signal},
-    web::Web,
+    http_client::HttpClient,
 };
 
 /// How long one export may take, including its retries.
@@ -32,7 +32,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1_024;
 pub(super) struct Sender {
     signal: Signal,
     to: Destination,
-    web: Web,
+    web: HttpClient,
     /// The earliest time of the next request. A collector's throttling also delays later exports.
     not_before: Instant,
     /// The kind of the previous outcome. Only changes are logged.
@@ -40,7 +40,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(signal: Signal, to: Destination, web: Web) -> Self {
+    pub(super) fn new(signal: Signal, to: Destination, web: HttpClient) -> Self {
         web.check_trust(&to.url);
         // An alert on a rate misses the first increase of a counter that did not exist before.
         otlp_dropped(signal.name(), 0);

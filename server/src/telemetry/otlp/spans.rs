@@ -1,6 +1,6 @@
 //! Converts a turn to spans: a parent span for the whole turn, with child spans for the wait, the host and the commit.
 
-use callboard_data_plane::insight::{Part, SampledTurn};
+use callboard_data_plane::insight::{SampledTurn, TurnPhase};
 use opentelemetry_proto::tonic::{
     common::v1::any_value::Value,
     trace::v1::{
@@ -45,14 +45,14 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
             text("callboard.request_id", &turn.request_id),
             attribute("callboard.attempt", Value::IntValue(turn.attempt.into())),
         ],
-        ..part(&format!("{}/{}", actor.r#type, turn.action), Part::Wait, arrived, ended)
+        ..part(&format!("{}/{}", actor.r#type, turn.action), TurnPhase::Wait, arrived, ended)
     };
     if let Some(parent) = ids.parent.filter(|_| !awaited) {
         let (trace_id, span_id) = (trace_id.clone(), id(parent));
         whole.links.push(Link { trace_id, span_id, flags: SAMPLED, ..Link::default() });
     }
     let mut host =
-        Span { kind: SpanKind::Client.into(), ..part("host", Part::Host, began, answered) };
+        Span { kind: SpanKind::Client.into(), ..part("host", TurnPhase::Host, began, answered) };
     if let Some(ran) = turn.host {
         host.attributes = vec![
             text("callboard.host.instance_id", &ran.instance_id),
@@ -72,6 +72,6 @@ pub(super) fn of(SampledTurn { ids, awaited, turn }: SampledTurn) -> Vec<Span> {
         whole.status = Some(Status { message: error.message, code: StatusCode::Error.into() });
         host.status.clone_from(&whole.status);
     }
-    let commit = (ended > answered).then(|| part("commit", Part::Commit, answered, ended));
-    [whole, part("wait", Part::Wait, arrived, began), host].into_iter().chain(commit).collect()
+    let commit = (ended > answered).then(|| part("commit", TurnPhase::Commit, answered, ended));
+    [whole, part("wait", TurnPhase::Wait, arrived, began), host].into_iter().chain(commit).collect()
 }

@@ -13,10 +13,10 @@ use sea_orm::{
 };
 
 use super::{
-    Cell, Piece, failed,
+    Cell, Chunk, failed,
     tables::{self, Kind, Table},
 };
-use crate::{SqlStore, jobs::Question, postgres::NO_TIME_LIMITS_IN_TRANSACTION};
+use crate::{SqlStore, postgres::NO_TIME_LIMITS_IN_TRANSACTION, requests::ReadRequest};
 
 /// The placeholder cluster id of a store whose restore has not finished.
 pub(crate) const UNFINISHED: &str = "(unfinished restore)";
@@ -47,7 +47,7 @@ impl Loader {
             return Err(in_use(&format!("cluster {cluster}")));
         }
         let loader =
-            Self { pool: store.ask(Question::Orm).await?, tables: tables::all(), loaded: 0 };
+            Self { pool: store.read(ReadRequest::Orm).await?, tables: tables::all(), loaded: 0 };
         if cluster.is_some() {
             for table in loader.tables.iter().filter(|table| !table.is_slots()) {
                 let delete = Query::delete().from_table(table.name.clone()).take();
@@ -66,7 +66,7 @@ impl Loader {
     /// Fails if the chunk comes from a newer release, or if the database fails.
     #[boxed]
     pub async fn load(&mut self, piece: &[u8]) -> Result<(), Error> {
-        let piece: Piece = postcard::from_bytes(piece).map_err(failed)?;
+        let piece: Chunk = postcard::from_bytes(piece).map_err(failed)?;
         let newer = |name: &str| {
             failed(format!(
                 "it has no table or column {name:?}; restore with the release that made the backup"
@@ -133,7 +133,7 @@ impl SqlStore {
     /// Returns the database's error.
     #[boxed]
     pub async fn finish_restore(&self, cluster: &str) -> Result<(), Error> {
-        let pool = self.ask(Question::Orm).await?;
+        let pool = self.read(ReadRequest::Orm).await?;
         let update = Query::update()
             .table(StoreMeta::Table)
             .value(StoreMeta::Value, cluster)
@@ -150,7 +150,7 @@ impl SqlStore {
     /// # Errors
     /// Returns [`Error::Refused`] with instructions if it does, or the error of the failed read.
     #[boxed]
-    pub async fn check_whole(&self) -> Result<(), Error> {
+    pub async fn check_restore_finished(&self) -> Result<(), Error> {
         match self.cluster_id().await?.as_deref() {
             Some(UNFINISHED) => Err(failed(
                 "a restore into it was not finished. Run `callboard restore` again, with an empty data directory",
@@ -181,7 +181,8 @@ fn value(cell: Cell, kind: Kind, backend: DbBackend) -> Result<Expr, Error> {
         Cell::Bytes(bytes) => Some(Vec::from(bytes)),
     };
     Ok(Expr::val(match (kind, backend) {
-        (Kind::Name | Kind::ForeignText, DbBackend::Sqlite) | (Kind::Name, DbBackend::Postgres) => {
+        (Kind::Name | Kind::UntrustedText, DbBackend::Sqlite)
+        | (Kind::Name, DbBackend::Postgres) => {
             Value::from(bytes.map(String::from_utf8).transpose().map_err(failed)?)
         }
         _ => Value::from(bytes),

@@ -15,10 +15,10 @@ use sqlx::{AssertSqlSafe, Connection as _, Executor as _, Row as _};
 use tokio::sync::mpsc;
 
 use super::{
-    Cell, Piece, failed,
+    Cell, Chunk, failed,
     tables::{self, Kind, Table},
 };
-use crate::{SqlStore, jobs::Question, postgres::NO_TIME_LIMITS_IN_TRANSACTION};
+use crate::{SqlStore, postgres::NO_TIME_LIMITS_IN_TRANSACTION, requests::ReadRequest};
 
 /// The maximum number of rows in a chunk. A chunk is loaded with one statement, which can have at most 32,766
 /// parameters.
@@ -99,7 +99,7 @@ impl Snapshot {
     /// Fails if the database cannot be reached.
     #[boxed]
     pub async fn prepare(store: &SqlStore) -> Result<Self, Error> {
-        let pool = store.ask(Question::Orm).await?;
+        let pool = store.read(ReadRequest::Orm).await?;
         let (backend, connection) = (pool.get_database_backend(), Connection::take(&pool).await);
         pool.close().await.map_err(failed)?;
         Ok(Self { connection: connection.map_err(failed)?, backend, is_taken: false })
@@ -163,7 +163,7 @@ impl Snapshot {
 
     async fn send_table(&mut self, table: Table, to: &mpsc::Sender<Vec<u8>>) -> Result<(), Error> {
         let (columns, kinds): (Vec<_>, Vec<_>) = table.columns.into_iter().unzip();
-        let mut piece = Piece {
+        let mut piece = Chunk {
             table: table.name.to_string(),
             columns: columns.iter().map(ToString::to_string).collect(),
             rows: Vec::new(),

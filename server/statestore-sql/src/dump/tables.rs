@@ -10,7 +10,10 @@ use callboard_migrations::{
 };
 use sea_orm::sea_query::{Alias, DynIden, IntoIden};
 
-const _: () = assert!(SCHEMA_VERSION == 2, "add the new migration's tables and columns here, or backups will omit them");
+const _: () = assert!(
+    SCHEMA_VERSION == 2,
+    "add the new migration's tables and columns here, or backups will omit them"
+);
 
 /// The type of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +22,7 @@ pub(super) enum Kind {
     /// A name or key: bytes in MySQL, and text elsewhere.
     Name,
     /// Text that a host supplied: text in SQLite, and bytes elsewhere.
-    ForeignText,
+    UntrustedText,
     Blob,
 }
 
@@ -60,9 +63,9 @@ pub(super) fn all() -> Vec<Table> {
         table!(SpillSlot; Number: Slot HoldsUntil;),
         table!(ShardFence; Name: System Type; Number: Shard Epoch Node LowWater;),
         table!(Actors; Name: System Type Key; Number: Shard Revision UpdatedAt SpilledUntil Deleted;
-            ForeignText: ContentType TypeUrl; Blob: Tags Outcomes State;),
+            UntrustedText: ContentType TypeUrl; Blob: Tags Outcomes State;),
         table!(History; Name: System Type Key; Number: Revision SettledAt;
-            ForeignText: ContentType TypeUrl; Blob: Tags State;),
+            UntrustedText: ContentType TypeUrl; Blob: Tags State;),
         table!(Inbox; Name: System Type Key; Number: Shard Sequence; Blob: Call;),
         table!(Outbox; Name: System Type Key; Number: Shard Sequence DueAt; Blob: Item;),
         table!(DeadLetter; Name: Id System Type Key; Number: DiedAt; Blob: Letter;),

@@ -3,20 +3,22 @@
 use callboard_statestore::Error;
 use sqlx::mysql::MySqlDatabaseError;
 
-use crate::shared::dialect::{Failure, Unusable};
+use crate::shared::dialect::{ConnectError, Failure};
 
 /// The error number for a deadlock, or for a transaction that failed Galera's certification.
 pub(super) const DEADLOCK: u16 = 1213;
 
 /// Returns the error's number and text, if it came from the server.
-pub(super) fn answer(error: &sqlx::Error) -> Option<(u16, String)> {
+pub(super) fn server_error(error: &sqlx::Error) -> Option<(u16, String)> {
     let answer: &MySqlDatabaseError = error.as_database_error()?.try_downcast_ref()?;
     Some((answer.number(), format!("{} (error {})", answer.message(), answer.number())))
 }
 
 /// Classifies the error of a statement.
-pub(super) fn statement(error: &sqlx::Error) -> Failure {
-    let Some((number, text)) = answer(error) else { return Failure::unanswered(error) };
+pub(super) fn statement_error(error: &sqlx::Error) -> Failure {
+    let Some((number, text)) = server_error(error) else {
+        return Failure::from_driver_error(error);
+    };
     match number {
         DEADLOCK | 1020 | 3101 => Failure::Conflict(text),
         // The server is read-only, so another host may have become the primary.
@@ -25,38 +27,38 @@ pub(super) fn statement(error: &sqlx::Error) -> Failure {
         1047 | 1053 | 1152..=1161 | 1180 | 1181 | 1184 | 1927 | 2006 | 2013 | 3169 | 4031 => {
             Failure::Lost(text)
         }
-        1205 | 1317 | 1969 | 3024 => Failure::passing("the database is busy", &text),
+        1205 | 1317 | 1969 | 3024 => Failure::transient("the database is busy", &text),
         3 | 1021 | 1026 | 1030 | 1114 => {
-            Failure::passing("the database's disk is full or failing", &text)
+            Failure::transient("the database's disk is full or failing", &text)
         }
         5 | 1037 | 1041 | 1135 | 1206 | 1226 | 1637 => {
-            Failure::passing("the database is out of resources", &text)
+            Failure::transient("the database is out of resources", &text)
         }
         // A missing table or privilege is treated as transient: an administrator is probably changing the database.
-        1044 | 1142 => Failure::passing("the database user lacks a privilege", &text),
+        1044 | 1142 => Failure::transient("the database user lacks a privilege", &text),
         1049 | 1054 | 1146 | 1176 | 1412 => {
-            Failure::passing("the database's schema has changed unexpectedly", &text)
+            Failure::transient("the database's schema has changed unexpectedly", &text)
         }
-        1062 => Failure::taken(&text),
+        1062 => Failure::duplicate_key(&text),
         _ => Error::Rejected(text).into(),
     }
 }
 
 /// Classifies the error of a connection attempt.
-pub(super) fn connecting(error: &sqlx::Error) -> Unusable {
-    match answer(error) {
+pub(super) fn connect_error(error: &sqlx::Error) -> ConnectError {
+    match server_error(error) {
         // The user, password or database is wrong, the host may not connect, the password has expired, or TLS is
         // required.
         Some((
             1044 | 1045 | 1049 | 1130 | 1251 | 1698 | 1820 | 1862 | 3118 | 3159 | 4151,
             text,
-        )) => Unusable::Refused(text),
-        Some((_, text)) => Unusable::Away(text),
-        None if needs_unsupported_plugin(error) => Unusable::Refused(format!(
+        )) => ConnectError::Refused(text),
+        Some((_, text)) => ConnectError::Unavailable(text),
+        None if needs_unsupported_plugin(error) => ConnectError::Refused(format!(
             "the user's authentication plugin is not supported ({error}). Give the user a password with \
              caching_sha2_password, sha256_password or mysql_native_password"
         )),
-        None => Unusable::unanswered(error),
+        None => ConnectError::from_driver_error(error),
     }
 }
 
@@ -68,8 +70,8 @@ fn needs_unsupported_plugin(error: &sqlx::Error) -> bool {
 }
 
 /// Classifies the error of a migration.
-pub(super) fn migrating(error: &sqlx::Error) -> Error {
-    match answer(error) {
+pub(super) fn migration_error(error: &sqlx::Error) -> Error {
+    match server_error(error) {
         Some((1044 | 1142, text)) => Error::Refused(format!(
             "the user may not change the schema: {text}. Grant it CREATE, ALTER and INDEX on the database"
         )),
@@ -78,6 +80,6 @@ pub(super) fn migrating(error: &sqlx::Error) -> Error {
         Some((1050 | 1060..=1062, text)) => {
             Error::Unavailable(format!("another node is migrating the schema: {text}"))
         }
-        _ => statement(error).into_error(),
+        _ => statement_error(error).into_error(),
     }
 }

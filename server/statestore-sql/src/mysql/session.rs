@@ -9,7 +9,7 @@ use super::{NO_TIME_LIMITS, classify, sql, template};
 use crate::{
     columns::Columns,
     shared::{
-        dialect::{Failure, SCHEMA_LOCK_TABLE, Session, Uncommitted},
+        dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session},
         rows::{self, Parameters, Row},
         sql::{CLUSTER, Statement},
     },
@@ -37,7 +37,11 @@ pub(super) async fn script(
     text: String,
 ) -> Result<Vec<Row>, Failure> {
     let rows = sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(connection).await;
-    Ok(rows.map_err(|error| classify::statement(&error))?.into_iter().map(Row::MySql).collect())
+    Ok(rows
+        .map_err(|error| classify::statement_error(&error))?
+        .into_iter()
+        .map(Row::MySql)
+        .collect())
 }
 
 impl MySqlSession {
@@ -47,7 +51,7 @@ impl MySqlSession {
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
         let mut rows = vec![];
-        for piece in template::pieces(parameters) {
+        for piece in template::chunks(parameters) {
             let text = template::fill(text, parameters, &piece, self.is_mariadb);
             if text.len() + 1 >= self.packet_bytes {
                 let why = format!("a row takes {} bytes, more than max_allowed_packet", text.len());
@@ -80,10 +84,14 @@ impl Session for MySqlSession {
         );
         loop {
             let locked = sqlx::raw_sql(AssertSqlSafe(&*text)).execute(&mut self.connection).await;
-            match locked.as_ref().map_err(classify::answer) {
+            match locked.as_ref().map_err(classify::server_error) {
                 // When the lock holder rolls back, one waiter gets the row. The others get a deadlock error and retry.
                 Err(Some((classify::DEADLOCK, _))) if !self.is_galera => {}
-                _ => return Ok(locked.map(drop).map_err(|error| classify::migrating(&error))?),
+                _ => {
+                    return Ok(locked
+                        .map(drop)
+                        .map_err(|error| classify::migration_error(&error))?);
+                }
             }
         }
     }
@@ -94,8 +102,8 @@ impl Session for MySqlSession {
 
     /// Treats every error as an unknown outcome. A Galera member that loses its cluster fails a COMMIT that the other
     /// members may have applied.
-    async fn commit(&mut self) -> Result<(), Uncommitted> {
-        script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(Uncommitted::Unknown)
+    async fn commit(&mut self) -> Result<(), CommitError> {
+        script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(CommitError::Unknown)
     }
 
     async fn roll_back(&mut self) -> Result<(), Failure> {
@@ -118,7 +126,7 @@ impl Session for MySqlSession {
         let mut fits: Vec<bool> =
             items.iter().map(|item| item.previous == Revision::ZERO).collect();
         for row in found {
-            let at = row.place(0)?.wrapping_sub(1);
+            let at = row.position(0)?.wrapping_sub(1);
             if let Some(item) = items.get(at) {
                 fits[at] = item.previous == Revision(row.counter(1)?);
             }
@@ -130,6 +138,6 @@ impl Session for MySqlSession {
     }
 
     async fn close(self: Box<Self>) {
-        let _unheard = self.connection.close().await;
+        let _ignored = self.connection.close().await;
     }
 }

@@ -7,7 +7,7 @@ use super::{
     classify,
     session::{MySqlSession, script},
 };
-use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Unusable};
+use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Target};
 
 /// The first MariaDB release with `SKIP LOCKED`.
 const MARIADB_MIN: [u32; 3] = [10, 6, 0];
@@ -24,25 +24,25 @@ const FACTS: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname
     'information_schema_stats_expiry')";
 
 /// Connects, verifies the server, and sets the session up.
-pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
+pub(super) async fn open(target: &Target) -> Result<MySqlSession, ConnectError> {
     let connecting = async {
         // Statements contain user data, so they must not be logged.
         target.url.parse::<MySqlConnectOptions>()?.disable_statement_logging().connect().await
     };
-    let mut connection = connecting.await.map_err(|error| classify::connecting(&error))?;
-    let facts = Facts::new(&script(&mut connection, FACTS.into()).await?);
+    let mut connection = connecting.await.map_err(|error| classify::connect_error(&error))?;
+    let facts = ServerSettings::new(&script(&mut connection, FACTS.into()).await?);
     let (is_mariadb, is_galera) =
         (facts.get("version").contains("MariaDB"), facts.get("wsrep_on") == "ON");
     let packet_bytes = facts.get("max_allowed_packet").parse().unwrap_or(0);
     check(&facts, is_mariadb, packet_bytes)?;
     if !target.modes.storage_syncs {
-        facts.durable("innodb_flush_log_at_trx_commit", &["1", "3"], OR_STORAGE_SYNCS)?;
+        facts.check_durable("innodb_flush_log_at_trx_commit", &["1", "3"], OR_STORAGE_SYNCS)?;
         if facts.get("log_bin") == "ON" {
-            facts.durable("sync_binlog", &["1"], OR_STORAGE_SYNCS)?;
+            facts.check_durable("sync_binlog", &["1"], OR_STORAGE_SYNCS)?;
         }
     }
     // These servers take timeouts in whole seconds.
-    let seconds = target.patience.as_secs().max(1).to_string();
+    let seconds = target.statement_timeout.as_secs().max(1).to_string();
     let limits =
         ["innodb_lock_wait_timeout", "lock_wait_timeout", "net_read_timeout", "net_write_timeout"];
     let mut settings = Vec::from(limits.map(|name| (name, seconds.as_str())));
@@ -61,11 +61,11 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
             .to_owned();
     set.extend(settings.iter().map(|(name, value)| format!(", {name} = {value}")));
     script(&mut connection, set).await?;
-    let facts = Facts::new(&script(&mut connection, FACTS.into()).await?);
+    let facts = ServerSettings::new(&script(&mut connection, FACTS.into()).await?);
     let isolation =
         if facts.get("tx_isolation").is_empty() { "transaction_isolation" } else { "tx_isolation" };
-    facts.took(isolation, "READ-COMMITTED")?;
-    settings.iter().try_for_each(|(name, value)| facts.took(name, value))?;
+    facts.check_applied(isolation, "READ-COMMITTED")?;
+    settings.iter().try_for_each(|(name, value)| facts.check_applied(name, value))?;
     let server = ["hostname", "port", "server_id"].map(|name| facts.get(name)).join(" ");
     Ok(MySqlSession {
         connection,
@@ -79,13 +79,19 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, Unusable> {
 }
 
 /// Rejects a server that does not meet the store's requirements.
-fn check(facts: &Facts, is_mariadb: bool, packet_bytes: usize) -> Result<(), Unusable> {
+fn check(
+    facts: &ServerSettings,
+    is_mariadb: bool,
+    packet_bytes: usize,
+) -> Result<(), ConnectError> {
     let version = facts.get("version");
     let numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
     let why = if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
         format!("it is too old ({version}). Use MariaDB 10.6, MySQL 8.0.19, or newer")
     } else if facts.get("read_only") != "OFF" || facts.get("innodb_read_only") == "ON" {
-        return Err(Unusable::Standby("it is a replica or read-only, and does not accept writes".into()));
+        return Err(ConnectError::Standby(
+            "it is a replica or read-only, and does not accept writes".into(),
+        ));
     } else if packet_bytes < PACKET_BYTES_MIN {
         format!(
             "its max_allowed_packet={packet_bytes} is too small for the largest state. Set it to 16M or more"
@@ -98,5 +104,5 @@ fn check(facts: &Facts, is_mariadb: bool, packet_bytes: usize) -> Result<(), Unu
     } else {
         return Ok(());
     };
-    Err(Unusable::Refused(why))
+    Err(ConnectError::Refused(why))
 }

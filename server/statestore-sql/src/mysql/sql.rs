@@ -21,30 +21,30 @@ pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, st
         Statement::Revisions => REVISIONS,
         Statement::Load => LOAD,
         Statement::Tombstones => TOMBSTONES,
-        Statement::Accept => ACCEPT,
-        Statement::Answered => ANSWERED,
-        Statement::Send => SEND,
-        Statement::End => END,
+        Statement::InsertInbox => INSERT_INBOX,
+        Statement::DeleteInbox => DELETE_INBOX,
+        Statement::InsertOutbox => INSERT_OUTBOX,
+        Statement::DeleteOutbox => DELETE_OUTBOX,
         Statement::Deliveries => DELIVERIES,
         Statement::DeliveriesOfActor => DELIVERIES_OF_ACTOR,
-        Statement::Bury => BURY,
-        Statement::Letters => LETTERS,
-        Statement::LettersOfType => LETTERS_OF_TYPE,
-        Statement::Record => RECORD,
-        Statement::Advance => ADVANCE,
-        Statement::Finish => FINISH,
+        Statement::InsertDeadLetters => INSERT_DEAD_LETTERS,
+        Statement::DeadLetters => DEAD_LETTERS,
+        Statement::DeadLettersOfType => DEAD_LETTERS_OF_TYPE,
+        Statement::RecordBroadcast => RECORD_BROADCAST,
+        Statement::AdvanceBroadcast => ADVANCE_BROADCAST,
+        Statement::FinishBroadcast => FINISH_BROADCAST,
         Statement::Broadcasts => BROADCASTS,
-        Statement::DropOld => DROP_OLD,
-        Statement::Keep => KEEP,
-        Statement::ForgetBelow => FORGET_BELOW,
-        Statement::ForgetBefore => FORGET_BEFORE,
+        Statement::ExpireBroadcastIds => EXPIRE_BROADCAST_IDS,
+        Statement::InsertHistory => INSERT_HISTORY,
+        Statement::PruneHistoryByRevision => PRUNE_HISTORY_BY_REVISION,
+        Statement::PruneHistoryByTime => PRUNE_HISTORY_BY_TIME,
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
         Statement::Size => SIZE,
-        Statement::Spill(slot) => return spill(&spill_table(slot)).into(),
-        Statement::Spilled(slot) => return spilled(&spill_table(slot)).into(),
-        Statement::Empty(slot) => return empty(&spill_table(slot)).into(),
+        Statement::InsertPacks(slot) => return spill(&spill_table(slot)).into(),
+        Statement::FindPacks(slot) => return spilled(&spill_table(slot)).into(),
+        Statement::EmptySpillTable(slot) => return empty(&spill_table(slot)).into(),
     })
 }
 
@@ -95,17 +95,17 @@ const TOMBSTONES: &str = "\
 UPDATE @rows STRAIGHT_JOIN actors r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.key = w.c3 SET \
 r.deleted = (r.revision + 1) * w.c4";
 
-const ACCEPT: &str = "\
+const INSERT_INBOX: &str = "\
 INSERT INTO inbox (`system`, type, shard, sequence, `key`, `call`) VALUES @values";
 
-const ANSWERED: &str = "\
+const DELETE_INBOX: &str = "\
 DELETE r FROM @rows STRAIGHT_JOIN inbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
 AND r.sequence = w.c4";
 
-const SEND: &str = "\
+const INSERT_OUTBOX: &str = "\
 INSERT INTO outbox (`system`, type, shard, sequence, due_at, `key`, item) VALUES @values";
 
-const END: &str = "\
+const DELETE_OUTBOX: &str = "\
 DELETE r FROM @rows STRAIGHT_JOIN outbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
 AND r.sequence = w.c4";
 
@@ -124,31 +124,31 @@ r.system = $1 AND r.type = $2 AND r.shard = $3 AND r.key = $4 ORDER BY r.due_at,
 outbox r FORCE INDEX (PRIMARY) ON r.system = $1 AND r.type = $2 AND r.shard = $3 AND r.sequence = p.sequence WHERE \
 p.earlier < $6 ORDER BY p.due_at, p.sequence";
 
-const BURY: &str = "\
+const INSERT_DEAD_LETTERS: &str = "\
 INSERT INTO dead_letter (id, `system`, type, `key`, died_at, letter) VALUES @values ON DUPLICATE KEY UPDATE id = id";
 
-const LETTERS: &str = "\
+const DEAD_LETTERS: &str = "\
 SELECT r.id, r.system, r.type, r.key, r.died_at, r.letter FROM (SELECT id, sum(size) OVER (ORDER BY id) - size AS \
 earlier FROM (SELECT r.id, r.letter_bytes AS size FROM dead_letter r FORCE INDEX (dead_letter_system) WHERE r.system = \
 $1 AND r.id > $2 ORDER BY r.id LIMIT $3) l) p STRAIGHT_JOIN dead_letter r FORCE INDEX (PRIMARY) ON r.id = p.id WHERE \
 p.earlier < $4 ORDER BY p.id";
 
-const LETTERS_OF_TYPE: &str = "\
+const DEAD_LETTERS_OF_TYPE: &str = "\
 SELECT r.id, r.system, r.type, r.key, r.died_at, r.letter FROM (SELECT id, sum(size) OVER (ORDER BY id) - size AS \
 earlier FROM (SELECT r.id, r.letter_bytes AS size FROM dead_letter r FORCE INDEX (dead_letter_type) WHERE r.system = $1 \
 AND r.type = $5 AND r.id > $2 ORDER BY r.id LIMIT $3) l) p STRAIGHT_JOIN dead_letter r FORCE INDEX (PRIMARY) ON r.id = \
 p.id WHERE p.earlier < $4 ORDER BY p.id";
 
-const RECORD: &str = "\
+const RECORD_BROADCAST: &str = "\
 INSERT INTO broadcast (`system`, type, shard, id, sequence, came_at, `cursor`, item) SELECT c1, c2, c3, c4, c5, c6, '', \
 c7 FROM @rows LEFT JOIN broadcast_done r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
 AND r.id = w.c4 WHERE r.id IS NULL ON DUPLICATE KEY UPDATE sequence = sequence";
 
-const ADVANCE: &str = "\
+const ADVANCE_BROADCAST: &str = "\
 UPDATE @rows STRAIGHT_JOIN broadcast r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND \
 r.id = w.c4 SET r.cursor = w.c5";
 
-const FINISH: &str = "\
+const FINISH_BROADCAST: &str = "\
 INSERT INTO broadcast_done (`system`, type, shard, id, came_at) SELECT c1, c2, c3, c4, r.came_at FROM @rows \
 STRAIGHT_JOIN broadcast r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 AND r.id = w.c4 \
 ON DUPLICATE KEY UPDATE came_at = broadcast_done.came_at; DELETE r FROM @rows STRAIGHT_JOIN broadcast r FORCE INDEX \
@@ -161,20 +161,20 @@ r.shard = $3 AND r.sequence > $4 ORDER BY r.sequence, r.id LIMIT $5) l) p STRAIG
 (PRIMARY) ON r.system = $1 AND r.type = $2 AND r.shard = $3 AND r.id = p.id WHERE p.earlier < $6 ORDER BY p.sequence, \
 p.id";
 
-const DROP_OLD: &str = "\
+const EXPIRE_BROADCAST_IDS: &str = "\
 DELETE FROM broadcast_done WHERE came_at < $1 ORDER BY came_at LIMIT $2; SELECT ROW_COUNT()";
 
-const KEEP: &str = "\
+const INSERT_HISTORY: &str = "\
 INSERT INTO history (`system`, type, `key`, revision, settled_at, tags, content_type, type_url, state) VALUES @values ON \
 DUPLICATE KEY UPDATE revision = revision";
 
 /// Uses `@any` instead of a join. A join would use the index only for the equality conditions, and would scan each
 /// actor's whole history.
-const FORGET_BELOW: &str = "\
+const PRUNE_HISTORY_BY_REVISION: &str = "\
 DELETE r FROM history r FORCE INDEX (PRIMARY) WHERE @any(r.system = $1 AND r.type = $2 AND r.key = $3 AND r.revision < \
 $4)";
 
-const FORGET_BEFORE: &str = "\
+const PRUNE_HISTORY_BY_TIME: &str = "\
 DELETE r FROM history r FORCE INDEX (history_time) WHERE @any(r.system = $1 AND r.type = $2 AND r.key = $3 AND \
 r.settled_at < $4)";
 

@@ -33,19 +33,19 @@ fn cell<'a>(value: &Value<'a>, row: usize) -> Cell<'a> {
         Value::Numbers(column) => Cell::Number(column[row]),
         Value::Texts(column) => Cell::Bytes(column[row].as_bytes()),
         Value::Blobs(column) => Cell::Bytes(column[row]),
-        Value::BlobsIfAny(column) => column[row].map_or(Cell::Null, Cell::Bytes),
+        Value::NullableBlobs(column) => column[row].map_or(Cell::Null, Cell::Bytes),
     }
 }
 
 /// Splits the parameter rows into ranges, one per statement. Scalar parameters count as one row, and empty columns
 /// produce no range.
-pub(super) fn pieces(parameters: &Parameters<'_>) -> Vec<Range<usize>> {
+pub(super) fn chunks(parameters: &Parameters<'_>) -> Vec<Range<usize>> {
     let count = match parameters.0.first() {
         None | Some(Value::Number(_) | Value::Text(_)) => 1,
         Some(Value::Numbers(column)) => column.len(),
         Some(Value::Texts(column)) => column.len(),
         Some(Value::Blobs(column)) => column.len(),
-        Some(Value::BlobsIfAny(column)) => column.len(),
+        Some(Value::NullableBlobs(column)) => column.len(),
     };
     let (mut pieces, mut bytes) = (Vec::<Range<usize>>::new(), 0);
     for row in 0..count {
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_character_of_a_value_stands_in_the_statement() {
+    fn values_are_inlined_only_as_digits() {
         let parameters = Parameters::default().and(vec!["'\\", "$1@"]).and(vec![-1_i64, 2]);
         let filled = |template| fill(template, &parameters, &(0..2), false);
         assert_eq!(filled("VALUES @values;"), "VALUES (x'275c',-1),(x'243140',2);");
@@ -186,9 +186,9 @@ mod tests {
     }
 
     #[test]
-    fn a_large_row_travels_alone() {
+    fn a_large_row_gets_its_own_statement() {
         let large = vec![0; BYTES_MAX + 1];
         let column: Vec<&[u8]> = vec![b"a", b"b", &large, b"c"];
-        assert_eq!(pieces(&Parameters::default().and(column)), [0..2, 2..3, 3..4]);
+        assert_eq!(chunks(&Parameters::default().and(column)), [0..2, 2..3, 3..4]);
     }
 }

@@ -3,71 +3,71 @@
 use callboard_statestore::Error;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
-use crate::shared::dialect::{Failure, Unusable};
+use crate::shared::dialect::{ConnectError, Failure};
 
-fn answer(error: &sqlx::Error) -> Option<&PgDatabaseError> {
+fn server_error(error: &sqlx::Error) -> Option<&PgDatabaseError> {
     error.as_database_error()?.try_downcast_ref()
 }
 
 /// Classifies the error of a statement.
-pub(super) fn statement(error: &sqlx::Error) -> Failure {
-    match answer(error) {
-        Some(answer) => answered(answer.code(), answer.severity(), answer.message()),
-        None => Failure::unanswered(error),
+pub(super) fn statement_error(error: &sqlx::Error) -> Failure {
+    match server_error(error) {
+        Some(answer) => classify_code(answer.code(), answer.severity(), answer.message()),
+        None => Failure::from_driver_error(error),
     }
 }
 
 /// Classifies the error of a connection attempt.
-pub(super) fn connecting(error: &sqlx::Error) -> Unusable {
-    let Some(answer) = answer(error) else { return Unusable::unanswered(error) };
+pub(super) fn connect_error(error: &sqlx::Error) -> ConnectError {
+    let Some(answer) = server_error(error) else { return ConnectError::from_driver_error(error) };
     let text = answer.message().to_owned();
     let pooler_refuses =
         ["authentication failed", "no such", "unsupported startup", "SSL required"];
     match answer.code() {
         // pg_hba.conf can have different rules for connections with and without TLS.
-        "28000" => Unusable::Tls(text),
+        "28000" => ConnectError::Tls(text),
         // Wrong password, unknown database, no CONNECT privilege, or an unknown or invalid setting.
-        "28P01" | "3D000" | "42501" | "42704" | "22023" => Unusable::Refused(text),
+        "28P01" | "3D000" | "42501" | "42704" | "22023" => ConnectError::Refused(text),
         // PgBouncer uses one code for all errors, so the message has to be checked.
         "08P01" if pooler_refuses.iter().any(|words| text.contains(words)) => {
-            Unusable::Refused(text)
+            ConnectError::Refused(text)
         }
-        _ => Unusable::Away(text),
+        _ => ConnectError::Unavailable(text),
     }
 }
 
 /// Classifies the error of a migration.
-pub(super) fn migrating(error: &sqlx::Error) -> Error {
-    match answer(error).map(|answer| (answer.code(), answer.message())) {
+pub(super) fn migration_error(error: &sqlx::Error) -> Error {
+    match server_error(error).map(|answer| (answer.code(), answer.message())) {
         Some(("42501" | "3F000", text)) => Error::Refused(format!(
             "the role may not change the schema: {text}. Make it the database's owner, or grant it CREATE on the schema"
         )),
-        _ => statement(error).into_error(),
+        _ => statement_error(error).into_error(),
     }
 }
 
-fn answered(code: &str, severity: PgSeverity, message: &str) -> Failure {
+fn classify_code(code: &str, severity: PgSeverity, message: &str) -> Failure {
     let text = format!("{message} (SQLSTATE {code})");
-    let passing = |what: &str| Failure::passing(what, &text);
+    let transient = |what: &str| Failure::transient(what, &text);
     match code {
         _ if matches!(severity, PgSeverity::Fatal | PgSeverity::Panic) => Failure::Lost(text),
         // The server is stopping, starting or recovering, or the session was terminated.
         "57P01" | "57P02" | "57P03" | "57P05" => Failure::Lost(text),
         "40001" | "40P01" => Failure::Conflict(text),
-        "55P03" | "57014" => passing("the database is busy"),
-        "53100" => passing("the database's disk is full"),
+        "55P03" | "57014" => transient("the database is busy"),
+        "53100" => transient("the database's disk is full"),
         // The server is read-only, so another host may have become the primary.
         "25006" => Failure::Lost(format!("the database does not accept writes: {text}")),
-        _ if code.starts_with("53") => passing("the database is out of resources"),
+        _ if code.starts_with("53") => transient("the database is out of resources"),
         // A missing table or privilege is treated as transient: an administrator is probably changing the database.
-        "42501" => passing("the database role lacks a privilege"),
-        _ if code.starts_with("42") => passing("the database's schema has changed unexpectedly"),
+        "42501" => transient("the database role lacks a privilege"),
+        _ if code.starts_with("42") => transient("the database's schema has changed unexpectedly"),
         // This connection has a stale plan or a bad transaction state. Reconnecting fixes that.
         "0A000" => Failure::Lost(text),
         _ if ["08", "25", "26"].iter().any(|class| code.starts_with(class)) => Failure::Lost(text),
-        "23505" => Failure::taken(&text),
+        "23505" => Failure::duplicate_key(&text),
         // The request is invalid or touches a damaged page. Other requests are unaffected.
-        _ => Failure::Answered(Error::Rejected(text)),
+        _ => Failure::Server(Error::Rejected(text)),
     }
 }
 
@@ -76,18 +76,18 @@ mod tests {
     use super::*;
 
     fn class(code: &str, severity: PgSeverity) -> &'static str {
-        match answered(code, severity, "") {
+        match classify_code(code, severity, "") {
             Failure::Lost(_) => "lost",
             Failure::Conflict(_) => "conflict",
-            Failure::Answered(Error::Unavailable(_)) => "unavailable",
-            Failure::Answered(Error::Fatal(_)) => "fatal",
-            Failure::Answered(Error::Rejected(_)) => "rejected",
-            Failure::Answered(_) => "other",
+            Failure::Server(Error::Unavailable(_)) => "unavailable",
+            Failure::Server(Error::Fatal(_)) => "fatal",
+            Failure::Server(Error::Rejected(_)) => "rejected",
+            Failure::Server(_) => "other",
         }
     }
 
     #[test]
-    fn what_passes_can_be_tried_again() {
+    fn transient_errors_are_retryable() {
         for code in ["55P03", "57014", "53100", "53200", "53300", "42P01", "42703", "42501"] {
             assert_eq!(class(code, PgSeverity::Error), "unavailable", "{code}");
         }
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_the_server_ended_or_that_is_in_disorder_is_lost() {
+    fn a_terminated_or_broken_session_is_lost() {
         for code in ["57P01", "57P02", "25P03", "08006", "53300", "40P01", "XX001"] {
             assert_eq!(class(code, PgSeverity::Fatal), "lost", "{code}");
         }
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_request_holds_is_rejected_and_only_a_place_that_is_taken_ends_the_store() {
+    fn bad_requests_are_rejected_and_only_a_duplicate_key_is_fatal() {
         // A NUL, a text that is too long, a number out of range, a row too wide, a damaged page, an unknown code.
         for code in ["22021", "22001", "22003", "54000", "XX001", "XX002", "58030", "XX000", "?"] {
             assert_eq!(class(code, PgSeverity::Error), "rejected", "{code}");

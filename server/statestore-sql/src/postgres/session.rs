@@ -12,7 +12,7 @@ use crate::{
     columns::Columns,
     counter::signed,
     shared::{
-        dialect::{Failure, SCHEMA_LOCK_TABLE, Session, Timeline, Uncommitted},
+        dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session, Timeline},
         rows::{self, Parameters, Row, Value},
         sql::Statement,
     },
@@ -27,11 +27,11 @@ const COMMIT: &str = "SET LOCAL statement_timeout = 0; COMMIT";
 /// The lock is written to the WAL, so its COMMIT waits until the synchronous standby has it and all earlier records. On
 /// a primary that has been replaced, that wait never ends. The lock is exclusive so that at most one session is stuck
 /// in it, because the server does not notice when a waiting client disconnects.
-const WITNESS: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version' FOR UPDATE";
+const REPLICATION_PROBE: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version' FOR UPDATE";
 
 /// Returns SQL that starts a transaction with relaxed timeouts. It can wait while another node migrates, and stay idle
 /// while this node does.
-fn begin_patient() -> String {
+fn begin_for_migration() -> String {
     format!("BEGIN; {NO_TIME_LIMITS_IN_TRANSACTION}; SET LOCAL lock_timeout = '120s'")
 }
 
@@ -53,7 +53,11 @@ pub(super) struct PgSession {
 /// Runs trusted SQL without parameters and without preparing it.
 pub(super) async fn script(connection: &mut PgConnection, text: &str) -> Result<Vec<Row>, Failure> {
     let rows = sqlx::raw_sql(AssertSqlSafe(text)).fetch_all(connection).await;
-    Ok(rows.map_err(|error| classify::statement(&error))?.into_iter().map(Row::Postgres).collect())
+    Ok(rows
+        .map_err(|error| classify::statement_error(&error))?
+        .into_iter()
+        .map(Row::Postgres)
+        .collect())
 }
 
 impl PgSession {
@@ -71,12 +75,12 @@ impl PgSession {
                 Value::Numbers(column) => query.bind(column),
                 Value::Texts(column) => query.bind(column),
                 Value::Blobs(column) => query.bind(column),
-                Value::BlobsIfAny(column) => query.bind(column),
+                Value::NullableBlobs(column) => query.bind(column),
             };
         }
         let rows = query.fetch_all(&mut self.connection).await;
         Ok(rows
-            .map_err(|error| classify::statement(&error))?
+            .map_err(|error| classify::statement_error(&error))?
             .into_iter()
             .map(Row::Postgres)
             .collect())
@@ -94,9 +98,9 @@ impl Session for PgSession {
     }
 
     async fn confirm(&mut self) -> Result<(), Failure> {
-        let text = format!("{}; {WITNESS}; {COMMIT};", self.begin);
+        let text = format!("{}; {REPLICATION_PROBE}; {COMMIT};", self.begin);
         match script(&mut self.connection, &text).await {
-            Err(Failure::Answered(Error::Unavailable(why))) => Err(Failure::passing(
+            Err(Failure::Server(Error::Unavailable(why))) => Err(Failure::transient(
                 "a commit was not confirmed; check that the synchronous standby is connected",
                 &why,
             )),
@@ -111,13 +115,13 @@ impl Session for PgSession {
             // exists.
             let made = sqlx::raw_sql(SCHEMA_LOCK_TABLE).execute(&mut self.connection).await;
             if let Err(refused @ Error::Refused(_)) =
-                made.map_err(|error| classify::migrating(&error))
+                made.map_err(|error| classify::migration_error(&error))
             {
                 return Err(refused.into());
             }
             lock = "INSERT INTO schema_lock VALUES (1)";
         }
-        script(&mut self.connection, &format!("{}; {lock}", begin_patient())).await.map(drop)
+        script(&mut self.connection, &format!("{}; {lock}", begin_for_migration())).await.map(drop)
     }
 
     async fn begin(&mut self) -> Result<(), Failure> {
@@ -125,14 +129,14 @@ impl Session for PgSession {
         script(&mut self.connection, &self.begin).await.map(drop)
     }
 
-    async fn commit(&mut self) -> Result<(), Uncommitted> {
+    async fn commit(&mut self) -> Result<(), CommitError> {
         self.in_transaction = false;
         script(&mut self.connection, COMMIT).await.map(drop).map_err(|failure| match failure {
             // The server responded with an error, which it never does for a commit that was applied.
-            Failure::Conflict(_) | Failure::Answered(Error::Unavailable(_)) => {
-                Uncommitted::RolledBack(failure)
+            Failure::Conflict(_) | Failure::Server(Error::Unavailable(_)) => {
+                CommitError::RolledBack(failure)
             }
-            Failure::Answered(_) | Failure::Lost(_) => Uncommitted::Unknown(failure),
+            Failure::Server(_) | Failure::Lost(_) => CommitError::Unknown(failure),
         })
     }
 
@@ -146,7 +150,7 @@ impl Session for PgSession {
         statement: Statement,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
-        if let (Statement::Empty(slot), false) = (statement, self.serializable) {
+        if let (Statement::EmptySpillTable(slot), false) = (statement, self.serializable) {
             return script(&mut self.connection, &sql::truncate(slot)).await;
         }
         let text = sql::text(statement, self.serializable);
@@ -178,7 +182,7 @@ impl Session for PgSession {
                 .and(known.iter().map(|at| signed(items[*at].previous.0)).collect::<Vec<_>>())
                 .and(known.iter().map(|at| signed(*at as u64)).collect::<Vec<_>>());
             for row in self.query(sql::UPDATE.into(), &parameters).await? {
-                places.push(row.place(0)?);
+                places.push(row.position(0)?);
             }
         }
         if !new.is_empty() {
@@ -194,6 +198,6 @@ impl Session for PgSession {
     }
 
     async fn close(self: Box<Self>) {
-        let _unheard = self.connection.close().await;
+        let _ignored = self.connection.close().await;
     }
 }

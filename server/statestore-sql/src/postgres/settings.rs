@@ -7,7 +7,7 @@ use super::{
     classify,
     session::{PgSession, script},
 };
-use crate::shared::dialect::{Facts, OR_STORAGE_SYNCS, Target, Timeline, Unusable};
+use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Target, Timeline};
 
 /// The oldest supported release. PostgreSQL 12 is the first to have all of `tcp_user_timeout`, `data_sync_retry` and
 /// `plan_cache_mode`.
@@ -41,17 +41,19 @@ const PLANNER: [(&str, &str); 5] = [
 pub(super) async fn open(
     options: &PgConnectOptions,
     target: &Target,
-) -> Result<PgSession, Unusable> {
+) -> Result<PgSession, ConnectError> {
     let mut connection = connect(options).await?;
-    let facts = Facts::new(&script(&mut connection, FACTS).await?);
+    let facts = ServerSettings::new(&script(&mut connection, FACTS).await?);
     if facts.get("transaction_read_only") == "on" {
-        return Err(Unusable::Standby("it is a standby or read-only, and does not accept writes".into()));
+        return Err(ConnectError::Standby(
+            "it is a standby or read-only, and does not accept writes".into(),
+        ));
     }
     // These databases replicate by consensus, so they have no primary and no disk durability settings.
     let is_distributed =
         ["CockroachDB", "-YB-"].iter().any(|name| facts.get("version").contains(name));
     let (pooled, serializable) = (target.modes.pooled, target.modes.serializable || is_distributed);
-    let limit = target.patience.as_millis().to_string();
+    let limit = target.statement_timeout.as_millis().to_string();
     let mut settings = Vec::from(LIMITS.map(|name| (name, limit.as_str())));
     let (mut primary, mut timeline) = (0, None);
     if !is_distributed {
@@ -61,7 +63,8 @@ pub(super) async fn open(
         }
         settings.extend(PLANNER);
         settings.push(("tcp_user_timeout", &limit));
-        primary = key_hash(Facts::new(&script(&mut connection, STARTED).await?).get("started"));
+        primary =
+            key_hash(ServerSettings::new(&script(&mut connection, STARTED).await?).get("started"));
         timeline = read_timeline(&mut connection).await;
     }
     let isolation = if serializable { "serializable" } else { "read committed" };
@@ -76,9 +79,11 @@ pub(super) async fn open(
         script(&mut connection, &all).await?;
         "BEGIN".to_owned()
     };
-    let facts = Facts::new(&script(&mut connection, &format!("{begin}; {FACTS}; ROLLBACK")).await?);
-    facts.took("transaction_isolation", isolation)?;
-    LIMITS.iter().try_for_each(|name| facts.took(name, &limit))?;
+    let facts = ServerSettings::new(
+        &script(&mut connection, &format!("{begin}; {FACTS}; ROLLBACK")).await?,
+    );
+    facts.check_applied("transaction_isolation", isolation)?;
+    LIMITS.iter().try_for_each(|name| facts.check_applied(name, &limit))?;
     Ok(PgSession {
         connection,
         primary,
@@ -93,28 +98,28 @@ pub(super) async fn open(
 /// Reads the server's timeline. Returns `None` on any error, because some managed databases do not expose it. A lost
 /// connection is reported by the next statement.
 async fn read_timeline(connection: &mut PgConnection) -> Option<Timeline> {
-    let facts = Facts::new(&script(connection, TIMELINE).await.ok()?);
+    let facts = ServerSettings::new(&script(connection, TIMELINE).await.ok()?);
     let number = u32::from_str_radix(facts.get("number"), 16).ok()?;
     Some(Timeline { system: key_hash(facts.get("system")), number })
 }
 
-async fn connect(options: &PgConnectOptions) -> Result<PgConnection, Unusable> {
+async fn connect(options: &PgConnectOptions) -> Result<PgConnection, ConnectError> {
     // Otherwise the driver logs every slow lock wait as a warning, including the statement.
     let options = options.clone().disable_statement_logging();
-    PgConnection::connect_with(&options).await.map_err(|error| classify::connecting(&error))
+    PgConnection::connect_with(&options).await.map_err(|error| classify::connect_error(&error))
 }
 
 /// Rejects a server that could lose an acknowledged commit, or that does not meet the store's other requirements.
-fn check(facts: &Facts, storage_syncs: bool) -> Result<(), Unusable> {
+fn check(facts: &ServerSettings, storage_syncs: bool) -> Result<(), ConnectError> {
     if facts.get("server_version_num").parse().unwrap_or(0) < VERSION_MIN {
         let name = facts.get("version");
-        return Err(Unusable::Refused(format!(
+        return Err(ConnectError::Refused(format!(
             "it is too old ({name}). Use PostgreSQL 12 or newer"
         )));
     }
     let encoding = facts.get("server_encoding");
     if encoding != "UTF8" {
-        return Err(Unusable::Refused(format!(
+        return Err(ConnectError::Refused(format!(
             "its encoding is {encoding}, which cannot hold every key. Create it with ENCODING 'UTF8'"
         )));
     }
@@ -122,12 +127,11 @@ fn check(facts: &Facts, storage_syncs: bool) -> Result<(), Unusable> {
         for (name, value) in
             [("fsync", "on"), ("full_page_writes", "on"), ("data_sync_retry", "off")]
         {
-            facts.durable(name, &[value], OR_STORAGE_SYNCS)?;
+            facts.check_durable(name, &[value], OR_STORAGE_SYNCS)?;
         }
     }
-    let everywhere =
-        " for the server, and do not override it for the role or the database";
-    facts.durable("synchronous_commit", &["on", "remote_apply"], everywhere)
+    let everywhere = " for the server, and do not override it for the role or the database";
+    facts.check_durable("synchronous_commit", &["on", "remote_apply"], everywhere)
 }
 
 /// Rejects a pooler in transaction mode that the URL does not declare.
@@ -137,10 +141,10 @@ fn check(facts: &Facts, storage_syncs: bool) -> Result<(), Unusable> {
 async fn check_own_session(
     first: &mut PgConnection,
     options: &PgConnectOptions,
-) -> Result<(), Unusable> {
-    async fn process(connection: &mut PgConnection) -> Result<String, Unusable> {
+) -> Result<(), ConnectError> {
+    async fn process(connection: &mut PgConnection) -> Result<String, ConnectError> {
         let rows = script(connection, "SELECT 'process', pg_backend_pid()::text").await?;
-        Ok(Facts::new(&rows).get("process").to_owned())
+        Ok(ServerSettings::new(&rows).get("process").to_owned())
     }
     let mut second = connect(options).await?;
     let ours = process(first).await?;
@@ -149,7 +153,7 @@ async fn check_own_session(
     if is_own {
         return Ok(());
     }
-    Err(Unusable::Refused(
+    Err(ConnectError::Refused(
         "a pooler in transaction mode shares sessions between connections, and would drop the time limits that the node \
          relies on. Add pool_mode=transaction to store.url, or use session mode"
             .into(),

@@ -13,9 +13,9 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
     Cow::Borrowed(match statement {
         Statement::Standard(text) => text,
         Statement::FencesShared | Statement::FencesExclusive if serializable => FENCES_WRITTEN,
-        Statement::Answered if serializable => ANSWERED_BY_KEY,
-        Statement::End if serializable => END_BY_KEY,
-        Statement::Finish if serializable => FINISH_BY_KEY,
+        Statement::DeleteInbox if serializable => DELETE_INBOX_BY_KEY,
+        Statement::DeleteOutbox if serializable => DELETE_OUTBOX_BY_KEY,
+        Statement::FinishBroadcast if serializable => FINISH_BROADCAST_BY_KEY,
         Statement::FencesShared => FENCES_SHARED,
         Statement::FencesExclusive => FENCES_EXCLUSIVE,
         Statement::FencesNew => FENCES_NEW,
@@ -23,31 +23,31 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
         Statement::Revisions => REVISIONS,
         Statement::Load => LOAD,
         Statement::Tombstones => TOMBSTONES,
-        Statement::Accept => ACCEPT,
-        Statement::Answered => ANSWERED,
-        Statement::Send => SEND,
-        Statement::End => END,
+        Statement::InsertInbox => INSERT_INBOX,
+        Statement::DeleteInbox => DELETE_INBOX,
+        Statement::InsertOutbox => INSERT_OUTBOX,
+        Statement::DeleteOutbox => DELETE_OUTBOX,
         Statement::Deliveries => DELIVERIES,
         Statement::DeliveriesOfActor => DELIVERIES_OF_ACTOR,
-        Statement::Bury => BURY,
-        Statement::Letters => LETTERS,
-        Statement::LettersOfType => LETTERS_OF_TYPE,
-        Statement::Record => RECORD,
-        Statement::Advance => ADVANCE,
-        Statement::Finish => FINISH,
+        Statement::InsertDeadLetters => INSERT_DEAD_LETTERS,
+        Statement::DeadLetters => DEAD_LETTERS,
+        Statement::DeadLettersOfType => DEAD_LETTERS_OF_TYPE,
+        Statement::RecordBroadcast => RECORD_BROADCAST,
+        Statement::AdvanceBroadcast => ADVANCE_BROADCAST,
+        Statement::FinishBroadcast => FINISH_BROADCAST,
         Statement::Broadcasts => BROADCASTS,
-        Statement::DropOld => DROP_OLD,
-        Statement::Keep => KEEP,
-        Statement::ForgetBelow => FORGET_BELOW,
-        Statement::ForgetBefore => FORGET_BEFORE,
+        Statement::ExpireBroadcastIds => EXPIRE_BROADCAST_IDS,
+        Statement::InsertHistory => INSERT_HISTORY,
+        Statement::PruneHistoryByRevision => PRUNE_HISTORY_BY_REVISION,
+        Statement::PruneHistoryByTime => PRUNE_HISTORY_BY_TIME,
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
         // Querying the sizes of individual tables would wait for their locks.
         Statement::Size => "SELECT pg_database_size(current_database())",
-        Statement::Spill(slot) => return spill(&spill_table(slot)).into(),
-        Statement::Spilled(slot) => return spilled(&spill_table(slot)).into(),
-        Statement::Empty(slot) => return empty(&spill_table(slot)).into(),
+        Statement::InsertPacks(slot) => return spill(&spill_table(slot)).into(),
+        Statement::FindPacks(slot) => return spilled(&spill_table(slot)).into(),
+        Statement::EmptySpillTable(slot) => return empty(&spill_table(slot)).into(),
     })
 }
 
@@ -109,30 +109,30 @@ const TOMBSTONES: &str = "\
 UPDATE actors AS a SET deleted = (a.revision + 1) * w.d FROM unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS \
 w(s, t, k, d) WHERE a.system = w.s AND a.type = w.t AND a.key = w.k";
 
-const ACCEPT: &str = "\
+const INSERT_INBOX: &str = "\
 INSERT INTO inbox (system, type, shard, sequence, key, call) SELECT * FROM unnest($1::text[], $2::text[], $3::int8[], \
 $4::int8[], $5::text[], $6::bytea[])";
 
 /// Deletes completed inbox rows, with a separate index lookup for each row. The table is often empty, so for a join the
 /// planner would assume that it is tiny and compare every stored row with every requested row. Using `ctid` is safe
 /// because only the shard's owner modifies these rows.
-const ANSWERED: &str = "\
+const DELETE_INBOX: &str = "\
 DELETE FROM inbox WHERE ctid = ANY(ARRAY(SELECT (SELECT i.ctid FROM inbox AS i WHERE i.system = w.s AND i.type = w.t AND \
 i.shard = w.h AND i.sequence = w.q) FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
 
-const ANSWERED_BY_KEY: &str = "\
+const DELETE_INBOX_BY_KEY: &str = "\
 DELETE FROM inbox AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q) WHERE r.system = \
 w.s AND r.type = w.t AND r.shard = w.h AND r.sequence = w.q";
 
-const SEND: &str = "\
+const INSERT_OUTBOX: &str = "\
 INSERT INTO outbox (system, type, shard, sequence, due_at, key, item) SELECT * FROM unnest($1::text[], $2::text[], \
 $3::int8[], $4::int8[], $5::int8[], $6::text[], $7::bytea[])";
 
-const END: &str = "\
+const DELETE_OUTBOX: &str = "\
 DELETE FROM outbox WHERE ctid = ANY(ARRAY(SELECT (SELECT o.ctid FROM outbox AS o WHERE o.system = w.s AND o.type = w.t \
 AND o.shard = w.h AND o.sequence = w.q) FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q)))";
 
-const END_BY_KEY: &str = "\
+const DELETE_OUTBOX_BY_KEY: &str = "\
 DELETE FROM outbox AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::int8[]) AS w(s, t, h, q) WHERE r.system = \
 w.s AND r.type = w.t AND r.shard = w.h AND r.sequence = w.q";
 
@@ -150,37 +150,37 @@ SELECT key, sequence, due_at, item FROM (SELECT *, sum(octet_length(item)) OVER 
 octet_length(item) AS before FROM (SELECT key, sequence, due_at, item FROM outbox WHERE system = $1 AND type = $2 AND \
 shard = $3 AND key = $4 ORDER BY due_at, sequence LIMIT $5) AS r) AS p WHERE before < $6 ORDER BY due_at, sequence";
 
-const BURY: &str = "\
+const INSERT_DEAD_LETTERS: &str = "\
 INSERT INTO dead_letter (id, system, type, key, died_at, letter) SELECT * FROM unnest($1::text[], $2::text[], \
 $3::text[], $4::text[], $5::int8[], $6::bytea[]) ON CONFLICT DO NOTHING";
 
-const LETTERS: &str = "\
+const DEAD_LETTERS: &str = "\
 SELECT id, system, type, key, died_at, letter FROM (SELECT *, sum(octet_length(letter)) OVER (ORDER BY id) - \
 octet_length(letter) AS before FROM (SELECT id, system, type, key, died_at, letter FROM dead_letter WHERE system = $1 \
 AND id > $2 ORDER BY id LIMIT $3) AS r) AS p WHERE before < $4 ORDER BY id";
 
-const LETTERS_OF_TYPE: &str = "\
+const DEAD_LETTERS_OF_TYPE: &str = "\
 SELECT id, system, type, key, died_at, letter FROM (SELECT *, sum(octet_length(letter)) OVER (ORDER BY id) - \
 octet_length(letter) AS before FROM (SELECT id, system, type, key, died_at, letter FROM dead_letter WHERE system = $1 \
 AND id > $2 AND type = $5 ORDER BY id LIMIT $3) AS r) AS p WHERE before < $4 ORDER BY id";
 
-const RECORD: &str = "\
+const RECORD_BROADCAST: &str = "\
 INSERT INTO broadcast (system, type, shard, id, sequence, came_at, cursor, item) SELECT s, t, h, i, q, c, '', m FROM \
 unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::bytea[]) AS w(s, t, h, i, q, c, m) \
 WHERE NOT EXISTS (SELECT 1 FROM broadcast_done d WHERE d.system = w.s AND d.type = w.t AND d.shard = w.h AND d.id = w.i) \
 ON CONFLICT DO NOTHING";
 
-const ADVANCE: &str = "\
+const ADVANCE_BROADCAST: &str = "\
 UPDATE broadcast AS b SET cursor = w.c FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::text[]) AS w(s, \
 t, h, i, c) WHERE b.system = w.s AND b.type = w.t AND b.shard = w.h AND b.id = w.i";
 
-const FINISH: &str = "\
+const FINISH_BROADCAST: &str = "\
 WITH gone AS (DELETE FROM broadcast WHERE ctid = ANY(ARRAY(SELECT (SELECT b.ctid FROM broadcast AS b WHERE b.system = \
 w.s AND b.type = w.t AND b.shard = w.h AND b.id = w.i) FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS \
 w(s, t, h, i))) RETURNING system, type, shard, id, came_at) INSERT INTO broadcast_done (system, type, shard, id, \
 came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
 
-const FINISH_BY_KEY: &str = "\
+const FINISH_BROADCAST_BY_KEY: &str = "\
 WITH gone AS (DELETE FROM broadcast AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS w(s, t, h, q) \
 WHERE r.system = w.s AND r.type = w.t AND r.shard = w.h AND r.id = w.q RETURNING r.system, r.type, r.shard, r.id, \
 r.came_at) INSERT INTO broadcast_done (system, type, shard, id, came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
@@ -191,21 +191,21 @@ AS before FROM (SELECT id, sequence, cursor, item FROM broadcast WHERE system = 
 sequence > $4 ORDER BY sequence LIMIT $5) AS r) AS p WHERE before < $6 ORDER BY sequence";
 
 /// Deletes the ids of old broadcasts, skipping rows that another node is deleting.
-const DROP_OLD: &str = "\
+const EXPIRE_BROADCAST_IDS: &str = "\
 WITH old AS (SELECT system, type, shard, id FROM broadcast_done WHERE came_at < $1 ORDER BY came_at LIMIT $2 FOR UPDATE \
 SKIP LOCKED), gone AS (DELETE FROM broadcast_done AS d USING old WHERE d.system = old.system AND d.type = old.type AND \
 d.shard = old.shard AND d.id = old.id RETURNING 1) SELECT count(*) FROM gone";
 
-const KEEP: &str = "\
+const INSERT_HISTORY: &str = "\
 INSERT INTO history (system, type, key, revision, settled_at, tags, content_type, type_url, state) SELECT * FROM \
 unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::bytea[], $7::bytea[], $8::bytea[], $9::bytea[]) \
 ON CONFLICT DO NOTHING";
 
-const FORGET_BELOW: &str = "\
+const PRUNE_HISTORY_BY_REVISION: &str = "\
 DELETE FROM history AS p USING unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b) WHERE p.system = \
 w.s AND p.type = w.t AND p.key = w.k AND p.revision < w.b";
 
-const FORGET_BEFORE: &str = "\
+const PRUNE_HISTORY_BY_TIME: &str = "\
 DELETE FROM history AS p USING unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b) WHERE p.system = \
 w.s AND p.type = w.t AND p.key = w.k AND p.settled_at < w.b";
 

@@ -8,15 +8,15 @@ use callboard_test_support::postgres as server;
 
 use super::*;
 
-
 /// A `begin` that is cancelled at any point must not leave an open transaction on its connection. The next user's write
 /// would be acknowledged and never committed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_begin_takes_no_later_write_with_it() {
     const ROUNDS: u64 = 400;
     let url = server::Postgres::shared().database();
-    let (modes, patience) = Default::default();
-    let mut options = Postgres.pool(&Target { url: url.clone(), modes, patience, is_first: true });
+    let (modes, statement_timeout) = Default::default();
+    let mut options =
+        Postgres.pool(&Target { url: url.clone(), modes, statement_timeout, is_first: true });
     options.max_connections(2);
     let pool = Database::connect(options).await.expect("connect");
     pool.execute_unprepared("CREATE TABLE acknowledged (n bigint)").await.expect("create");

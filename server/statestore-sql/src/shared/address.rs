@@ -23,7 +23,7 @@ pub(crate) enum Family {
 
 impl Family {
     pub(crate) fn of(url: &str) -> Option<Self> {
-        let (scheme, _) = unwrapped(url).split_once("://")?;
+        let (scheme, _) = trim_quotes(url).split_once("://")?;
         // JDBC adds a prefix to the scheme, and SQLAlchemy adds a suffix.
         match scheme.to_ascii_lowercase().trim_start_matches("jdbc:").split('+').next()? {
             "postgres" | "postgresql" => Some(Self::Postgres),
@@ -65,8 +65,7 @@ impl Address {
 
     /// Parses a URL, reading libpq's environment variables through `env`.
     fn parse_with(url: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
-        let family =
-            Family::of(url).ok_or("it must start with postgres:// or mysql://")?;
+        let family = Family::of(url).ok_or("it must start with postgres:// or mysql://")?;
         let parts = Parts::of(url)
             .ok_or("it is not of the form user:password@host:port,host:port/database?name=value")?;
         if parts.database.contains('=') {
@@ -74,8 +73,9 @@ impl Address {
                 "its parameters must follow the database's name as ?name=value&name=value".into()
             );
         }
-        let mut said = parts.parameters();
-        let mut take = |name: &str, or: &str| said.remove(name).unwrap_or_else(|| encoded(or));
+        let mut parameters = parts.parameters();
+        let mut take =
+            |name: &str, or: &str| parameters.remove(name).unwrap_or_else(|| encoded(or));
         let login = match (take("user", parts.user), take("password", parts.password.unwrap_or("")))
         {
             (user, password) if !password.is_empty() => format!("{user}:{password}@"),
@@ -86,9 +86,10 @@ impl Address {
         if family == Family::MySql && database.is_empty() {
             return Err("it names no database: add /NAME after the host".into());
         }
-        let hosts = hosts(parts.hosts, &mut said)?;
-        let (modes, ssl_mode) = (modes(family, &mut said)?, tls::ssl_mode(family, &mut said, env)?);
-        let for_driver = for_driver(family, said, ssl_mode == tls::PREFER)?;
+        let hosts = hosts(parts.hosts, &mut parameters)?;
+        let (modes, ssl_mode) =
+            (modes(family, &mut parameters)?, tls::ssl_mode(family, &mut parameters, env)?);
+        let for_driver = for_driver(family, parameters, ssl_mode == tls::PREFER)?;
         Ok(Self { family, hosts, modes, login, database, ssl_mode, for_driver })
     }
 
@@ -142,8 +143,8 @@ impl fmt::Debug for Address {
 pub fn without_password(url: &str) -> String {
     let Some(Parts { scheme, user, password, hosts, database, query }) = Parts::of(url) else {
         // If the text is not a valid URL, the password could be anywhere in it.
-        let is_folder = url.starts_with("sqlite:") || !url.contains(['@', '=', ':']);
-        return if is_folder { url } else { "redacted" }.to_owned();
+        let is_directory = url.starts_with("sqlite:") || !url.contains(['@', '=', ':']);
+        return if is_directory { url } else { "redacted" }.to_owned();
     };
     let login = match (user, password) {
         ("", None) => String::new(),
@@ -166,13 +167,13 @@ struct Parts<'a> {
     query: &'a str,
 }
 
-type Said = BTreeMap<String, String>;
+type QueryParameters = BTreeMap<String, String>;
 
 impl<'a> Parts<'a> {
     /// Splits a URL. A password may contain any character, so the login ends at the first `@` that is followed by a
     /// valid remainder.
     fn of(url: &'a str) -> Option<Self> {
-        let (scheme, rest) = unwrapped(url).split_once("://")?;
+        let (scheme, rest) = trim_quotes(url).split_once("://")?;
         let cuts = rest.match_indices('@').map(|(at, _)| (&rest[..at], &rest[at + 1..]));
         [("", rest)].into_iter().chain(cuts).find_map(|(login, place)| {
             let (place, query) = place.split_once('?').unwrap_or((place, ""));
@@ -195,7 +196,7 @@ impl<'a> Parts<'a> {
     }
 
     /// Returns the query parameters, with their names normalised to libpq's.
-    fn parameters(&self) -> Said {
+    fn parameters(&self) -> QueryParameters {
         // JDBC and SQLAlchemy, which have their own schemes, read `+` as a space. libpq and MySQL's clients do not.
         let is_form_encoded = self.scheme.contains([':', '+']);
         let pairs = self.query.split('&').filter(|pair| !pair.is_empty());
@@ -219,7 +220,7 @@ impl<'a> Parts<'a> {
 }
 
 /// Strips the whitespace, quotes and byte order mark that editors and environment files can leave around a value.
-fn unwrapped(url: &str) -> &str {
+fn trim_quotes(url: &str) -> &str {
     url.trim().trim_matches(['"', '\'', '\u{feff}'])
 }
 
@@ -244,11 +245,11 @@ fn encoded(text: &str) -> String {
 }
 
 /// Returns the hosts of the URL. The `host` and `port` parameters override those before the database name.
-fn hosts(written: &str, said: &mut Said) -> Result<Vec<String>, String> {
+fn hosts(written: &str, parameters: &mut QueryParameters) -> Result<Vec<String>, String> {
     let (names, ports): (Vec<_>, Vec<_>) =
         written.split(',').map(str::trim).map(split_port).unzip();
     let mut list =
-        |name, or: Vec<&str>| said.remove(name).map_or(or.join(","), |all| decoded(&all));
+        |name, or: Vec<&str>| parameters.remove(name).map_or(or.join(","), |all| decoded(&all));
     let (names, ports) = (list("host", names), list("port", ports));
     let host = |(name, port): (&str, &str)| {
         let name = match name {
@@ -261,16 +262,20 @@ fn hosts(written: &str, said: &mut Said) -> Result<Vec<String>, String> {
     };
     let hosts: Vec<String> = names.split(',').zip(ports.split(',').cycle()).map(host).collect();
     match hosts.len() {
-        count if count > HOSTS_MAX => Err(format!("it has {count} hosts; the maximum is {HOSTS_MAX}")),
-        2.. if hosts.iter().any(String::is_empty) => Err("its host list has an empty entry; remove the extra comma".into()),
+        count if count > HOSTS_MAX => {
+            Err(format!("it has {count} hosts; the maximum is {HOSTS_MAX}"))
+        }
+        2.. if hosts.iter().any(String::is_empty) => {
+            Err("its host list has an empty entry; remove the extra comma".into())
+        }
         _ => Ok(hosts),
     }
 }
 
-fn modes(family: Family, said: &mut Said) -> Result<Modes, String> {
+fn modes(family: Family, parameters: &mut QueryParameters) -> Result<Modes, String> {
     // Returns the index of the parameter's value in `values`, or 0 if the parameter is absent.
     let mut choose = |name: &str, values: &[&str]| {
-        let Some(value) = said.remove(name) else { return Ok(0) };
+        let Some(value) = parameters.remove(name) else { return Ok(0) };
         let value = decoded(&value).to_ascii_lowercase().replace([' ', '+', '_'], "-");
         let found = values.iter().position(|known| *known == value);
         found.ok_or_else(|| format!("{name} has to be one of: {}", values.join(", ")))
@@ -287,7 +292,11 @@ fn modes(family: Family, said: &mut Said) -> Result<Modes, String> {
 
 /// Returns the parameters to pass to the driver. Unknown parameters are removed, because the driver would log their
 /// values.
-fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said, String> {
+fn for_driver(
+    family: Family,
+    mut parameters: QueryParameters,
+    may_be_plain: bool,
+) -> Result<QueryParameters, String> {
     let known: &[&str] = match family {
         Family::Postgres => &["hostaddr", "application_name", "options"],
         Family::MySql => &["socket", "charset", "collation"],
@@ -295,7 +304,7 @@ fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said
     let is_known = |name: &str| {
         FILES.contains(&name) || known.contains(&name.split('[').next().unwrap_or_default())
     };
-    for (name, value) in said.extract_if(.., |name, _| !is_known(name)) {
+    for (name, value) in parameters.extract_if(.., |name, _| !is_known(name)) {
         // Other clients have many ways to request TLS. Ignoring one of them must not result in a plain text connection.
         let is_about_tls =
             ["ssl", "tls", "channel_binding", "gssencmode"].iter().any(|word| name.contains(word))
@@ -303,7 +312,9 @@ fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said
         let is_optional = ["0", "false", "disable", "prefer"].contains(&value.as_str());
         if is_about_tls && (family == Family::MySql || may_be_plain) && !is_optional {
             let files = FILES.join(", ");
-            return Err(format!("the parameter {name} is not supported; configure TLS with sslmode, {files}"));
+            return Err(format!(
+                "the parameter {name} is not supported; configure TLS with sslmode, {files}"
+            ));
         }
         let advice = match name.as_str() {
             "schema" | "currentschema" => {
@@ -316,7 +327,7 @@ fn for_driver(family: Family, mut said: Said, may_be_plain: bool) -> Result<Said
         let name = if value.is_empty() { "redacted" } else { &name };
         tracing::warn!(name, "ignoring an unknown parameter of store.url{advice}");
     }
-    Ok(said)
+    Ok(parameters)
 }
 
 #[cfg(test)]

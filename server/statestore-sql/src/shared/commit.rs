@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use callboard_statestore::{
-    ActorCommit, BroadcastChange, CommitBatch, Error, InboxInsert, OutboxDone, SpillPack, Verdict,
+    ActorCommit, BroadcastChange, CommitBatch, CommitResult, Error, InboxInsert, OutboxDone,
+    SpillPack,
 };
 use callboard_types::{ActorId, Revision, ShardId, shard::key_hash};
 
 use super::{
-    dialect::{Failure, Uncommitted},
+    dialect::{CommitError, Failure},
     fences::lock,
-    lane::Lane,
+    partition_writer::PartitionWriter,
     rows::{Parameters, keys},
     sql::Statement,
 };
@@ -18,13 +19,13 @@ use crate::{
     columns::Columns,
     counter::{signed, unsigned},
     ring,
-    workflow::letters,
+    workflow::dead_letters,
 };
 
 mod workflow;
 
 /// The maximum number of attempts at a batch whose spill table is emptied between extending it and writing to it.
-const ROOM_ATTEMPTS: usize = 3;
+const SPILL_ATTEMPTS: usize = 3;
 
 /// Packs for one spill table, with their actors.
 type Packs<'a> = Vec<(&'a ActorId, &'a SpillPack)>;
@@ -32,19 +33,22 @@ type Packs<'a> = Vec<(&'a ActorId, &'a SpillPack)>;
 /// The result of running a batch's statements, before COMMIT.
 enum Attempt {
     /// All items that passed their checks (possibly none) are written, and the transaction is still open.
-    Written(Vec<Verdict>),
+    Written(Vec<CommitResult>),
     /// A spill table was emptied concurrently, so the batch must be retried.
-    NoRoom,
+    SpillTableEmptied,
 }
 
-impl Lane {
+impl PartitionWriter {
     /// Commits the items that pass the fence and revision checks. Returns a result for every item.
-    pub(super) async fn commit(&mut self, batch: &CommitBatch) -> Result<Vec<Verdict>, Failure> {
-        for _ in 0..ROOM_ATTEMPTS {
-            self.make_room(batch).await?;
-            let verdicts = match self.attempt(batch).await {
-                Ok(Attempt::Written(verdicts)) => verdicts,
-                Ok(Attempt::NoRoom) => {
+    pub(super) async fn commit(
+        &mut self,
+        batch: &CommitBatch,
+    ) -> Result<Vec<CommitResult>, Failure> {
+        for _ in 0..SPILL_ATTEMPTS {
+            self.extend_spill_tables(batch).await?;
+            let results = match self.attempt(batch).await {
+                Ok(Attempt::Written(results)) => results,
+                Ok(Attempt::SpillTableEmptied) => {
                     self.link.roll_back().await;
                     continue;
                 }
@@ -53,14 +57,14 @@ impl Lane {
                     return Err(failure);
                 }
             };
-            if !verdicts.contains(&Verdict::Committed) {
+            if !results.contains(&CommitResult::Committed) {
                 self.link.roll_back().await;
-                return Ok(verdicts);
+                return Ok(results);
             }
             return match self.link.commit().await {
-                Ok(()) => Ok(verdicts),
-                Err(Uncommitted::RolledBack(failure)) => Err(failure),
-                Err(Uncommitted::Unknown(why)) => self.fate(batch, verdicts, why).await,
+                Ok(()) => Ok(results),
+                Err(CommitError::RolledBack(failure)) => Err(failure),
+                Err(CommitError::Unknown(why)) => self.resolve_commit(batch, results, why).await,
             };
         }
         Err(Error::Unavailable("the spill tables are being emptied".into()).into())
@@ -69,39 +73,39 @@ impl Lane {
     /// Writes everything inside a transaction and leaves it open.
     async fn attempt(&mut self, batch: &CommitBatch) -> Result<Attempt, Failure> {
         self.link.begin().await?;
-        let mut verdicts = self.check_fences(batch).await?;
-        self.write_actors(batch, &mut verdicts).await?;
-        let included = Included::of(batch, &verdicts);
-        self.accept(&included.inbox).await?;
-        self.remove_answered(&included.actors).await?;
-        self.write_flow(&included.actors).await?;
-        self.end_deliveries(&included.outbox_done).await?;
-        self.bury(&letters(&included.actors, &included.outbox_done)).await?;
-        self.step(&included.broadcasts).await?;
+        let mut results = self.check_fences(batch).await?;
+        self.write_actors(batch, &mut results).await?;
+        let included = IncludedItems::of(batch, &results);
+        self.insert_inbox(&included.inbox).await?;
+        self.delete_completed_calls(&included.actors).await?;
+        self.write_workflow(&included.actors).await?;
+        self.complete_deliveries(&included.outbox_done).await?;
+        self.write_dead_letters(&dead_letters(&included.actors, &included.outbox_done)).await?;
+        self.apply_broadcast_steps(&included.broadcasts).await?;
         if self.spill(&included.actors).await? {
-            Ok(Attempt::Written(verdicts))
+            Ok(Attempt::Written(results))
         } else {
-            Ok(Attempt::NoRoom)
+            Ok(Attempt::SpillTableEmptied)
         }
     }
 
     /// Locks the batch's fence rows. Returns `FenceLost` for the items whose epoch does not match, and `Committed` for
     /// the others.
-    async fn check_fences(&mut self, batch: &CommitBatch) -> Result<Vec<Verdict>, Failure> {
+    async fn check_fences(&mut self, batch: &CommitBatch) -> Result<Vec<CommitResult>, Failure> {
         let shards = shards(batch);
         let shards: BTreeSet<&ShardId> = shards.iter().collect();
         let fences = lock(&mut self.link, Statement::FencesShared, &shards).await?;
-        Ok(fences.verdicts(batch))
+        Ok(fences.check_batch(batch))
     }
 
     /// Writes the actor rows that have the expected revision. Sets the results of the others to `RevisionMismatch`.
     async fn write_actors(
         &mut self,
         batch: &CommitBatch,
-        verdicts: &mut [Verdict],
+        results: &mut [CommitResult],
     ) -> Result<(), Failure> {
         let mut items: Vec<(usize, &ActorCommit)> = batch.actors.iter().enumerate().collect();
-        items.retain(|(at, _)| verdicts[*at] == Verdict::Committed);
+        items.retain(|(at, _)| results[*at] == CommitResult::Committed);
         items.sort_unstable_by(|(_, a), (_, b)| a.id.cmp(&b.id));
         let rows: Vec<&ActorCommit> = items.iter().map(|(_, item)| *item).collect();
         let written = self.link.write_actors(&rows).await?;
@@ -113,7 +117,7 @@ impl Lane {
         let ids: Vec<&ActorId> = missed.iter().map(|(_, item)| &item.id).collect();
         let stored = self.revisions(&ids).await?;
         for ((at, _), stored) in missed.iter().zip(stored) {
-            verdicts[*at] = Verdict::RevisionMismatch { stored };
+            results[*at] = CommitResult::RevisionMismatch { stored };
         }
         Ok(())
     }
@@ -122,14 +126,14 @@ impl Lane {
     pub(super) async fn revisions(&mut self, ids: &[&ActorId]) -> Result<Vec<Revision>, Failure> {
         let mut stored = vec![Revision::ZERO; ids.len()];
         for row in self.link.rows(Statement::Revisions, keys(ids)).await? {
-            if let Some(place) = stored.get_mut(row.place(0)?.wrapping_sub(1)) {
+            if let Some(place) = stored.get_mut(row.position(0)?.wrapping_sub(1)) {
                 *place = Revision(unsigned(row.number(1)?));
             }
         }
         Ok(stored)
     }
 
-    async fn accept(&mut self, items: &[&InboxInsert]) -> Result<(), Failure> {
+    async fn insert_inbox(&mut self, items: &[&InboxInsert]) -> Result<(), Failure> {
         if items.is_empty() {
             return Ok(());
         }
@@ -140,10 +144,10 @@ impl Lane {
             .and(items.iter().map(|item| signed(item.sequence)).collect::<Vec<i64>>())
             .and(items.iter().map(|item| &*item.id.key).collect::<Vec<&str>>())
             .and(items.iter().map(|item| &*item.call).collect::<Vec<&[u8]>>());
-        self.link.rows(Statement::Accept, parameters).await.map(|_| ())
+        self.link.rows(Statement::InsertInbox, parameters).await.map(|_| ())
     }
 
-    async fn remove_answered(&mut self, items: &[&ActorCommit]) -> Result<(), Failure> {
+    async fn delete_completed_calls(&mut self, items: &[&ActorCommit]) -> Result<(), Failure> {
         let (mut systems, mut types) = (vec![], vec![]);
         let (mut shards, mut sequences) = (vec![], vec![]);
         for item in items {
@@ -158,7 +162,7 @@ impl Lane {
             return Ok(());
         }
         let parameters = Parameters::default().and(systems).and(types).and(shards).and(sequences);
-        self.link.rows(Statement::Answered, parameters).await.map(|_| ())
+        self.link.rows(Statement::DeleteInbox, parameters).await.map(|_| ())
     }
 
     /// Inserts packs into their spill tables. Returns false if a table's upper bound is too low, because the table was
@@ -180,7 +184,7 @@ impl Lane {
         let mut held = HashMap::new();
         let parameters = Parameters::default().and(slots);
         for row in self.link.rows(Statement::SlotsShared, parameters).await? {
-            held.insert(row.place(0)?, row.number(1)?);
+            held.insert(row.position(0)?, row.number(1)?);
         }
         for (slot, (end, _)) in &tables {
             let stored = held.get(slot).copied().unwrap_or(0);
@@ -212,13 +216,13 @@ impl Lane {
             .and(packs.iter().map(|(id, _)| &*id.actor_type).collect::<Vec<&str>>())
             .and(packs.iter().map(|(id, _)| &*id.key).collect::<Vec<&str>>())
             .and(packs.iter().map(|(_, pack)| &*pack.data).collect::<Vec<&[u8]>>());
-        self.link.rows(Statement::Spill(slot), parameters).await.map(|_| ())
+        self.link.rows(Statement::InsertPacks(slot), parameters).await.map(|_| ())
     }
 
     /// Raises the upper bounds of the spill tables that a batch writes to, because readers search a table only up to
     /// its bound. This runs in a separate transaction before the batch, once per table and period. A bound that is too
     /// high is harmless.
-    async fn make_room(&mut self, batch: &CommitBatch) -> Result<(), Failure> {
+    async fn extend_spill_tables(&mut self, batch: &CommitBatch) -> Result<(), Failure> {
         let mut ends: BTreeMap<usize, i64> = BTreeMap::new();
         for pack in batch.actors.iter().flat_map(|item| &item.spill) {
             let (slot, end) = self.ring.place(pack.until);
@@ -249,16 +253,16 @@ impl Lane {
 }
 
 /// The items that are to be written.
-struct Included<'a> {
+struct IncludedItems<'a> {
     actors: Vec<&'a ActorCommit>,
     inbox: Vec<&'a InboxInsert>,
     outbox_done: Vec<&'a OutboxDone>,
     broadcasts: Vec<&'a BroadcastChange>,
 }
 
-impl<'a> Included<'a> {
-    fn of(batch: &'a CommitBatch, verdicts: &[Verdict]) -> Self {
-        let mut committed = verdicts.iter().map(|verdict| *verdict == Verdict::Committed);
+impl<'a> IncludedItems<'a> {
+    fn of(batch: &'a CommitBatch, results: &[CommitResult]) -> Self {
+        let mut committed = results.iter().map(|result| *result == CommitResult::Committed);
         let mut next = || committed.next().unwrap_or(false);
         // This order must match the order of the results.
         let actors = batch.actors.iter().filter(|_| next()).collect();

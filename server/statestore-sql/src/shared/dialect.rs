@@ -16,20 +16,20 @@ use super::{
     rows::{Parameters, Row},
     sql::Statement,
 };
-use crate::{columns::Columns, health::is_misunderstood};
+use crate::{columns::Columns, health::is_conversion_error};
 
 /// A kind of database.
 #[async_trait]
 pub(crate) trait Dialect: Debug + Send + Sync {
     /// Connects to one host, configures the session, and reads the settings back to verify them.
-    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, Unusable>;
+    async fn connect(&self, target: &Target) -> Result<Box<dyn Session>, ConnectError>;
 
     /// Returns sea-orm's connection options for the same host, for backups, restores and migrations. Their duration
     /// depends on the amount of data, so the time limits of the server, the database and the role are turned off.
     fn pool(&self, target: &Target) -> ConnectOptions;
 
     /// Classifies an error that occurred during a migration.
-    fn migrating(&self, error: &sqlx::Error) -> Error;
+    fn classify_migration_error(&self, error: &sqlx::Error) -> Error;
 }
 
 /// One database connection. A caller that stops waiting for a response must drop the session.
@@ -51,7 +51,7 @@ pub(crate) trait Session: Debug + Send {
 
     async fn begin(&mut self) -> Result<(), Failure>;
 
-    async fn commit(&mut self) -> Result<(), Uncommitted>;
+    async fn commit(&mut self) -> Result<(), CommitError>;
 
     async fn roll_back(&mut self) -> Result<(), Failure>;
 
@@ -84,7 +84,7 @@ pub(crate) struct Target {
     pub(crate) url: String,
     pub(crate) modes: Modes,
     /// The server-side time limit for a statement, a lock wait or an idle transaction.
-    pub(crate) patience: Duration,
+    pub(crate) statement_timeout: Duration,
     /// True for a store's first connection, when the schema may not exist yet.
     pub(crate) is_first: bool,
 }
@@ -110,9 +110,9 @@ const CERTIFICATE_ADVICE: [(&str, &str); 3] = [
 
 /// The reason why a database host cannot be used.
 #[derive(Debug)]
-pub(crate) enum Unusable {
+pub(crate) enum ConnectError {
     /// The host is unavailable, possibly only briefly.
-    Away(String),
+    Unavailable(String),
     /// The host does not accept writes.
     Standby(String),
     /// The host rejected an encrypted connection, or the node rejected the host's certificate.
@@ -121,9 +121,9 @@ pub(crate) enum Unusable {
     Refused(String),
 }
 
-impl Unusable {
+impl ConnectError {
     /// Classifies a connection error that did not come from the server.
-    pub(crate) fn unanswered(error: &sqlx::Error) -> Self {
+    pub(crate) fn from_driver_error(error: &sqlx::Error) -> Self {
         match error {
             sqlx::Error::Tls(why) => Self::tls(&why.to_string(), ""),
             // rustls reports a failed handshake as `InvalidData`.
@@ -131,9 +131,9 @@ impl Unusable {
                 &why.to_string(),
                 ". Check sslrootcert, sslcert, and that the host is named as in its certificate",
             ),
-            sqlx::Error::Io(why) => Self::Away(why.to_string()),
+            sqlx::Error::Io(why) => Self::Unavailable(why.to_string()),
             sqlx::Error::Configuration(why) => Self::Refused(why.to_string()),
-            _ => Self::Away(error.to_string()),
+            _ => Self::Unavailable(error.to_string()),
         }
     }
 
@@ -146,15 +146,16 @@ impl Unusable {
     }
 
     pub(crate) fn why(&self) -> &str {
-        let (Self::Away(why) | Self::Standby(why) | Self::Tls(why) | Self::Refused(why)) = self;
+        let (Self::Unavailable(why) | Self::Standby(why) | Self::Tls(why) | Self::Refused(why)) =
+            self;
         why
     }
 }
 
-impl From<Failure> for Unusable {
+impl From<Failure> for ConnectError {
     fn from(failure: Failure) -> Self {
         match failure.into_error() {
-            Error::Unavailable(why) | Error::OutcomeUnknown(why) => Self::Away(why),
+            Error::Unavailable(why) | Error::OutcomeUnknown(why) => Self::Unavailable(why),
             Error::Rejected(why) | Error::Fatal(why) | Error::Refused(why) => Self::Refused(why),
         }
     }
@@ -168,7 +169,7 @@ impl From<Failure> for Unusable {
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The server rejected the statement. The connection is still usable.
-    Answered(Error),
+    Server(Error),
     /// The transaction conflicted with another one. Retrying it from the start will probably succeed.
     Conflict(String),
     /// The connection is lost. Uncommitted work is rolled back, but a COMMIT that was in flight may have been applied.
@@ -177,28 +178,29 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// Classifies a driver error that did not come from the server.
-    pub(crate) fn unanswered(error: &sqlx::Error) -> Self {
-        match is_misunderstood(error) {
+    pub(crate) fn from_driver_error(error: &sqlx::Error) -> Self {
+        match is_conversion_error(error) {
             true => Error::Rejected(error.to_string()).into(),
             false => Self::Lost(format!("the connection to the database was lost: {error}")),
         }
     }
 
     /// Creates a transient failure from a summary and the server's message.
-    pub(crate) fn passing(what: &str, text: &str) -> Self {
+    pub(crate) fn transient(what: &str, text: &str) -> Self {
         Error::Unavailable(format!("{what}: {text}")).into()
     }
 
     /// Creates the fatal error for a duplicate key. Only a shard's owner assigns its sequence numbers, so a duplicate
     /// means that there is a second writer.
-    pub(crate) fn taken(text: &str) -> Self {
-        Error::Fatal(format!("another process is writing the rows of this node's shards: {text}")).into()
+    pub(crate) fn duplicate_key(text: &str) -> Self {
+        Error::Fatal(format!("another process is writing the rows of this node's shards: {text}"))
+            .into()
     }
 
     /// Makes the failure of a COMMIT retryable. Use this only if the commit was not applied or is idempotent.
-    pub(crate) fn repeatable(self) -> Self {
+    pub(crate) fn into_retryable(self) -> Self {
         match self {
-            Self::Answered(_) => Self::Lost(self.to_string()),
+            Self::Server(_) => Self::Lost(self.to_string()),
             passing => passing,
         }
     }
@@ -206,7 +208,7 @@ impl Failure {
     /// Converts the failure to a store error, for a request that committed nothing.
     pub(crate) fn into_error(self) -> Error {
         match self {
-            Self::Answered(error) => error,
+            Self::Server(error) => error,
             Self::Conflict(why) => Error::Unavailable(format!("the database is busy: {why}")),
             Self::Lost(why) => Error::Unavailable(why),
         }
@@ -218,21 +220,21 @@ impl fmt::Display for Failure {
         match self {
             Self::Conflict(why)
             | Self::Lost(why)
-            | Self::Answered(Error::Unavailable(why) | Error::Rejected(why)) => f.write_str(why),
-            Self::Answered(error) => write!(f, "{error}"),
+            | Self::Server(Error::Unavailable(why) | Error::Rejected(why)) => f.write_str(why),
+            Self::Server(error) => write!(f, "{error}"),
         }
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        Self::Answered(error)
+        Self::Server(error)
     }
 }
 
 /// How a COMMIT failed.
 #[derive(Debug)]
-pub(crate) enum Uncommitted {
+pub(crate) enum CommitError {
     /// The server reported that it did not commit.
     RolledBack(Failure),
     /// The commit may or may not have been applied.
@@ -241,9 +243,9 @@ pub(crate) enum Uncommitted {
 
 /// The settings that a server reports for itself and for a session, by name.
 #[derive(Debug)]
-pub(crate) struct Facts(HashMap<String, String>);
+pub(crate) struct ServerSettings(HashMap<String, String>);
 
-impl Facts {
+impl ServerSettings {
     /// Collects settings from rows of name and value.
     pub(crate) fn new(rows: &[Row]) -> Self {
         let fact = |row: &Row| Some((row.text(0).ok()?.to_owned(), row.text(1).ok()?.to_owned()));
@@ -256,12 +258,12 @@ impl Facts {
     }
 
     /// Rejects a session in which a setting did not take effect.
-    pub(crate) fn took(&self, name: &str, value: &str) -> Result<(), Unusable> {
+    pub(crate) fn check_applied(&self, name: &str, value: &str) -> Result<(), ConnectError> {
         let found = self.get(name);
         if found.eq_ignore_ascii_case(value) {
             return Ok(());
         }
-        Err(Unusable::Refused(format!(
+        Err(ConnectError::Refused(format!(
             "the session's {name} is \"{found}\" after it was set to \"{value}\": a pooler or proxy drops \
                  settings that the node relies on. Give each connection its own session; see docs/databases.md"
         )))
@@ -269,12 +271,17 @@ impl Facts {
 
     /// Rejects a server whose durability setting is not one of `values`. The error recommends the first value, followed
     /// by the advice in `or`.
-    pub(crate) fn durable(&self, name: &str, values: &[&str], or: &str) -> Result<(), Unusable> {
+    pub(crate) fn check_durable(
+        &self,
+        name: &str,
+        values: &[&str],
+        or: &str,
+    ) -> Result<(), ConnectError> {
         let found = self.get(name);
         if values.contains(&found) {
             return Ok(());
         }
-        Err(Unusable::Refused(format!(
+        Err(ConnectError::Refused(format!(
             "it runs with {name}={found} and would lose acknowledged commits in a power failure. Set it to {}{or}",
             values[0]
         )))

@@ -15,35 +15,35 @@ use tokio::{
     task::{JoinError, JoinSet},
 };
 
-use super::lane::Lane;
-use crate::{WAITING_MAX, health::Health, jobs::Job};
+use super::partition_writer::PartitionWriter;
+use crate::{QUEUE_CAPACITY, health::Health, requests::WriteRequest};
 
 /// Returns a shard's write partition. Consecutive shards of a type go to different partitions.
-pub(crate) fn lane_of(shard: &ShardId, lanes: usize) -> usize {
-    place(&shard.actor_type, shard.number, lanes)
+pub(crate) fn write_partition_of(shard: &ShardId, partitions: usize) -> usize {
+    partition_index(&shard.actor_type, shard.number, partitions)
 }
 
-fn place(actor_type: &str, number: u32, lanes: usize) -> usize {
+fn partition_index(actor_type: &str, number: u32, partitions: usize) -> usize {
     let at = key_hash(actor_type).wrapping_add(u64::from(number));
-    usize::try_from(at % lanes as u64).unwrap_or(0)
+    usize::try_from(at % partitions as u64).unwrap_or(0)
 }
 
 /// The writers and their queue of requests.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
-    idle: Vec<Option<Lane>>,
+    idle: Vec<Option<PartitionWriter>>,
     /// A bit set of the partitions that running requests have reserved.
     taken: u64,
-    waiting: VecDeque<(u64, Job)>,
-    running: JoinSet<(u64, usize, Lane)>,
+    waiting: VecDeque<(u64, WriteRequest)>,
+    running: JoinSet<(u64, usize, PartitionWriter)>,
     health: Arc<Health>,
 }
 
 impl Dispatcher {
     /// Creates a dispatcher for 1 to 64 writers.
-    pub(crate) fn new(lanes: Vec<Lane>, health: Arc<Health>) -> Self {
+    pub(crate) fn new(partitions: Vec<PartitionWriter>, health: Arc<Health>) -> Self {
         Self {
-            idle: lanes.into_iter().map(Some).collect(),
+            idle: partitions.into_iter().map(Some).collect(),
             taken: 0,
             waiting: VecDeque::new(),
             running: JoinSet::new(),
@@ -52,84 +52,85 @@ impl Dispatcher {
     }
 
     /// Runs until the store is closed or all senders are dropped, and then finishes the queued requests.
-    pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
+    pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<WriteRequest>) {
         let mut open = true;
         loop {
-            self.begin();
+            self.start_ready();
             tokio::select! {
-                Some(ended) = self.running.join_next() => self.end(ended),
-                job = jobs.recv(), if open && self.waiting.len() < WAITING_MAX => match job {
-                    Some(Job::Close) | None => open = false,
-                    Some(job) => self.waiting.push_back((self.lanes(&job), job)),
+                Some(ended) = self.running.join_next() => self.on_finished(ended),
+                job = jobs.recv(), if open && self.waiting.len() < QUEUE_CAPACITY => match job {
+                    Some(WriteRequest::Close) | None => open = false,
+                    Some(job) => self.waiting.push_back((self.partitions(&job), job)),
                 },
                 else => break,
             }
         }
-        for lane in self.idle.into_iter().flatten() {
-            lane.close().await;
+        for partition in self.idle.into_iter().flatten() {
+            partition.close().await;
         }
     }
 
     /// Starts every queued request whose partitions are not held or awaited by an earlier request.
-    fn begin(&mut self) {
+    fn start_ready(&mut self) {
         let mut wanted = self.taken;
-        for (lanes, job) in std::mem::take(&mut self.waiting) {
-            let at = lanes.trailing_zeros() as usize;
-            let free = wanted & lanes == 0;
-            wanted |= lanes;
+        for (partitions, job) in std::mem::take(&mut self.waiting) {
+            let at = partitions.trailing_zeros() as usize;
+            let free = wanted & partitions == 0;
+            wanted |= partitions;
             match self.idle.get_mut(at).filter(|_| free).and_then(Option::take) {
-                Some(mut lane) => {
-                    self.taken |= lanes;
+                Some(mut partition) => {
+                    self.taken |= partitions;
                     self.running.spawn(async move {
-                        lane.run(job).await;
-                        (lanes, at, lane)
+                        partition.run(job).await;
+                        (partitions, at, partition)
                     });
                 }
-                None => self.waiting.push_back((lanes, job)),
+                None => self.waiting.push_back((partitions, job)),
             }
         }
     }
 
-    fn end(&mut self, ended: Result<(u64, usize, Lane), JoinError>) {
+    fn on_finished(&mut self, ended: Result<(u64, usize, PartitionWriter), JoinError>) {
         match ended {
-            Ok((lanes, at, lane)) => {
-                self.taken &= !lanes;
-                self.idle[at] = Some(lane);
+            Ok((partitions, at, partition)) => {
+                self.taken &= !partitions;
+                self.idle[at] = Some(partition);
             }
             // The request's partitions stay reserved, because its progress is unknown.
             Err(error) => {
-                self.health.note(&Error::Fatal(format!("a writer of the store failed: {error}")));
+                self.health
+                    .record_error(&Error::Fatal(format!("a writer of the store failed: {error}")));
                 // Dropping the queued requests returns an error to their callers, which would otherwise wait forever.
                 self.waiting.clear();
             }
         }
     }
 
-    fn lanes(&self, job: &Job) -> u64 {
+    fn partitions(&self, job: &WriteRequest) -> u64 {
         let count = self.idle.len();
-        let shard = |shard: &ShardId| 1 << lane_of(shard, count);
-        let item = |id: &ActorId, number: u32| 1 << place(&id.actor_type, number, count);
-        let lanes = match job {
-            Job::Claim(claims, _) | Job::RaiseLowWater(claims, _, _) => {
-                claims.iter().fold(0, |lanes, claim| lanes | shard(&claim.shard))
+        let shard = |shard: &ShardId| 1 << write_partition_of(shard, count);
+        let item = |id: &ActorId, number: u32| 1 << partition_index(&id.actor_type, number, count);
+        let partitions = match job {
+            WriteRequest::Claim(claims, _) | WriteRequest::RaiseLowWater(claims, _, _) => {
+                claims.iter().fold(0, |partitions, claim| partitions | shard(&claim.shard))
             }
-            Job::Commit(batch, _) => {
+            WriteRequest::Commit(batch, _) => {
                 let actors = batch.actors.iter().map(|one| item(&one.id, one.shard));
                 let inbox = batch.inbox.iter().map(|one| item(&one.id, one.shard));
                 let done = batch.outbox_done.iter().map(|one| shard(&one.shard));
                 let broadcasts = batch.broadcasts.iter().map(|one| shard(&one.shard));
                 let all = actors.chain(inbox).chain(done).chain(broadcasts);
-                all.fold(0, |lanes, lane| lanes | lane)
+                all.fold(0, |partitions, partition| partitions | partition)
             }
-            Job::Expire(_)
-            | Job::BindCluster(..)
-            | Job::ForgetShards(..)
-            | Job::Bury(..)
-            | Job::DropDeadLetter(..)
-            | Job::FinishCheckpoint(_)
-            | Job::Close => 0,
+            WriteRequest::Expire(_)
+            | WriteRequest::BindCluster(..)
+            | WriteRequest::ForgetShards(..)
+            | WriteRequest::InsertDeadLetters(..)
+            | WriteRequest::DropDeadLetter(..)
+            | WriteRequest::FinishCheckpoint(_)
+            | WriteRequest::Close => 0,
         };
         // A request without shards goes to the last partition.
-        if lanes == 0 { 1 << (count - 1) } else { lanes }
+        if partitions == 0 { 1 << (count - 1) } else { partitions }
     }
 }

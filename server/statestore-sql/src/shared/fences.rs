@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use callboard_statestore::{Claimed, Error, ShardClaim};
+use callboard_statestore::{ClaimResult, Error, ShardClaim};
 use callboard_types::{Epoch, Millis, NodeId, ShardId};
 
 use super::{
     dialect::Failure,
-    lane::Lane,
     link::Link,
+    partition_writer::PartitionWriter,
     rows::{Parameters, Row},
     sql::{self, Statement},
 };
@@ -21,13 +21,16 @@ use crate::{
     fences::{Changes, Fence, Fences},
 };
 
-impl Lane {
-    pub(super) async fn claim(&mut self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Failure> {
+impl PartitionWriter {
+    pub(super) async fn claim(
+        &mut self,
+        claims: &[ShardClaim],
+    ) -> Result<Vec<ClaimResult>, Failure> {
         let work = self.claim_locked(claims).await;
         self.finish(work).await
     }
 
-    async fn claim_locked(&mut self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Failure> {
+    async fn claim_locked(&mut self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Failure> {
         let shards: BTreeSet<&ShardId> = claims.iter().map(|claim| &claim.shard).collect();
         self.link.begin().await?;
         let mut fences = lock(&mut self.link, Statement::FencesExclusive, &shards).await?;
@@ -46,9 +49,9 @@ impl Lane {
                 && epoch == claim.epoch
                 && epoch != Epoch::ZERO
                 && node != claim.node
-                && matches!(answer, Claimed::Held { .. })
+                && matches!(answer, ClaimResult::Held { .. })
             {
-                *answer = Claimed::Lost { stored: epoch };
+                *answer = ClaimResult::Lost { stored: epoch };
                 changes.remove(&claim.shard);
             }
         }
@@ -110,7 +113,7 @@ pub(super) async fn lock(
     let asked: Vec<&ShardId> = shards.iter().copied().collect();
     for row in link.rows(how, names(shards)).await? {
         // Row numbers start at 1.
-        if let Some(shard) = asked.get(row.place(0)?.wrapping_sub(1)) {
+        if let Some(shard) = asked.get(row.position(0)?.wrapping_sub(1)) {
             fences.0.insert((*shard).clone(), fence(&row)?);
         }
     }

@@ -10,7 +10,7 @@ use callboard_statestore::{ActorCommit, Error};
 use tokio::time::{error::Elapsed, sleep, timeout};
 
 use super::{
-    dialect::{Failure, Session, Uncommitted},
+    dialect::{CommitError, Failure, Session},
     rows::{Parameters, Row},
     server::{Server, Stage},
     sql::Statement,
@@ -40,7 +40,7 @@ pub(super) use despite_conflicts;
 /// Sleeps for a random time after a conflict, so that the same transactions do not conflict again. Returns false if the
 /// retry limit is reached.
 pub(super) async fn back_off(conflicts: u32) -> bool {
-    metrics::counter!(crate::measures::CONFLICTS_TOTAL).increment(1);
+    metrics::counter!(crate::metric_names::CONFLICTS_TOTAL).increment(1);
     let longest = CONFLICT_PAUSE_MS_MAX.min(1 << conflicts);
     sleep(Duration::from_millis(rand::random_range(0..longest))).await;
     conflicts < CONFLICTS_MAX
@@ -75,11 +75,11 @@ impl Link {
     pub(crate) async fn begin(&mut self) -> Result<(), Failure> {
         loop {
             let used = self.ready().await?;
-            let answer = timeout(self.server.answer_wait(), self.session()?.begin()).await;
-            match self.settle(answer) {
+            let answer = timeout(self.server.response_timeout(), self.session()?.begin()).await;
+            match self.check_result(answer) {
                 Err(Failure::Lost(_)) if used => {}
                 // No statement of the request has run yet, so the request is not the cause.
-                Err(Failure::Answered(Error::Rejected(why))) => {
+                Err(Failure::Server(Error::Rejected(why))) => {
                     return Err(Error::Unavailable(why).into());
                 }
                 begun => return begun,
@@ -90,26 +90,31 @@ impl Link {
     /// Rolls back the transaction. If that fails, drops the connection, which also ends the transaction.
     pub(crate) async fn roll_back(&mut self) {
         if let Some(session) = &mut self.session
-            && !matches!(timeout(self.server.answer_wait(), session.roll_back()).await, Ok(Ok(())))
+            && !matches!(
+                timeout(self.server.response_timeout(), session.roll_back()).await,
+                Ok(Ok(()))
+            )
         {
             self.session = None;
         }
     }
 
     /// Commits the open transaction. Drops the connection if the transaction may still be open.
-    pub(crate) async fn commit(&mut self) -> Result<(), Uncommitted> {
-        let wait = self.server.answer_wait();
-        let session = self.session().map_err(Uncommitted::RolledBack)?;
-        let silent = |_| {
-            Err(Uncommitted::Unknown(Failure::Lost("the database did not respond to COMMIT".into())))
+    pub(crate) async fn commit(&mut self) -> Result<(), CommitError> {
+        let wait = self.server.response_timeout();
+        let session = self.session().map_err(CommitError::RolledBack)?;
+        let timed_out = |_| {
+            Err(CommitError::Unknown(Failure::Lost(
+                "the database did not respond to COMMIT".into(),
+            )))
         };
-        let answer = timeout(wait, session.commit()).await.unwrap_or_else(silent);
+        let answer = timeout(wait, session.commit()).await.unwrap_or_else(timed_out);
         match &answer {
             Ok(()) => {}
-            Err(Uncommitted::RolledBack(_) | Uncommitted::Unknown(Failure::Conflict(_))) => {
+            Err(CommitError::RolledBack(_) | CommitError::Unknown(Failure::Conflict(_))) => {
                 self.roll_back().await;
             }
-            Err(Uncommitted::Unknown(_)) => self.session = None,
+            Err(CommitError::Unknown(_)) => self.session = None,
         }
         answer
     }
@@ -120,9 +125,9 @@ impl Link {
         statement: Statement,
         parameters: Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
-        let wait = self.server.answer_wait();
+        let wait = self.server.response_timeout();
         let answer = timeout(wait, self.session()?.run(statement, &parameters)).await;
-        self.settle(answer)
+        self.check_result(answer)
     }
 
     /// See [`Session::write_actors`].
@@ -130,14 +135,15 @@ impl Link {
         &mut self,
         items: &[&ActorCommit],
     ) -> Result<Vec<bool>, Failure> {
-        let answer = timeout(self.server.answer_wait(), self.session()?.write_actors(items)).await;
-        self.settle(answer)
+        let answer =
+            timeout(self.server.response_timeout(), self.session()?.write_actors(items)).await;
+        self.check_result(answer)
     }
 
     /// Closes the connection gracefully.
     pub(crate) async fn close(self) {
         if let Some(session) = self.session {
-            let _unheard = timeout(Duration::from_secs(1), session.close()).await;
+            let _ignored = timeout(Duration::from_secs(1), session.close()).await;
         }
     }
 
@@ -147,7 +153,10 @@ impl Link {
     }
 
     /// Converts a timeout to a failure, and drops the connection if it was lost.
-    fn settle<T>(&mut self, answer: Result<Result<T, Failure>, Elapsed>) -> Result<T, Failure> {
+    fn check_result<T>(
+        &mut self,
+        answer: Result<Result<T, Failure>, Elapsed>,
+    ) -> Result<T, Failure> {
         let late = |_| Err(Failure::Lost("the database did not respond in time".into()));
         let answer = answer.unwrap_or_else(late);
         if matches!(answer, Err(Failure::Lost(_))) {

@@ -59,7 +59,7 @@ impl SharedOptions {
 
     /// Returns the server-side time limit for a statement, a lock wait or an idle transaction. It is less than half the
     /// lease.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn statement_timeout(&self) -> Duration {
         self.lease * 2 / 5
     }
 
@@ -67,10 +67,16 @@ impl SharedOptions {
     pub(crate) fn check(&self) -> Result<(), Error> {
         let refused = |why: String| Err(Error::Refused(why));
         if !(1..=WRITERS_MAX).contains(&self.writers) {
-            return refused(format!("{} writers are configured, but the number must be from 1 to {WRITERS_MAX}", self.writers));
+            return refused(format!(
+                "{} writers are configured, but the number must be from 1 to {WRITERS_MAX}",
+                self.writers
+            ));
         }
         if !(1..=READERS_MAX).contains(&self.readers) {
-            return refused(format!("{} readers are configured, but the number must be from 1 to {READERS_MAX}", self.readers));
+            return refused(format!(
+                "{} readers are configured, but the number must be from 1 to {READERS_MAX}",
+                self.readers
+            ));
         }
         if self.lease < LEASE_MIN {
             return refused(format!(

@@ -16,7 +16,7 @@ use crate::{
     columns::{self, Columns},
     counter::{signed, unsigned},
     health,
-    jobs::{Listing, Question, Reply},
+    requests::{Listing, ReadRequest, Reply},
     ring,
 };
 
@@ -41,59 +41,59 @@ macro_rules! ask {
                 }
             }
         });
-        $reader.answer($reply, answer);
+        $reader.respond($reply, answer);
     }};
 }
 
 impl Reader {
     /// Serves requests until the store is closed or all senders are dropped.
-    pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<Question>) {
-        while let Some(question) = questions.recv().await {
-            match question {
-                Question::Load(ids, reply) => ask!(self, reply, self.load(&ids)),
-                Question::Spilled(queries, reply) => ask!(self, reply, self.spilled(&queries)),
-                Question::Inbox(shard, after, limit, reply) => {
+    pub(crate) async fn run(mut self, mut requests: mpsc::Receiver<ReadRequest>) {
+        while let Some(request) = requests.recv().await {
+            match request {
+                ReadRequest::Load(ids, reply) => ask!(self, reply, self.load(&ids)),
+                ReadRequest::Spilled(queries, reply) => ask!(self, reply, self.spilled(&queries)),
+                ReadRequest::Inbox(shard, after, limit, reply) => {
                     ask!(self, reply, self.inbox(&shard, after, limit));
                 }
-                Question::InboxIndex(shard, after, limit, reply) => {
+                ReadRequest::InboxIndex(shard, after, limit, reply) => {
                     ask!(self, reply, self.inbox_index(&shard, after, limit));
                 }
-                Question::List(listing, reply) => ask!(self, reply, self.list(&listing)),
-                Question::Outbox(asked, reply) => ask!(self, reply, self.outbox(&asked)),
-                Question::OutboxOf(shard, key, limit, reply) => {
+                ReadRequest::List(listing, reply) => ask!(self, reply, self.list(&listing)),
+                ReadRequest::Outbox(asked, reply) => ask!(self, reply, self.outbox(&asked)),
+                ReadRequest::OutboxOf(shard, key, limit, reply) => {
                     ask!(self, reply, self.outbox_of(&shard, &key, limit));
                 }
-                Question::OutboxEnds(shard, after, reply) => {
-                    ask!(self, reply, self.outbox_ends(&shard, after));
+                ReadRequest::OutboxBounds(shard, after, reply) => {
+                    ask!(self, reply, self.outbox_bounds(&shard, after));
                 }
-                Question::Broadcasts(shard, after, limit, reply) => {
+                ReadRequest::Broadcasts(shard, after, limit, reply) => {
                     ask!(self, reply, self.broadcasts(&shard, after, limit));
                 }
-                Question::Keys(shard, after, limit, reply) => {
+                ReadRequest::Keys(shard, after, limit, reply) => {
                     ask!(self, reply, self.keys(&shard, &after, limit));
                 }
-                Question::History(id, at, limit, reply) => {
+                ReadRequest::History(id, at, limit, reply) => {
                     ask!(self, reply, self.history(&id, at, limit));
                 }
-                Question::DeadLetters(asked, reply) => {
+                ReadRequest::DeadLetters(asked, reply) => {
                     ask!(self, reply, self.dead_letters(&asked));
                 }
-                Question::DeadLetter(id, reply) => ask!(self, reply, self.dead_letter(&id)),
-                Question::Cluster(reply) => ask!(self, reply, self.cluster()),
-                Question::Size(reply) => ask!(self, reply, self.size()),
-                Question::Epochs(reply) => ask!(self, reply, self.epochs()),
-                Question::Orm(reply) => {
+                ReadRequest::DeadLetter(id, reply) => ask!(self, reply, self.dead_letter(&id)),
+                ReadRequest::Cluster(reply) => ask!(self, reply, self.cluster()),
+                ReadRequest::Size(reply) => ask!(self, reply, self.size()),
+                ReadRequest::Epochs(reply) => ask!(self, reply, self.epochs()),
+                ReadRequest::Orm(reply) => {
                     let pool = Box::pin(self.link.server.orm()).await;
-                    self.answer(reply, pool);
+                    self.respond(reply, pool);
                 }
-                Question::Close => break,
+                ReadRequest::Close => break,
             }
         }
         self.link.close().await;
     }
 
-    fn answer<T>(&self, reply: Reply<T>, answer: Result<T, Error>) {
-        let _gone = reply.send(answer.map_err(health::of_read));
+    fn respond<T>(&self, reply: Reply<T>, answer: Result<T, Error>) {
+        let _gone = reply.send(answer.map_err(health::read_error));
     }
 
     async fn load(&mut self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Failure> {
@@ -103,7 +103,7 @@ impl Reader {
         }
         let ids: Vec<&ActorId> = ids.iter().collect();
         for row in self.link.rows(Statement::Load, keys(&ids)).await? {
-            if let Some(place) = found.get_mut(row.place(0)?.wrapping_sub(1)) {
+            if let Some(place) = found.get_mut(row.position(0)?.wrapping_sub(1)) {
                 *place = Some(columns::actor(&row)?);
             }
         }
@@ -115,7 +115,7 @@ impl Reader {
         // The tables' upper bounds are read each time, because other nodes also fill and empty the tables.
         let mut tables = vec![];
         for row in self.link.rows(sql::SLOTS, Parameters::default()).await? {
-            tables.push((row.place(0)?, row.number(1)?));
+            tables.push((row.position(0)?, row.number(1)?));
         }
         for (slot, holds_until) in tables {
             let mut asked: Vec<usize> = (0..queries.len()).collect();
@@ -124,8 +124,8 @@ impl Reader {
                 continue;
             }
             let parameters = lookup(asked.iter().map(|at| &queries[*at]));
-            for row in self.link.rows(Statement::Spilled(slot), parameters).await? {
-                let at = asked.get(row.place(0)?.wrapping_sub(1)).copied();
+            for row in self.link.rows(Statement::FindPacks(slot), parameters).await? {
+                let at = asked.get(row.position(0)?.wrapping_sub(1)).copied();
                 if let Some(packs) = at.and_then(|at| found.get_mut(at)) {
                     packs.push(row.bytes(1)?);
                 }
@@ -140,7 +140,7 @@ impl Reader {
         after: u64,
         limit: usize,
     ) -> Result<Vec<InboxRow>, Failure> {
-        let rows = self.link.rows(sql::INBOX, part_of(shard, after, limit)).await?;
+        let rows = self.link.rows(sql::INBOX, inbox_range(shard, after, limit)).await?;
         rows.iter().map(|row| Ok(columns::call(shard, row)?)).collect()
     }
 
@@ -150,7 +150,7 @@ impl Reader {
         after: u64,
         limit: usize,
     ) -> Result<Vec<InboxEntry>, Failure> {
-        let rows = self.link.rows(sql::INBOX_INDEX, part_of(shard, after, limit)).await?;
+        let rows = self.link.rows(sql::INBOX_INDEX, inbox_range(shard, after, limit)).await?;
         rows.iter().map(|row| Ok(columns::entry(row)?)).collect()
     }
 
@@ -191,7 +191,7 @@ impl Reader {
 }
 
 /// Builds the parameters: system, type, shard, the sequence number to start after, limit.
-fn part_of(shard: &ShardId, after: u64, limit: usize) -> Parameters<'_> {
+fn inbox_range(shard: &ShardId, after: u64, limit: usize) -> Parameters<'_> {
     Parameters::default()
         .and(&*shard.system)
         .and(&*shard.actor_type)

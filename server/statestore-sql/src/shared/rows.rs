@@ -15,7 +15,7 @@ pub(crate) enum Value<'a> {
     Numbers(Vec<i64>),
     Texts(Vec<&'a str>),
     Blobs(Vec<&'a [u8]>),
-    BlobsIfAny(Vec<Option<&'a [u8]>>),
+    NullableBlobs(Vec<Option<&'a [u8]>>),
 }
 
 macro_rules! values {
@@ -33,7 +33,7 @@ values!(
     Numbers(Vec<i64>),
     Texts(Vec<&'a str>),
     Blobs(Vec<&'a [u8]>),
-    BlobsIfAny(Vec<Option<&'a [u8]>>)
+    NullableBlobs(Vec<Option<&'a [u8]>>)
 );
 
 /// The values of a statement's placeholders, in order. They are either all scalars, or all columns of equal length.
@@ -75,7 +75,7 @@ impl Columns for Row {
         self.get(index)
     }
 
-    fn number_if_any(&self, index: usize) -> Result<Option<i64>, Error> {
+    fn nullable_number(&self, index: usize) -> Result<Option<i64>, Error> {
         self.get(index)
     }
 
@@ -87,7 +87,7 @@ impl Columns for Row {
         self.get(index).map(Bytes::copy_from_slice)
     }
 
-    fn foreign_text(&self, index: usize) -> Result<Option<String>, Error> {
+    fn untrusted_text(&self, index: usize) -> Result<Option<String>, Error> {
         let bytes: Option<&[u8]> = self.get(index)?;
         Ok(bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
     }
@@ -117,7 +117,7 @@ pub(crate) fn actors<'a>(items: &[&'a ActorCommit]) -> Parameters<'a> {
 }
 
 /// Builds the columns of history rows: system, type, key, revision, time, tags, content type, type URL, state.
-pub(crate) fn pasts<'a>(items: &[(&'a ActorId, &'a HistoryInsert)]) -> Parameters<'a> {
+pub(crate) fn history<'a>(items: &[(&'a ActorId, &'a HistoryInsert)]) -> Parameters<'a> {
     let front = keys(&items.iter().map(|(id, _)| *id).collect::<Vec<_>>())
         .and(items.iter().map(|(_, past)| signed(past.revision.0)).collect::<Vec<i64>>())
         .and(items.iter().map(|(_, past)| past.at.0).collect::<Vec<i64>>())

@@ -1,6 +1,6 @@
 //! Migrates the schema when a store is opened, one node at a time.
 
-use callboard_migrations::{Refusal, SCHEMA_VERSION, foreign_table, is_current, migrate};
+use callboard_migrations::{MigrateError, SCHEMA_VERSION, conflicting_table, is_current, migrate};
 use callboard_statestore::Error;
 use sea_orm::{ConnectionTrait, DatabaseConnection, DbErr, RuntimeErr, TransactionTrait};
 
@@ -35,7 +35,7 @@ impl Server {
             return Ok(());
         }
         guard.lock_schema().await.map_err(Failure::into_error)?;
-        let foreign = async { foreign_table(&pool.begin().await?).await };
+        let foreign = async { conflicting_table(&pool.begin().await?).await };
         if let Some(table) = foreign.await.map_err(|error| self.refused(error.into()))? {
             return Err(Error::Refused(format!(
                 "{} has a table {table} of another application. {OWN_DATABASE}",
@@ -55,22 +55,22 @@ impl Server {
         migrated.await.map_err(|refusal| self.refused(refusal))
     }
 
-    fn refused(&self, refusal: Refusal) -> Error {
+    fn refused(&self, refusal: MigrateError) -> Error {
         match refusal {
-            Refusal::Newer { schema, minimum } => Error::Refused(format!(
+            MigrateError::Newer { schema, minimum } => Error::Refused(format!(
                 "{} was written by a newer release (schema {schema}, needs at least {minimum}; this release \
                      supports {SCHEMA_VERSION}). Start that release, or restore a backup made before the upgrade",
                 self.address
             )),
-            Refusal::Database(
+            MigrateError::Database(
                 DbErr::Exec(RuntimeErr::SqlxError(error))
                 | DbErr::Query(RuntimeErr::SqlxError(error)),
-            ) => self.dialect.migrating(&error),
-            Refusal::Database(error @ (DbErr::ConnectionAcquire(_) | DbErr::Conn(_))) => {
+            ) => self.dialect.classify_migration_error(&error),
+            MigrateError::Database(error @ (DbErr::ConnectionAcquire(_) | DbErr::Conn(_))) => {
                 Error::Unavailable(error.to_string())
             }
             // For example, sea-orm's migration table lists another application's migrations.
-            Refusal::Database(error) => {
+            MigrateError::Database(error) => {
                 Error::Refused(format!("{}: {error}. {OWN_DATABASE}", self.address))
             }
         }

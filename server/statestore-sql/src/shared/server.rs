@@ -16,11 +16,11 @@ use tokio::time::timeout;
 use super::{
     Dialect, SharedOptions,
     address::Address,
-    dialect::{Failure, Session, Target, Timeline, Unusable},
+    dialect::{ConnectError, Failure, Session, Target, Timeline},
     rows::Parameters,
     socket, sql,
 };
-use crate::{columns::Columns, jobs::foreign, measures};
+use crate::{columns::Columns, metric_names, requests::wrong_cluster};
 
 /// How long to wait for one host before also trying the next. A machine that is powered off never responds.
 const HEAD_START: Duration = Duration::from_millis(400);
@@ -56,7 +56,7 @@ pub(crate) struct Server {
     /// Whether the fallback to plain text has been logged.
     warned_of_plain_text: AtomicBool,
     lease: Duration,
-    patience: Duration,
+    statement_timeout: Duration,
 }
 
 type Connected = (Box<dyn Session>, Target);
@@ -72,9 +72,11 @@ impl Server {
             std::fs::File::open(&file).map_err(unread)?;
         }
         // Initialises the counters to zero, so that alerts on an increase catch the first event.
-        for name in
-            [measures::HOST_CHANGES_TOTAL, measures::CONFLICTS_TOTAL, measures::LOOKED_UP_TOTAL]
-        {
+        for name in [
+            metric_names::HOST_CHANGES_TOTAL,
+            metric_names::CONFLICTS_TOTAL,
+            metric_names::LOOKED_UP_TOTAL,
+        ] {
             metrics::counter!(name).increment(0);
         }
         Ok(Self {
@@ -86,13 +88,13 @@ impl Server {
             timeline: Mutex::default(),
             warned_of_plain_text: AtomicBool::new(false),
             lease: options.lease,
-            patience: options.patience(),
+            statement_timeout: options.statement_timeout(),
         })
     }
 
     /// Returns the client-side timeout for a response. The server normally aborts a statement before that. If a COMMIT
     /// times out, its status is looked up.
-    pub(crate) fn answer_wait(&self) -> Duration {
+    pub(crate) fn response_timeout(&self) -> Duration {
         self.lease
     }
 
@@ -111,11 +113,11 @@ impl Server {
             attempts.extend(untried.next().map(|host| self.attempt(host, stage)));
             match timeout(HEAD_START, attempts.next()).await {
                 Ok(Some((host, Ok(connected)))) => {
-                    self.follow(host, &*connected.0, stage);
+                    self.record_primary(host, &*connected.0, stage);
                     return Ok(connected);
                 }
                 Ok(Some((host, Err(unusable)))) => failed.push((host, unusable)),
-                Ok(None) => return Err(self.none_of(&failed, stage)),
+                Ok(None) => return Err(self.no_usable_host(&failed, stage)),
                 Err(_slow) => {}
             }
         }
@@ -135,48 +137,49 @@ impl Server {
         pool.map_err(|error| Error::Unavailable(format!("{}: {error}", self.address)))
     }
 
-    fn follow(&self, host: usize, session: &dyn Session, stage: Stage) {
+    fn record_primary(&self, host: usize, session: &dyn Session, stage: Stage) {
         socket::tune(self.address.port(host), self.lease);
         self.primary.store(session.primary(), Ordering::Relaxed);
         if self.host.swap(host, Ordering::Relaxed) != host && stage == Stage::Running {
             let host = &self.address.hosts[host];
             tracing::warn!(%host, "the store switched to another database host");
-            metrics::counter!(measures::HOST_CHANGES_TOTAL).increment(1);
+            metrics::counter!(metric_names::HOST_CHANGES_TOTAL).increment(1);
         }
     }
 
-    async fn attempt(&self, host: usize, stage: Stage) -> (usize, Result<Connected, Unusable>) {
+    async fn attempt(&self, host: usize, stage: Stage) -> (usize, Result<Connected, ConnectError>) {
         let least = if stage == Stage::Running { CONNECT_WAIT_MIN } else { OPENING_WAIT };
         let wait = self.lease.max(least);
         let attempt = async {
             let logged_in = timeout(wait, self.log_in(host, stage)).await;
-            let (mut session, target) =
-                logged_in.map_err(|_| Unusable::Away("it does not respond".into()))??;
+            let (mut session, target) = logged_in
+                .map_err(|_| ConnectError::Unavailable("it does not respond".into()))??;
             if stage != Stage::First {
-                let unconfirmed = "a commit was not confirmed; check that the synchronous standby is connected";
-                let trusted = timeout(wait, self.trust(&mut *session)).await;
-                trusted.map_err(|_| Unusable::Away(unconfirmed.into()))??;
-                session.timeline().map_or(Ok(()), |timeline| self.go_on_with(timeline))?;
+                let unconfirmed =
+                    "a commit was not confirmed; check that the synchronous standby is connected";
+                let trusted = timeout(wait, self.verify_session(&mut *session)).await;
+                trusted.map_err(|_| ConnectError::Unavailable(unconfirmed.into()))??;
+                session.timeline().map_or(Ok(()), |timeline| self.check_timeline(timeline))?;
             }
             Ok((session, target))
         };
         (host, attempt.await)
     }
 
-    async fn log_in(&self, host: usize, stage: Stage) -> Result<Connected, Unusable> {
+    async fn log_in(&self, host: usize, stage: Stage) -> Result<Connected, ConnectError> {
         let target = |plain| Target {
             url: self.address.url(host, plain),
             modes: self.address.modes,
-            patience: self.patience,
+            statement_timeout: self.statement_timeout,
             is_first: stage == Stage::First,
         };
         let (asked, plain) = (target(false), target(true));
         match self.dialect.connect(&asked).await {
-            Err(first @ Unusable::Tls(_)) if self.address.may_be_plain() => {
+            Err(first @ ConnectError::Tls(_)) if self.address.may_be_plain() => {
                 match self.dialect.connect(&plain).await {
-                    Err(Unusable::Tls(_)) => Err(first),
+                    Err(ConnectError::Tls(_)) => Err(first),
                     // A server that requires TLS rejects this attempt, so the real cause is the first error.
-                    Err(Unusable::Refused(why)) => Err(Unusable::Refused(format!(
+                    Err(ConnectError::Refused(why)) => Err(ConnectError::Refused(format!(
                         "{why}. That attempt was in plain text, because the one with TLS failed: {}",
                         first.why()
                     ))),
@@ -203,23 +206,23 @@ impl Server {
     }
 
     /// Checks that the session's data belongs to this cluster, and that a failover cannot roll it back.
-    async fn trust(&self, session: &mut dyn Session) -> Result<(), Failure> {
+    async fn verify_session(&self, session: &mut dyn Session) -> Result<(), Failure> {
         session.confirm().await?;
         let Some(ours) = self.cluster.get() else { return Ok(()) };
         let rows = session.run(sql::CLUSTER, &Parameters::default()).await?;
         match rows.first().map_or(Ok("nobody"), |row| row.text(0))? {
             stored if stored == ours => Ok(()),
-            stored => Err(foreign("it", stored, ours).into()),
+            stored => Err(wrong_cluster("it", stored, ours).into()),
         }
     }
 
     /// Rejects a host whose timeline is older than one that this node has used. A former primary that was restarted
     /// accepts writes, but lacks all writes since the failover.
-    fn go_on_with(&self, found: Timeline) -> Result<(), Unusable> {
+    fn check_timeline(&self, found: Timeline) -> Result<(), ConnectError> {
         let mut latest = self.timeline.lock().expect("the lock is not poisoned");
         match *latest {
             Some(used) if used.system == found.system && used.number > found.number => {
-                Err(Unusable::Away(format!(
+                Err(ConnectError::Unavailable(format!(
                     "it is a former primary (timeline {}, and this node has used {}); make it a standby",
                     found.number, used.number
                 )))
@@ -231,26 +234,26 @@ impl Server {
         }
     }
 
-    fn none_of(&self, failed: &[(usize, Unusable)], stage: Stage) -> Error {
+    fn no_usable_host(&self, failed: &[(usize, ConnectError)], stage: Stage) -> Error {
         let is_alone = failed.len() == 1;
-        let told = |(host, unusable): &(usize, Unusable)| match is_alone {
+        let describe = |(host, unusable): &(usize, ConnectError)| match is_alone {
             true => unusable.why().to_owned(),
             false => format!("{}: {}", self.address.hosts[*host], unusable.why()),
         };
-        let reasons: Vec<String> = failed.iter().map(told).collect();
+        let reasons: Vec<String> = failed.iter().map(describe).collect();
         let text = format!("{}: {}", self.address, reasons.join("; "));
-        let lasts = |(_, unusable): &(usize, Unusable)| match unusable {
-            Unusable::Refused(_) | Unusable::Tls(_) => true,
+        let lasts = |(_, unusable): &(usize, ConnectError)| match unusable {
+            ConnectError::Refused(_) | ConnectError::Tls(_) => true,
             // With several hosts, a standby may be about to be promoted.
-            Unusable::Standby(_) => is_alone,
-            Unusable::Away(_) => false,
+            ConnectError::Standby(_) => is_alone,
+            ConnectError::Unavailable(_) => false,
         };
         match failed {
             _ if stage == Stage::Running => {
                 Error::Unavailable(format!("no database host accepts writes: {text}"))
             }
             _ if !failed.iter().any(lasts) => Error::Unavailable(text),
-            [(_, Unusable::Standby(_))] => Error::Refused(format!(
+            [(_, ConnectError::Standby(_))] => Error::Refused(format!(
                 "{text}. Put the primary in store.url, or list all hosts separated by commas"
             )),
             _ => Error::Refused(text),

@@ -17,10 +17,10 @@ const OPEN_FILES: &str = "/dev/fd";
 
 /// Configures every TCP socket of this process that is connected to `port`, so that it detects a dead peer within
 /// `timeout`. Called after each new connection.
-pub(crate) fn tune(port: u16, patience: Duration) {
-    for socket in leading_to(port) {
+pub(crate) fn tune(port: u16, timeout: Duration) {
+    for socket in sockets_connected_to(port) {
         // The operating system takes these in whole seconds.
-        let pause = patience.max(Duration::from_secs(1));
+        let pause = timeout.max(Duration::from_secs(1));
         let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
         let set = socket.set_tcp_keepalive(&keepalive);
         #[cfg(target_os = "linux")]
@@ -32,7 +32,7 @@ pub(crate) fn tune(port: u16, patience: Duration) {
     }
 }
 
-fn leading_to(port: u16) -> Vec<Socket> {
+fn sockets_connected_to(port: u16) -> Vec<Socket> {
     let Ok(files) = fs::read_dir(OPEN_FILES) else {
         return vec![];
     };

@@ -28,56 +28,56 @@ pub(crate) enum Statement {
     /// Marks actor rows as deleted, or clears that mark. Columns: system, type, key, 1 or 0.
     Tombstones,
     /// Inserts accepted calls. Columns: system, type, shard, sequence, key, call.
-    Accept,
+    InsertInbox,
     /// Removes accepted calls. Columns: system, type, shard, sequence.
-    Answered,
+    DeleteInbox,
     /// Inserts outbox rows. Columns: system, type, shard, sequence, due time, key, item.
-    Send,
+    InsertOutbox,
     /// Removes outbox rows. Columns: system, type, shard, sequence.
-    End,
+    DeleteOutbox,
     /// Reads a shard's outbox rows that are due. Parameters: system, type, shard, the due time and sequence to start
     /// after, the latest due time, row limit, byte limit.
     Deliveries,
     /// Reads one actor's outbox rows. Parameters: system, type, shard, key, row limit, byte limit.
     DeliveriesOfActor,
     /// Inserts dead letters, skipping existing ids. Columns: id, system, type, key, time, payload.
-    Bury,
+    InsertDeadLetters,
     /// Reads a system's dead letters. Parameters: system, the id to start after, row limit, byte limit.
-    Letters,
+    DeadLetters,
     /// Reads a type's dead letters. Parameters: the same as for `DeadLetters`, then the type.
-    LettersOfType,
+    DeadLettersOfType,
     /// Inserts broadcast messages, skipping any that exist or are done. Columns: system, type, shard, id, sequence,
     /// time, message.
-    Record,
+    RecordBroadcast,
     /// Updates the delivery cursors of messages. Columns: system, type, shard, id, cursor.
-    Advance,
+    AdvanceBroadcast,
     /// Deletes messages and records their ids as done. Columns: system, type, shard, id.
-    Finish,
+    FinishBroadcast,
     /// Reads a shard's pending messages. Parameters: system, type, shard, the sequence to start after, row limit, byte
     /// limit.
     Broadcasts,
     /// Deletes the ids of completed messages, and returns the count. Parameters: the arrival time to delete before,
     /// limit.
-    DropOld,
+    ExpireBroadcastIds,
     /// Inserts past states, skipping existing ones. Takes the columns that [`super::rows::history`] builds.
-    Keep,
+    InsertHistory,
     /// Removes past states below a revision. Columns: system, type, key, revision.
-    ForgetBelow,
+    PruneHistoryByRevision,
     /// Removes past states older than a time. Columns: system, type, key, time.
-    ForgetBefore,
+    PruneHistoryByTime,
     /// Keeps spill tables from being emptied until the transaction ends. Column: table number. Returns each table's
     /// number and upper bound.
     SlotsShared,
     /// Raises the upper bounds of spill tables. Columns: table number, end of the period.
     SlotsExtend,
     /// Inserts packs into a spill table. Columns: key hash, wide, until, from, system, type, key, data.
-    Spill(usize),
+    InsertPacks(usize),
     /// Searches a spill table for packs. Columns: key hash, creation time, latest end of a narrow pack, latest start,
     /// system, type, key. Returns row number and data.
-    Spilled(usize),
+    FindPacks(usize),
     /// Truncates a spill table, or deletes some of its packs and returns the count. Parameters: the table's upper
     /// bound, limit.
-    Empty(usize),
+    EmptySpillTable(usize),
     /// Records the cluster id unless one is already recorded. Parameter: the id.
     ClusterRecord,
     /// Returns the size of the database in bytes.
@@ -119,7 +119,7 @@ pub(crate) const KEYS: Statement = Standard(
 );
 
 /// Reads one accepted call. Parameters: system, type, shard, sequence.
-pub(crate) const ACCEPTED: Statement = Standard(
+pub(crate) const INBOX_ROW: Statement = Standard(
     "SELECT i.key, i.call FROM inbox i WHERE i.system = $1 AND i.type = $2 AND i.shard = $3 AND i.sequence = $4",
 );
 
@@ -136,55 +136,55 @@ pub(crate) const INBOX_INDEX: Statement = Standard(
 );
 
 /// Reads one outbox row. Parameters: system, type, shard, sequence.
-pub(crate) const SENT: Statement = Standard(
+pub(crate) const OUTBOX_ROW: Statement = Standard(
     "SELECT o.key, o.item FROM outbox o WHERE o.system = $1 AND o.type = $2 AND o.shard = $3 AND o.sequence = $4",
 );
 
 /// Reads the next due time of a delayed outbox row, and the highest sequence number. Parameters: system, type, shard,
 /// the due time to start after.
-pub(crate) const ENDS: Statement = Standard(
+pub(crate) const OUTBOX_BOUNDS: Statement = Standard(
     "SELECT (SELECT o.due_at FROM outbox o WHERE o.system = $1 AND o.type = $2 AND o.shard = $3 AND o.due_at > 0 AND \
      o.due_at > $4 ORDER BY o.due_at LIMIT 1) AS due, (SELECT o.sequence FROM outbox o WHERE o.system = $1 AND o.type \
      = $2 AND o.shard = $3 ORDER BY o.sequence DESC LIMIT 1) AS highest",
 );
 
 /// Lists the history entries below a revision, without their states. Parameters: system, type, key, revision, limit.
-pub(crate) const PAST_BELOW: Statement = Standard(
+pub(crate) const HISTORY_BELOW: Statement = Standard(
     "SELECT p.revision, p.settled_at, octet_length(p.state) FROM history p WHERE p.system = $1 AND p.type = $2 AND \
      p.key = $3 AND p.revision < $4 ORDER BY p.revision DESC LIMIT $5",
 );
 
 /// Reads the past state at a revision. Parameters: system, type, key, revision, limit.
-pub(crate) const PAST_REVISION: Statement = Standard(
+pub(crate) const HISTORY_AT_REVISION: Statement = Standard(
     "SELECT p.revision, p.settled_at, octet_length(p.state), p.content_type, p.type_url, p.tags, p.state FROM history \
      p WHERE p.system = $1 AND p.type = $2 AND p.key = $3 AND p.revision = $4 LIMIT $5",
 );
 
 /// Reads the newest past state at or before a time. Parameters: system, type, key, time, limit.
-pub(crate) const PAST_TIME: Statement = Standard(
+pub(crate) const HISTORY_AT_TIME: Statement = Standard(
     "SELECT p.revision, p.settled_at, octet_length(p.state), p.content_type, p.type_url, p.tags, p.state FROM history \
      p WHERE p.system = $1 AND p.type = $2 AND p.key = $3 AND p.settled_at <= $4 ORDER BY p.settled_at DESC, \
      p.revision DESC LIMIT $5",
 );
 
 /// Reads one dead letter. Parameter: id.
-pub(crate) const LETTER: Statement = Standard(
+pub(crate) const DEAD_LETTER: Statement = Standard(
     "SELECT d.id, d.system, d.type, d.key, d.died_at, d.letter FROM dead_letter d WHERE d.id = $1",
 );
 
 /// Locks a dead letter, if it exists. Parameter: id.
-pub(crate) const LOCK_LETTER: Statement =
+pub(crate) const LOCK_DEAD_LETTER: Statement =
     Standard("SELECT 1 FROM dead_letter WHERE id = $1 FOR UPDATE");
 
 /// Removes a dead letter. Parameter: id.
-pub(crate) const DROP_LETTER: Statement = Standard("DELETE FROM dead_letter WHERE id = $1");
+pub(crate) const DROP_DEAD_LETTER: Statement = Standard("DELETE FROM dead_letter WHERE id = $1");
 
 /// Reads the upper bounds of the spill tables that are not empty.
 pub(crate) const SLOTS: Statement =
     Standard("SELECT slot, holds_until FROM spill_slot WHERE holds_until > 0");
 
 /// Locks the two oldest expired spill tables, skipping any that are in use. Parameter: the lowest low-water mark.
-pub(crate) const SLOTS_OVER: Statement = Standard(
+pub(crate) const SLOTS_EXPIRED: Statement = Standard(
     "SELECT slot, holds_until FROM spill_slot WHERE holds_until > 0 AND holds_until <= $1 ORDER BY holds_until LIMIT \
      2 FOR UPDATE SKIP LOCKED",
 );

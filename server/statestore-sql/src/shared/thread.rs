@@ -9,14 +9,14 @@ use tokio::{
 };
 
 use super::{
-    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, lane::Lane, link::Link,
-    reader::Reader, server::Server,
+    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, link::Link,
+    partition_writer::PartitionWriter, reader::Reader, server::Server,
 };
 use crate::{
-    SqlStore, WAITING_MAX,
+    QUEUE_CAPACITY, SqlStore,
     health::Health,
-    jobs::{Job, Question},
     own_thread,
+    requests::{ReadRequest, WriteRequest},
     ring::Ring,
 };
 
@@ -28,11 +28,11 @@ pub(crate) async fn start(
 ) -> Result<SqlStore, Error> {
     options.check()?;
     let server = Arc::new(Server::new(&options, address, dialect)?);
-    own_thread::start(move |opened| live(options, server, opened)).await
+    own_thread::start(move |opened| run(options, server, opened)).await
 }
 
 /// Opens the store and runs its tasks until they stop.
-async fn live(
+async fn run(
     options: SharedOptions,
     server: Arc<Server>,
     opened: oneshot::Sender<Result<SqlStore, Error>>,
@@ -60,19 +60,19 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
     Box::pin(server.prepare()).await?;
     let health = Arc::new(Health::default());
     let ring = Arc::new(Ring::new(options.outcome_window));
-    let mut lanes = Vec::with_capacity(options.writers);
+    let mut writers = Vec::with_capacity(options.writers);
     for _ in 0..options.writers {
-        lanes.push(Lane::open(&server, &ring, &health).await?);
+        writers.push(PartitionWriter::open(&server, &ring, &health).await?);
     }
     let mut links = Vec::with_capacity(options.readers);
     for _ in 0..options.readers {
         links.push(Link::open(&server).await?);
     }
-    let (writer, jobs) = mpsc::channel::<Job>(WAITING_MAX);
-    let mut tasks = vec![tokio::spawn(Dispatcher::new(lanes, Arc::clone(&health)).run(jobs))];
+    let (writer, jobs) = mpsc::channel::<WriteRequest>(QUEUE_CAPACITY);
+    let mut tasks = vec![tokio::spawn(Dispatcher::new(writers, Arc::clone(&health)).run(jobs))];
     let mut readers = vec![];
     for link in links {
-        let (ask, asked) = mpsc::channel::<Question>(WAITING_MAX);
+        let (ask, asked) = mpsc::channel::<ReadRequest>(QUEUE_CAPACITY);
         let reader = Reader { link };
         tasks.push(tokio::spawn(reader.run(asked)));
         readers.push(ask);
@@ -80,7 +80,7 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
     let (ended, has_ended) = watch::channel(false);
     let store = SqlStore {
         writer,
-        lanes: options.writers,
+        write_partitions: options.writers,
         readers,
         next_reader: AtomicUsize::new(0),
         health,

@@ -19,8 +19,8 @@ use tokio::{
 
 use crate::{
     health::Health,
-    jobs::Job,
-    sqlite::{lane::Lane, writer::Written},
+    requests::WriteRequest,
+    sqlite::{connection::StoreConnection, writer::WriteVolume},
 };
 
 /// The number of written bytes that triggers a checkpoint.
@@ -33,27 +33,27 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The state of the checkpoint task.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
-    pub(crate) lane: Lane,
+    pub(crate) connection: StoreConnection,
     pub(crate) log: PathBuf,
     pub(crate) wal_limit: u64,
-    pub(crate) written: Arc<Written>,
-    pub(crate) writer: mpsc::WeakSender<Job>,
+    pub(crate) written: Arc<WriteVolume>,
+    pub(crate) writer: mpsc::WeakSender<WriteRequest>,
     pub(crate) health: Arc<Health>,
 }
 
 impl Checkpointer {
     /// Runs until `stop` is set, and returns the connection.
-    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) -> Lane {
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) -> StoreConnection {
         let mut failing = false;
         loop {
             // Stopping interrupts only the waits. A statement always runs to completion.
             tokio::select! {
                 () = self.due() => {}
-                _ = stop.wait_for(|stop| *stop) => return self.lane,
+                _ = stop.wait_for(|stop| *stop) => return self.connection,
             }
             let done = self.checkpoint().await;
             if let Err(error) = &done {
-                self.health.note(error);
+                self.health.record_error(error);
                 self.written.bytes.fetch_add(1, Ordering::Relaxed);
                 if !failing {
                     tracing::warn!(%error, "checkpoint failed; the write-ahead log grows until one succeeds");
@@ -62,7 +62,7 @@ impl Checkpointer {
             failing = done.is_err();
             tokio::select! {
                 () = sleep(if failing { QUIET } else { PAUSE }) => {}
-                _ = stop.wait_for(|stop| *stop) => return self.lane,
+                _ = stop.wait_for(|stop| *stop) => return self.connection,
             }
         }
     }
@@ -85,19 +85,19 @@ impl Checkpointer {
 
     async fn checkpoint(&mut self) -> Result<(), Error> {
         self.written.bytes.store(0, Ordering::Relaxed);
-        self.lane.fixed("PRAGMA wal_checkpoint(PASSIVE)").await?;
+        self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await?;
         let size = std::fs::metadata(&self.log).map_or(0, |log| log.len());
-        metrics::gauge!(crate::measures::LOG_BYTES).set(size as f64);
+        metrics::gauge!(crate::metric_names::LOG_BYTES).set(size as f64);
         if size <= self.wal_limit {
             return Ok(());
         }
         // A second pass copies the commits made during the first, which leaves little for the writer to copy.
-        self.lane.fixed("PRAGMA wal_checkpoint(PASSIVE)").await?;
+        self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await?;
         let Some(writer) = self.writer.upgrade() else {
             return Ok(());
         };
         let (reply, done) = oneshot::channel();
-        if writer.send(Job::FinishCheckpoint(reply)).await.is_ok() {
+        if writer.send(WriteRequest::FinishCheckpoint(reply)).await.is_ok() {
             // A closing store does not respond, but closing checkpoints the log anyway.
             done.await.unwrap_or(Ok(()))?;
         }

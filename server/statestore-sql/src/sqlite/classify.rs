@@ -6,7 +6,7 @@
 use callboard_statestore::Error;
 use sea_orm::{DbErr, RuntimeErr};
 
-use crate::health::is_misunderstood;
+use crate::health::is_conversion_error;
 
 /// SQLite's primary result codes. An extended code has its primary code in the lowest byte.
 mod code {
@@ -57,7 +57,7 @@ pub(crate) fn driver(error: &sqlx::Error) -> Error {
         sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed => {
             Error::Unavailable(error.to_string())
         }
-        _ if is_misunderstood(error) => Error::Rejected(error.to_string()),
+        _ if is_conversion_error(error) => Error::Rejected(error.to_string()),
         // The connection's thread has stopped, so the result of its work is unknown.
         _ => Error::Fatal(error.to_string()),
     }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_write_or_sync_a_damaged_or_moved_file_and_a_place_that_is_taken_end_the_store() {
+    fn io_errors_corruption_and_duplicate_keys_are_fatal() {
         // IOERR, IOERR_READ, IOERR_WRITE, IOERR_FSYNC, IOERR_DIR_FSYNC, IOERR_TRUNCATE, CORRUPT, CORRUPT_INDEX, NOTADB,
         // READONLY_DBMOVED, CONSTRAINT_PRIMARYKEY, CONSTRAINT_UNIQUE.
         for extended in [10, 266, 778, 1_034, 1_290, 1_546, 11, 779, 26, 1_032, 1_555, 2_067] {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_request_holds_is_rejected() {
+    fn invalid_requests_are_rejected() {
         // ERROR, TOOBIG, CONSTRAINT_CHECK, CONSTRAINT_NOTNULL, MISMATCH, MISUSE, RANGE.
         for extended in [1, 18, 275, 1_299, 20, 21, 25] {
             assert_eq!(class(extended), "rejected", "code {extended}");

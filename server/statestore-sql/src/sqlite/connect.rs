@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use async_recursion::async_recursion as boxed;
-use callboard_migrations::{Refusal, SCHEMA_VERSION, migrate};
+use callboard_migrations::{MigrateError, SCHEMA_VERSION, migrate};
 use callboard_statestore::Error;
 use sea_orm::{ConnectOptions, Database, DatabaseConnection};
 use sqlx::{
@@ -17,8 +17,8 @@ use crate::{
     counter::unsigned,
     sqlite::{
         classify,
-        folder::Folder,
-        lane::{Lane, Parameters},
+        connection::{Parameters, StoreConnection},
+        data_dir::DataDir,
     },
 };
 
@@ -33,10 +33,10 @@ const CONNECTIONS_MAX: u32 = 8;
 
 /// Opens the connection pool and migrates the schema. The caller must hold the data directory's lock.
 pub(crate) async fn open(
-    folder: &Folder,
+    data_dir: &DataDir,
     options: &SqliteOptions,
 ) -> Result<DatabaseConnection, Error> {
-    let database = folder.database();
+    let database = data_dir.database();
     refuse_foreign_file(&database)?;
     let settings = pragmas(SqliteConnectOptions::new().filename(&database), options);
     // `auto_vacuum` takes effect only before the first table is created, and setting it causes a commit. So set it only
@@ -48,12 +48,12 @@ pub(crate) async fn open(
     pool.get_sqlite_connection_pool().set_connect_options(settings);
     match migrate(&pool).await {
         Ok(()) => Ok(pool),
-        Err(Refusal::Database(error)) => Err(classify::db(error)),
-        Err(Refusal::Newer { schema, minimum }) => Err(Error::Refused(format!(
+        Err(MigrateError::Database(error)) => Err(classify::db(error)),
+        Err(MigrateError::Newer { schema, minimum }) => Err(Error::Refused(format!(
             "the data directory {} was written by a newer release (schema {schema}, needs at least \
                  {minimum}; this release supports {SCHEMA_VERSION}). Start that release, or restore a backup made \
                  before the upgrade",
-            folder.path().display()
+            data_dir.path().display()
         ))),
     }
 }
@@ -73,8 +73,8 @@ pub(crate) async fn pool(settings: SqliteConnectOptions) -> Result<DatabaseConne
 
 /// Returns the connection settings for backups and restores. Their rows and statements are large, and the checkpointer
 /// is not notified of their writes.
-pub(crate) fn for_dumps(folder: &Folder, options: &SqliteOptions) -> SqliteConnectOptions {
-    pragmas(SqliteConnectOptions::new().filename(folder.database()), options)
+pub(crate) fn for_dumps(data_dir: &DataDir, options: &SqliteOptions) -> SqliteConnectOptions {
+    pragmas(SqliteConnectOptions::new().filename(data_dir.database()), options)
         .row_buffer_size(16)
         .statement_cache_capacity(2)
         .pragma("cache_size", format!("-{}", options.cache_kib))
@@ -88,7 +88,7 @@ pub(crate) fn for_dumps(folder: &Folder, options: &SqliteOptions) -> SqliteConne
 /// Fails if the directory has no database or is in use, or if the disk is full. The database is then unchanged.
 #[boxed]
 pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
-    let database = path.join(super::folder::DATABASE);
+    let database = path.join(super::data_dir::DATABASE);
     let size = || match database.metadata() {
         Ok(file) => Ok(file.len()),
         Err(error) => {
@@ -96,13 +96,13 @@ pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
         }
     };
     let before = size()?;
-    let (folder, options) = (Folder::hold(path)?, SqliteOptions::new(path));
-    let pool = open(&folder, &options).await?;
-    let mut lane = lane(&pool, options.cache_kib).await?;
+    let (data_dir, options) = (DataDir::lock(path)?, SqliteOptions::new(path));
+    let pool = open(&data_dir, &options).await?;
+    let mut connection = connection(&pool, options.cache_kib).await?;
     pool.close().await.map_err(classify::db)?;
     // Uses a temporary file, because the copy may not fit in memory.
-    lane.fixed("PRAGMA temp_store = FILE; PRAGMA auto_vacuum = INCREMENTAL; VACUUM; PRAGMA wal_checkpoint(TRUNCATE)").await?;
-    lane.close().await?;
+    connection.run_static("PRAGMA temp_store = FILE; PRAGMA auto_vacuum = INCREMENTAL; VACUUM; PRAGMA wal_checkpoint(TRUNCATE)").await?;
+    connection.close().await?;
     Ok((before, size()?))
 }
 
@@ -132,15 +132,18 @@ fn pragmas(base: SqliteConnectOptions, options: &SqliteOptions) -> SqliteConnect
 
 /// Detaches a connection from the pool, sets its page cache size, and verifies that its commits survive a power
 /// failure.
-pub(crate) async fn lane(pool: &DatabaseConnection, cache_kib: u32) -> Result<Lane, Error> {
+pub(crate) async fn connection(
+    pool: &DatabaseConnection,
+    cache_kib: u32,
+) -> Result<StoreConnection, Error> {
     let connection = pool.get_sqlite_connection_pool().acquire().await;
     let connection = connection.map_err(|error| classify::driver(&error))?;
-    let mut lane = Lane::new(connection.detach());
+    let mut lane = StoreConnection::new(connection.detach());
     let cache = format!("PRAGMA cache_size = -{cache_kib}");
     lane.rows(cache.into(), Parameters::default()).await?;
-    let mode = lane.fixed("PRAGMA journal_mode").await?;
+    let mode = lane.run_static("PRAGMA journal_mode").await?;
     let mode = mode.first().map_or(Ok(""), |row| row.text(0))?;
-    let level = lane.fixed("PRAGMA synchronous").await?;
+    let level = lane.run_static("PRAGMA synchronous").await?;
     let level = level.first().map_or(Ok(0), |row| row.number(0))?;
     if !mode.eq_ignore_ascii_case("wal") || level < 2 {
         return Err(Error::Refused(format!(
@@ -154,9 +157,9 @@ pub(crate) async fn lane(pool: &DatabaseConnection, cache_kib: u32) -> Result<La
 
 /// Increments the writer epoch. Commits from a process that opened the store earlier then fail, even if the file lock
 /// did not exclude it.
-pub(crate) async fn raise_epoch(lane: &mut Lane) -> Result<u64, Error> {
-    let rows = lane
-        .fixed(
+pub(crate) async fn raise_epoch(connection: &mut StoreConnection) -> Result<u64, Error> {
+    let rows = connection
+        .run_static(
             "UPDATE \"writer_epoch\" SET \"epoch\" = \"epoch\" + 1 WHERE \"id\" = 1 RETURNING \"epoch\"",
         )
         .await?;

@@ -10,7 +10,7 @@ use crate::{
     counter::{signed, unsigned},
     fences::{Changes, Fence, Fences},
     sqlite::{
-        lane::{Lane, Parameters},
+        connection::{Parameters, StoreConnection},
         sql::{Shape, Statements, chunks},
     },
 };
@@ -21,9 +21,9 @@ const FORGET: &str = "DELETE FROM \"shard_fence\" WHERE \"system\" = ? AND \"typ
 const ROWS_MAX: usize = 256;
 
 /// Reads all fence rows.
-pub(crate) async fn read(lane: &mut Lane) -> Result<Fences, Error> {
+pub(crate) async fn read(connection: &mut StoreConnection) -> Result<Fences, Error> {
     let mut fences = HashMap::new();
-    for row in lane.fixed(ALL).await? {
+    for row in connection.run_static(ALL).await? {
         let shard = ShardId {
             system: row.text(0)?.into(),
             actor_type: row.text(1)?.into(),
@@ -40,21 +40,25 @@ pub(crate) async fn read(lane: &mut Lane) -> Result<Fences, Error> {
 }
 
 /// Deletes a type's fence rows, in the caller's transaction.
-pub(crate) async fn forget(lane: &mut Lane, system: &str, actor_type: &str) -> Result<(), Error> {
-    let mut parameters = Parameters::with_room(2);
+pub(crate) async fn forget(
+    connection: &mut StoreConnection,
+    system: &str,
+    actor_type: &str,
+) -> Result<(), Error> {
+    let mut parameters = Parameters::with_capacity(2);
     parameters.string(system.to_owned()).string(actor_type.to_owned());
-    lane.execute(FORGET.into(), parameters).await.map(|_| ())
+    connection.execute(FORGET.into(), parameters).await.map(|_| ())
 }
 
 /// Writes fence rows, in the caller's transaction.
 pub(crate) async fn write(
-    lane: &mut Lane,
+    connection: &mut StoreConnection,
     statements: &mut Statements,
     changes: &Changes,
 ) -> Result<(), Error> {
     let mut rows = changes.iter();
     for count in chunks(changes.len(), ROWS_MAX) {
-        let mut parameters = Parameters::with_room(count * 6);
+        let mut parameters = Parameters::with_capacity(count * 6);
         for (shard, fence) in rows.by_ref().take(count) {
             parameters
                 .text(&shard.system)
@@ -65,7 +69,7 @@ pub(crate) async fn write(
                 .number(fence.low_water.0);
         }
         let text = statements.get(Shape::Fences { rows: count });
-        lane.execute(text, parameters).await?;
+        connection.execute(text, parameters).await?;
     }
     Ok(())
 }

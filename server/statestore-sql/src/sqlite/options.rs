@@ -9,7 +9,7 @@ use callboard_types::limits;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SqliteOptions {
     /// The data directory. It is created if missing, and only one process can use it at a time.
-    pub folder: PathBuf,
+    pub data_dir: PathBuf,
     /// How long outcomes are kept after a call's creation. It also determines how many outcomes expire at once.
     pub outcome_window: Duration,
     /// The size of a database page in bytes. Applies only to a new database.
@@ -31,10 +31,10 @@ pub struct SqliteOptions {
 impl SqliteOptions {
     /// Returns the default options for a data directory.
     #[must_use]
-    pub fn new(folder: impl Into<PathBuf>) -> Self {
+    pub fn new(data_dir: impl Into<PathBuf>) -> Self {
         let window = u64::try_from(limits::OUTCOME_WINDOW_MS).unwrap_or(u64::MAX);
         Self {
-            folder: folder.into(),
+            data_dir: data_dir.into(),
             outcome_window: Duration::from_millis(window),
             page_size: 4_096,
             cache_kib: 32 * 1_024,
@@ -60,11 +60,11 @@ impl SqliteOptions {
             );
         };
         let rest = rest.strip_prefix("//").unwrap_or(rest);
-        let (folder, settings) = rest.split_once('?').unwrap_or((rest, ""));
-        if folder.is_empty() {
+        let (data_dir, settings) = rest.split_once('?').unwrap_or((rest, ""));
+        if data_dir.is_empty() {
             return refused(format!("\"{url}\" names no data directory"));
         }
-        let mut options = Self::new(folder);
+        let mut options = Self::new(data_dir);
         for setting in settings.split('&').filter(|setting| !setting.is_empty()) {
             let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
             let number = || {

@@ -12,11 +12,12 @@ use crate::{
     columns::{self, Columns},
     counter::{signed, unsigned},
     health,
-    jobs::{Listing, Question, Reply},
+    requests::{Listing, ReadRequest, Reply},
     ring::{self, Ring},
     sqlite::{
-        connect, fences,
-        lane::{Lane, Parameters},
+        connect,
+        connection::{Parameters, StoreConnection},
+        fences,
         sql::{Shape, Statements, padded},
         writer::cluster_id,
     },
@@ -34,7 +35,7 @@ const QUERIES_MAX: usize = 32;
 /// A reader and its connection.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    pub(crate) lane: Lane,
+    pub(crate) connection: StoreConnection,
     pub(crate) ring: Arc<Ring>,
     pub(crate) statements: Statements,
     pub(crate) for_dumps: SqliteConnectOptions,
@@ -42,88 +43,91 @@ pub(crate) struct Reader {
 
 impl Reader {
     /// Serves requests until the store is closed or all senders are dropped.
-    pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<Question>) -> Lane {
-        while let Some(question) = questions.recv().await {
-            match question {
-                Question::Load(ids, reply) => {
+    pub(crate) async fn run(
+        mut self,
+        mut requests: mpsc::Receiver<ReadRequest>,
+    ) -> StoreConnection {
+        while let Some(request) = requests.recv().await {
+            match request {
+                ReadRequest::Load(ids, reply) => {
                     let rows = self.load(&ids).await;
-                    self.answer(reply, rows);
+                    self.respond(reply, rows);
                 }
-                Question::Spilled(queries, reply) => {
+                ReadRequest::Spilled(queries, reply) => {
                     let packs = self.spilled(&queries).await;
-                    self.answer(reply, packs);
+                    self.respond(reply, packs);
                 }
-                Question::Inbox(shard, after, limit, reply) => {
+                ReadRequest::Inbox(shard, after, limit, reply) => {
                     let rows = self.inbox(&shard, after, limit).await;
-                    self.answer(reply, rows);
+                    self.respond(reply, rows);
                 }
-                Question::InboxIndex(shard, after, limit, reply) => {
-                    let rows = self.part_of(Shape::InboxIndex, &shard, after, limit).await;
+                ReadRequest::InboxIndex(shard, after, limit, reply) => {
+                    let rows = self.inbox_range(Shape::InboxIndex, &shard, after, limit).await;
                     let entries = rows.and_then(|rows| rows.iter().map(columns::entry).collect());
-                    self.answer(reply, entries);
+                    self.respond(reply, entries);
                 }
-                Question::List(listing, reply) => {
+                ReadRequest::List(listing, reply) => {
                     let rows = self.list(&listing).await;
-                    self.answer(reply, rows);
+                    self.respond(reply, rows);
                 }
-                Question::Outbox(deliveries, reply) => {
+                ReadRequest::Outbox(deliveries, reply) => {
                     let rows = self.outbox(&deliveries).await;
-                    self.answer(reply, rows);
+                    self.respond(reply, rows);
                 }
-                Question::OutboxOf(shard, key, limit, reply) => {
+                ReadRequest::OutboxOf(shard, key, limit, reply) => {
                     let rows = self.outbox_of(&shard, &key, limit).await;
-                    self.answer(reply, rows);
+                    self.respond(reply, rows);
                 }
-                Question::OutboxEnds(shard, after, reply) => {
-                    let ends = self.outbox_ends(&shard, after).await;
-                    self.answer(reply, ends);
+                ReadRequest::OutboxBounds(shard, after, reply) => {
+                    let ends = self.outbox_bounds(&shard, after).await;
+                    self.respond(reply, ends);
                 }
-                Question::Broadcasts(shard, after, limit, reply) => {
+                ReadRequest::Broadcasts(shard, after, limit, reply) => {
                     let rows = self.broadcasts(&shard, after, limit).await;
-                    self.answer(reply, rows);
+                    self.respond(reply, rows);
                 }
-                Question::Keys(shard, after, limit, reply) => {
+                ReadRequest::Keys(shard, after, limit, reply) => {
                     let keys = self.keys(&shard, after, limit).await;
-                    self.answer(reply, keys);
+                    self.respond(reply, keys);
                 }
-                Question::History(id, at, limit, reply) => {
+                ReadRequest::History(id, at, limit, reply) => {
                     let rows = self.history(&id, at, limit).await;
-                    self.answer(reply, rows);
+                    self.respond(reply, rows);
                 }
-                Question::DeadLetters(letters, reply) => {
-                    let rows = self.dead_letters(letters).await;
-                    self.answer(reply, rows);
+                ReadRequest::DeadLetters(query, reply) => {
+                    let rows = self.dead_letters(query).await;
+                    self.respond(reply, rows);
                 }
-                Question::DeadLetter(id, reply) => {
+                ReadRequest::DeadLetter(id, reply) => {
                     let row = self.dead_letter(id).await;
-                    self.answer(reply, row);
+                    self.respond(reply, row);
                 }
-                Question::Cluster(reply) => {
-                    let id = cluster_id(&mut self.lane).await;
-                    self.answer(reply, id);
+                ReadRequest::Cluster(reply) => {
+                    let id = cluster_id(&mut self.connection).await;
+                    self.respond(reply, id);
                 }
-                Question::Size(reply) => {
-                    let rows = self.lane.fixed(SIZE).await;
+                ReadRequest::Size(reply) => {
+                    let rows = self.connection.run_static(SIZE).await;
                     let size =
                         rows.and_then(|rows| rows.first().map_or(Ok(0), |row| row.number(0)));
-                    self.answer(reply, size.map(unsigned));
+                    self.respond(reply, size.map(unsigned));
                 }
-                Question::Epochs(reply) => {
-                    let fences = fences::read(&mut self.lane).await;
-                    self.answer(reply, fences.map(|fences| fences.epochs()));
+                ReadRequest::Epochs(reply) => {
+                    let fences = fences::read(&mut self.connection).await;
+                    self.respond(reply, fences.map(|fences| fences.epochs()));
                 }
-                Question::Orm(reply) => {
+                ReadRequest::Orm(reply) => {
                     let pool = connect::pool(self.for_dumps.clone()).await;
-                    self.answer(reply, pool);
+                    self.respond(reply, pool);
                 }
-                Question::Close => break,
+                ReadRequest::Close => break,
             }
         }
-        self.lane
+        self.connection
     }
 
-    fn answer<T>(&self, reply: Reply<T>, answer: Result<T, Error>) {
-        let _gone = reply.send(answer.map_err(health::of_read));
+    fn respond<T>(&self, reply: Reply<T>, answer: Result<T, Error>) {
+        let _gone = reply.send(answer.map_err(health::read_error));
     }
 
     async fn load(&mut self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error> {
@@ -138,13 +142,13 @@ impl Reader {
             let places: Vec<usize> = wanted.values().map(|places| places[0]).collect();
             for part in places.chunks(KEYS_MAX) {
                 let keys = padded(part.len());
-                let mut parameters = Parameters::with_room(keys + 2);
+                let mut parameters = Parameters::with_capacity(keys + 2);
                 parameters.text(system).text(actor_type);
                 for at in 0..keys {
                     parameters.text(&ids[part[at.min(part.len() - 1)]].key);
                 }
                 let text = self.statements.get(Shape::Load { keys });
-                for row in self.lane.rows(text, parameters).await? {
+                for row in self.connection.rows(text, parameters).await? {
                     let record = columns::actor(&row)?;
                     let places = wanted.get(row.text(0)?).map_or(&[][..], Vec::as_slice);
                     for at in places {
@@ -167,7 +171,7 @@ impl Reader {
         for (slot, members) in by_slot {
             for part in members.chunks(QUERIES_MAX) {
                 let count = padded(part.len());
-                let mut parameters = Parameters::with_room(count * 10);
+                let mut parameters = Parameters::with_capacity(count * 10);
                 for at in 0..count {
                     // Repeating a query as padding would duplicate its results, so padding uses a range that matches
                     // nothing.
@@ -194,8 +198,8 @@ impl Reader {
                         .text(&id.actor_type)
                         .text(&id.key);
                 }
-                let text = self.statements.get(Shape::Spilled { slot, queries: count });
-                for row in self.lane.rows(text, parameters).await? {
+                let text = self.statements.get(Shape::FindPacks { slot, queries: count });
+                for row in self.connection.rows(text, parameters).await? {
                     let place = usize::try_from(row.number(0)?).ok();
                     if let Some(packs) = place.and_then(|place| found.get_mut(place)) {
                         packs.push(row.bytes(1)?);
@@ -212,18 +216,18 @@ impl Reader {
         after: u64,
         limit: usize,
     ) -> Result<Vec<InboxRow>, Error> {
-        let rows = self.part_of(Shape::Inbox, shard, after, limit).await?;
+        let rows = self.inbox_range(Shape::Inbox, shard, after, limit).await?;
         rows.iter().map(|row| columns::call(shard, row)).collect()
     }
 
-    async fn part_of(
+    async fn inbox_range(
         &mut self,
         shape: Shape,
         shard: &ShardId,
         after: u64,
         limit: usize,
     ) -> Result<Vec<SqliteRow>, Error> {
-        let mut parameters = Parameters::with_room(5);
+        let mut parameters = Parameters::with_capacity(5);
         parameters
             .text(&shard.system)
             .text(&shard.actor_type)
@@ -231,18 +235,18 @@ impl Reader {
             .number(signed(after))
             .number(signed(limit as u64));
         let text = self.statements.get(shape);
-        self.lane.rows(text, parameters).await
+        self.connection.rows(text, parameters).await
     }
 
     async fn list(&mut self, listing: &Listing) -> Result<Vec<ActorSummary>, Error> {
         let (start, after_is_excluded) = listing.start();
-        let mut parameters = Parameters::with_room(4);
+        let mut parameters = Parameters::with_capacity(4);
         parameters
             .text(&listing.system)
             .text(&listing.actor_type)
             .string(start.clone())
             .number(signed(listing.limit as u64));
         let text = self.statements.get(Shape::List { after_is_excluded });
-        columns::summaries(listing, &self.lane.rows(text, parameters).await?)
+        columns::summaries(listing, &self.connection.rows(text, parameters).await?)
     }
 }

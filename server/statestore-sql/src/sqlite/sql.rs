@@ -55,17 +55,17 @@ pub(crate) enum Shape {
     /// Reads the revisions of actors of one type by key.
     Revisions { keys: usize },
     /// Inserts accepted calls.
-    Accept { rows: usize },
+    InsertInbox { rows: usize },
     /// Removes accepted calls of one shard by sequence.
-    Answered { sequences: usize },
+    DeleteInbox { sequences: usize },
     /// Reads a shard's accepted calls after a sequence number, in order.
     Inbox,
     /// Like `Inbox`, but returns each call's size instead of its contents.
     InboxIndex,
     /// Inserts packs into one spill table.
-    Spill { slot: usize, rows: usize },
+    InsertPacks { slot: usize, rows: usize },
     /// Searches one spill table for packs. Each result row starts with the index of its query.
-    Spilled { slot: usize, queries: usize },
+    FindPacks { slot: usize, queries: usize },
     /// Writes the upper bounds of spill tables.
     Slots { rows: usize },
     /// Writes fence rows.
@@ -130,7 +130,7 @@ fn build(shape: Shape) -> String {
         Shape::UpdateOne => update_one(),
         Shape::Load { keys } => text(&by_key(load_columns(), keys)),
         Shape::Revisions { keys } => text(&by_key(revision_columns(), keys)),
-        Shape::Accept { rows } => {
+        Shape::InsertInbox { rows } => {
             let columns = [
                 Inbox::System,
                 Inbox::Type,
@@ -141,12 +141,12 @@ fn build(shape: Shape) -> String {
             ];
             text(&insert(Inbox::Table, columns, rows))
         }
-        Shape::Answered { sequences } => answered(sequences),
+        Shape::DeleteInbox { sequences } => delete_inbox(sequences),
         Shape::Inbox => text(inbox().column(Inbox::Call)),
         Shape::InboxIndex => {
             text(inbox().expr(Func::cust("octet_length").arg(Expr::col(Inbox::Call))))
         }
-        Shape::Spill { slot, rows } => {
+        Shape::InsertPacks { slot, rows } => {
             let columns = [
                 Spill::KeyHash,
                 Spill::Wide,
@@ -159,7 +159,7 @@ fn build(shape: Shape) -> String {
             ];
             text(&insert(Alias::new(spill_table(slot)), columns, rows))
         }
-        Shape::Spilled { slot, queries } => spilled(slot, queries),
+        Shape::FindPacks { slot, queries } => spilled(slot, queries),
         Shape::Slots { rows } => {
             let columns = [SpillSlot::Slot, SpillSlot::HoldsUntil];
             let replace =
@@ -272,7 +272,7 @@ fn by_key(mut select: SelectStatement, keys: usize) -> SelectStatement {
 }
 
 /// Parameters: system, type, shard, sequences.
-fn answered(sequences: usize) -> String {
+fn delete_inbox(sequences: usize) -> String {
     let delete = Query::delete()
         .from_table(Inbox::Table)
         .and_where(Expr::col(Inbox::System).eq(bound()))
@@ -356,7 +356,7 @@ fn list(after_is_excluded: bool) -> String {
         .and_where(Expr::col(Actors::System).eq(bound()))
         .and_where(Expr::col(Actors::Type).eq(bound()))
         .and_where(start)
-        .and_where(workflow::lives())
+        .and_where(workflow::is_not_deleted())
         .order_by(Actors::Key, Order::Asc)
         .limit(1)
         .take();

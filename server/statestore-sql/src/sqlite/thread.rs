@@ -10,22 +10,22 @@ use tokio::{
 };
 
 use crate::{
-    SqlStore, SqliteOptions, WAITING_MAX,
+    QUEUE_CAPACITY, SqlStore, SqliteOptions,
     columns::Columns,
     counter::unsigned,
     health::Health,
-    jobs::{Job, Question},
     own_thread,
+    requests::{ReadRequest, WriteRequest},
     ring::Ring,
     sqlite::{
         self,
         checkpoint::Checkpointer,
         connect,
-        folder::Folder,
-        lane::Lane,
+        connection::StoreConnection,
+        data_dir::DataDir,
         reader::Reader,
         sql::Statements,
-        writer::{Writer, Written},
+        writer::{WriteVolume, Writer},
     },
 };
 
@@ -35,11 +35,11 @@ const SLOTS: &str = "SELECT \"slot\", \"holds_until\" FROM \"spill_slot\"";
 
 /// Starts the thread and waits until the database is open.
 pub(crate) async fn start(options: SqliteOptions) -> Result<SqlStore, Error> {
-    own_thread::start(move |opened| live(options, opened)).await
+    own_thread::start(move |opened| run(options, opened)).await
 }
 
 /// Opens the store and runs its tasks until they stop.
-async fn live(options: SqliteOptions, opened: oneshot::Sender<Result<SqlStore, Error>>) {
+async fn run(options: SqliteOptions, opened: oneshot::Sender<Result<SqlStore, Error>>) {
     let (tasks, store) = match open(&options).await {
         Ok(parts) => parts,
         Err(error) => {
@@ -54,11 +54,11 @@ async fn live(options: SqliteOptions, opened: oneshot::Sender<Result<SqlStore, E
 
 /// The running tasks, and the resources that must outlive them.
 struct Tasks {
-    writer: JoinHandle<Lane>,
-    readers: Vec<JoinHandle<Lane>>,
-    checkpointer: JoinHandle<Lane>,
+    writer: JoinHandle<StoreConnection>,
+    readers: Vec<JoinHandle<StoreConnection>>,
+    checkpointer: JoinHandle<StoreConnection>,
     stop: watch::Sender<bool>,
-    folder: Folder,
+    data_dir: DataDir,
     ended: watch::Sender<bool>,
 }
 
@@ -66,55 +66,55 @@ impl Tasks {
     /// Waits for the tasks and closes their connections. The writer's is closed last, because that removes the
     /// write-ahead log.
     async fn finish(self) {
-        let mut lanes = vec![];
+        let mut connections = vec![];
         let writer = self.writer.await;
         self.stop.send_replace(true);
         for task in self.readers.into_iter().chain([self.checkpointer]) {
-            lanes.extend(task.await);
+            connections.extend(task.await);
         }
-        lanes.extend(writer);
-        for lane in lanes {
-            if let Err(error) = lane.close().await {
+        connections.extend(writer);
+        for connection in connections {
+            if let Err(error) = connection.close().await {
                 tracing::warn!(%error, "a connection of the store did not close cleanly");
             }
         }
-        drop(self.folder);
+        drop(self.data_dir);
         self.ended.send_replace(true);
     }
 }
 
 async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
-    let folder = Folder::hold(&options.folder)?;
-    let pool = connect::open(&folder, options).await?;
-    let mut writer_lane = connect::lane(&pool, options.cache_kib).await?;
-    let mut reader_lanes = Vec::with_capacity(READERS);
+    let data_dir = DataDir::lock(&options.data_dir)?;
+    let pool = connect::open(&data_dir, options).await?;
+    let mut writer_connection = connect::connection(&pool, options.cache_kib).await?;
+    let mut reader_connections = Vec::with_capacity(READERS);
     for _ in 0..READERS {
-        reader_lanes.push(connect::lane(&pool, options.cache_kib / 4).await?);
+        reader_connections.push(connect::connection(&pool, options.cache_kib / 4).await?);
     }
     // Checkpoints copy from file to file, so a small cache is enough.
-    let checkpoint_lane = connect::lane(&pool, 64).await?;
+    let checkpoint_connection = connect::connection(&pool, 64).await?;
     pool.close().await.map_err(crate::sqlite::classify::db)?;
 
-    let epoch = connect::raise_epoch(&mut writer_lane).await?;
-    let fences = sqlite::fences::read(&mut writer_lane).await?;
+    let epoch = connect::raise_epoch(&mut writer_connection).await?;
+    let fences = sqlite::fences::read(&mut writer_connection).await?;
     let ring = Arc::new(Ring::new(options.outcome_window));
-    let slots = read_slots(&mut writer_lane, &ring).await?;
+    let slots = read_slots(&mut writer_connection, &ring).await?;
     let health = Arc::new(Health::default());
-    let written = Arc::new(Written::default());
-    let (jobs, job_queue) = mpsc::channel::<Job>(WAITING_MAX);
+    let written = Arc::new(WriteVolume::default());
+    let (jobs, job_queue) = mpsc::channel::<WriteRequest>(QUEUE_CAPACITY);
     let (stop, stopped) = watch::channel(false);
     let (ended, has_ended) = watch::channel(false);
 
     let checkpointer = Checkpointer {
-        lane: checkpoint_lane,
-        log: folder.log(),
+        connection: checkpoint_connection,
+        log: data_dir.log(),
         wal_limit: options.wal_limit,
         written: Arc::clone(&written),
         writer: jobs.downgrade(),
         health: Arc::clone(&health),
     };
     let writer = Writer {
-        lane: writer_lane,
+        connection: writer_connection,
         epoch,
         fences,
         ring: Arc::clone(&ring),
@@ -123,17 +123,17 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
         health: Arc::clone(&health),
         written,
     };
-    let mut questions = vec![];
+    let mut read_queues = vec![];
     let mut readers = vec![];
-    for lane in reader_lanes {
-        let (ask, asked) = mpsc::channel::<Question>(WAITING_MAX);
+    for connection in reader_connections {
+        let (ask, asked) = mpsc::channel::<ReadRequest>(QUEUE_CAPACITY);
         let reader = Reader {
-            lane,
+            connection,
             ring: Arc::clone(&ring),
             statements: Statements::default(),
-            for_dumps: connect::for_dumps(&folder, options),
+            for_dumps: connect::for_dumps(&data_dir, options),
         };
-        questions.push(ask);
+        read_queues.push(ask);
         readers.push(tokio::spawn(reader.run(asked)));
     }
     let tasks = Tasks {
@@ -141,13 +141,13 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
         readers,
         checkpointer: tokio::spawn(checkpointer.run(stopped)),
         stop,
-        folder,
+        data_dir,
         ended,
     };
     let store = SqlStore {
         writer: jobs,
-        lanes: 1,
-        readers: questions,
+        write_partitions: 1,
+        readers: read_queues,
         next_reader: AtomicUsize::new(0),
         health,
         ended: has_ended,
@@ -155,9 +155,12 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
     Ok((tasks, store))
 }
 
-async fn read_slots(lane: &mut Lane, ring: &Ring) -> Result<[i64; SPILL_TABLES], Error> {
+async fn read_slots(
+    connection: &mut StoreConnection,
+    ring: &Ring,
+) -> Result<[i64; SPILL_TABLES], Error> {
     let mut slots = [0; SPILL_TABLES];
-    for row in lane.fixed(SLOTS).await? {
+    for row in connection.run_static(SLOTS).await? {
         let slot = usize::try_from(unsigned(row.number(0)?)).unwrap_or(usize::MAX);
         let end = row.number(1)?;
         let Some(place) = slots.get_mut(slot) else {

@@ -7,7 +7,7 @@ use std::sync::{
 };
 
 use callboard_migrations::tables::SPILL_TABLES;
-use callboard_statestore::{Claimed, DeadLetterRow, Error, ShardClaim};
+use callboard_statestore::{ClaimResult, DeadLetterRow, Error, ShardClaim};
 use callboard_types::{ShardId, Tick, limits::DELIVERED_WINDOW_MS};
 use tokio::sync::{Notify, mpsc};
 
@@ -16,12 +16,12 @@ use crate::{
     counter::unsigned,
     fences::{Changes, Fences},
     health::Health,
-    jobs::{Job, Reply, foreign},
+    requests::{Reply, WriteRequest, wrong_cluster},
     ring::Ring,
     sqlite::{
         self,
         checkpoint::START_BYTES,
-        lane::{Lane, Parameters},
+        connection::{Parameters, StoreConnection},
         sql::{BEGIN, Statements},
     },
 };
@@ -37,14 +37,14 @@ const RECORD_CLUSTER: &str = "INSERT INTO \"store_meta\" (\"name\", \"value\") V
 const CLUSTER: &str = "SELECT \"value\" FROM \"store_meta\" WHERE \"name\" = 'cluster_id'";
 
 /// Returns the recorded cluster id.
-pub(crate) async fn cluster_id(lane: &mut Lane) -> Result<Option<String>, Error> {
-    let rows = lane.fixed(CLUSTER).await?;
+pub(crate) async fn cluster_id(connection: &mut StoreConnection) -> Result<Option<String>, Error> {
+    let rows = connection.run_static(CLUSTER).await?;
     rows.first().map(|row| row.text(0).map(ToOwned::to_owned)).transpose()
 }
 
 /// How much was written since the last checkpoint.
 #[derive(Debug, Default)]
-pub(crate) struct Written {
+pub(crate) struct WriteVolume {
     /// An estimate in bytes.
     pub(crate) bytes: AtomicU64,
     /// Notified after each commit.
@@ -54,7 +54,7 @@ pub(crate) struct Written {
 /// The writer's connection and its cached copy of the database's metadata.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    pub(crate) lane: Lane,
+    pub(crate) connection: StoreConnection,
     pub(crate) epoch: u64,
     pub(crate) fences: Fences,
     pub(crate) ring: Arc<Ring>,
@@ -62,79 +62,80 @@ pub(crate) struct Writer {
     pub(crate) slots: [i64; SPILL_TABLES],
     pub(crate) statements: Statements,
     pub(crate) health: Arc<Health>,
-    pub(crate) written: Arc<Written>,
+    pub(crate) written: Arc<WriteVolume>,
 }
 
 impl Writer {
     /// Runs requests until the store is closed or all senders are dropped.
-    pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<Job>) -> Lane {
+    pub(crate) async fn run(mut self, mut jobs: mpsc::Receiver<WriteRequest>) -> StoreConnection {
         let mut shrinker = shrink::Shrinker::new();
         while let Some(job) = shrinker.until_job(&mut self, &mut jobs).await {
             match job {
-                Job::Claim(claims, reply) => {
+                WriteRequest::Claim(claims, reply) => {
                     let done = self.claim(&claims).await;
-                    self.answer(reply, done);
+                    self.respond(reply, done);
                 }
-                Job::Commit(batch, reply) => {
+                WriteRequest::Commit(batch, reply) => {
                     let started = Tick::now();
                     let items = batch.len();
                     let done = self.commit(batch).await;
-                    metrics::histogram!(crate::measures::COMMIT_SECONDS)
+                    metrics::histogram!(crate::metric_names::COMMIT_SECONDS)
                         .record(Tick::now().micros_since(started) as f64 / 1e6);
-                    metrics::counter!(crate::measures::COMMIT_ITEMS_TOTAL).increment(items as u64);
+                    metrics::counter!(crate::metric_names::COMMIT_ITEMS_TOTAL)
+                        .increment(items as u64);
                     if let Err(Error::Unavailable(_)) = &done {
                         // The log may be filling the disk, so trigger a checkpoint.
                         self.count(START_BYTES);
                     }
-                    self.answer(reply, done);
+                    self.respond(reply, done);
                     self.written.more.notify_one();
                 }
-                Job::RaiseLowWater(claims, to, reply) => {
-                    self.ring.follow(to);
+                WriteRequest::RaiseLowWater(claims, to, reply) => {
+                    self.ring.adapt_width(to);
                     let changes = self.fences.raise(&claims, to);
                     let done = self.write_fences(changes).await;
-                    self.answer(reply, done);
+                    self.respond(reply, done);
                 }
-                Job::Expire(reply) => {
+                WriteRequest::Expire(reply) => {
                     let done = self.expire().await;
-                    self.answer(reply, done);
+                    self.respond(reply, done);
                     self.written.more.notify_one();
                 }
-                Job::BindCluster(cluster, reply) => {
+                WriteRequest::BindCluster(cluster, reply) => {
                     let done = self.bind_cluster(&cluster).await;
-                    self.answer(reply, done);
+                    self.respond(reply, done);
                 }
-                Job::ForgetShards(system, actor_type, reply) => {
+                WriteRequest::ForgetShards(system, actor_type, reply) => {
                     let done = self.forget_shards(&system, &actor_type).await;
-                    self.answer(reply, done);
+                    self.respond(reply, done);
                 }
-                Job::Bury(letters, reply) => {
-                    let done = self.bury_letters(&letters).await;
-                    self.answer(reply, done);
+                WriteRequest::InsertDeadLetters(dead_letters, reply) => {
+                    let done = self.insert_dead_letters(&dead_letters).await;
+                    self.respond(reply, done);
                 }
-                Job::DropDeadLetter(id, reply) => {
+                WriteRequest::DropDeadLetter(id, reply) => {
                     let done = self.drop_dead_letter(id).await;
-                    self.answer(reply, done);
+                    self.respond(reply, done);
                 }
-                Job::FinishCheckpoint(reply) => {
-                    let done = self.lane.fixed("PRAGMA wal_checkpoint(PASSIVE)").await;
-                    self.answer(reply, done.map(|_| ()));
+                WriteRequest::FinishCheckpoint(reply) => {
+                    let done = self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await;
+                    self.respond(reply, done.map(|_| ()));
                 }
-                Job::Close => break,
+                WriteRequest::Close => break,
             }
         }
-        self.lane
+        self.connection
     }
 
     /// Sends a request's result. If the caller has stopped waiting, the result is dropped, but the work is not undone.
-    fn answer<T>(&self, reply: Reply<T>, done: Result<T, Error>) {
+    fn respond<T>(&self, reply: Reply<T>, done: Result<T, Error>) {
         if let Err(error) = &done {
-            self.health.note(error);
+            self.health.record_error(error);
         }
         let _gone = reply.send(done);
     }
 
-    async fn claim(&mut self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error> {
+    async fn claim(&mut self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
         let (answers, changes) = self.fences.claim(claims);
         self.write_fences(changes).await?;
         Ok(answers)
@@ -145,7 +146,8 @@ impl Writer {
             return Ok(());
         }
         self.begin().await?;
-        let written = sqlite::fences::write(&mut self.lane, &mut self.statements, &changes).await;
+        let written =
+            sqlite::fences::write(&mut self.connection, &mut self.statements, &changes).await;
         self.end(written).await?;
         self.fences.apply(changes);
         Ok(())
@@ -153,7 +155,7 @@ impl Writer {
 
     async fn forget_shards(&mut self, system: &str, actor_type: &str) -> Result<(), Error> {
         self.begin().await?;
-        let forgotten = sqlite::fences::forget(&mut self.lane, system, actor_type).await;
+        let forgotten = sqlite::fences::forget(&mut self.connection, system, actor_type).await;
         self.end(forgotten).await?;
         let is_other =
             |shard: &ShardId| *shard.system != *system || *shard.actor_type != *actor_type;
@@ -172,32 +174,32 @@ impl Writer {
             return Ok(false);
         }
         self.begin().await?;
-        let dropped = self.drop_over(slot, before).await;
+        let dropped = self.delete_expired(slot, before).await;
         self.end(dropped).await?;
         if let Some(slot) = slot {
             self.slots[slot] = 0;
             self.ring.emptied(slot);
-            metrics::counter!(crate::measures::SPILL_TABLES_EMPTIED_TOTAL).increment(1);
+            metrics::counter!(crate::metric_names::SPILL_TABLES_EMPTIED_TOTAL).increment(1);
         }
         Ok(more || old == EXPIRE_IDS_MAX)
     }
 
-    async fn drop_over(&mut self, slot: Option<usize>, before: i64) -> Result<(), Error> {
+    async fn delete_expired(&mut self, slot: Option<usize>, before: i64) -> Result<(), Error> {
         if let Some(slot) = slot {
             self.empty(slot).await?;
         }
         self.drop_old_ids(before, EXPIRE_IDS_MAX).await
     }
 
-    async fn bury_letters(&mut self, letters: &[DeadLetterRow]) -> Result<(), Error> {
+    async fn insert_dead_letters(&mut self, dead_letters: &[DeadLetterRow]) -> Result<(), Error> {
         self.begin().await?;
-        let buried = self.bury(&letters.iter().collect::<Vec<_>>()).await;
-        self.end(buried).await
+        let inserted = self.write_dead_letters(&dead_letters.iter().collect::<Vec<_>>()).await;
+        self.end(inserted).await
     }
 
     async fn drop_dead_letter(&mut self, id: String) -> Result<bool, Error> {
         self.begin().await?;
-        let dropped = self.drop_letter(id).await;
+        let dropped = self.delete_dead_letter(id).await;
         match dropped {
             Ok(was_there) => self.end(Ok(())).await.map(|()| was_there),
             Err(error) => self.end(Err(error)).await.map(|()| false),
@@ -207,8 +209,8 @@ impl Writer {
     async fn empty(&mut self, slot: usize) -> Result<(), Error> {
         // Without a WHERE clause, SQLite frees the table's pages without visiting its rows.
         let text = format!("DELETE FROM \"{}\"", callboard_migrations::tables::spill_table(slot));
-        self.lane.execute(text.into(), Parameters::default()).await?;
-        commit::write_slots(&mut self.lane, &mut self.statements, &[(slot, 0)]).await
+        self.connection.execute(text.into(), Parameters::default()).await?;
+        commit::write_slots(&mut self.connection, &mut self.statements, &[(slot, 0)]).await
     }
 
     async fn bind_cluster(&mut self, cluster: &str) -> Result<(), Error> {
@@ -216,27 +218,27 @@ impl Writer {
         let stored = self.record_cluster(cluster).await;
         let done = stored.and_then(|stored| match stored == cluster {
             true => Ok(()),
-            false => Err(foreign("the data directory", &stored, cluster)),
+            false => Err(wrong_cluster("the data directory", &stored, cluster)),
         });
         self.end(done).await
     }
 
     async fn record_cluster(&mut self, cluster: &str) -> Result<String, Error> {
-        let mut parameters = Parameters::with_room(1);
+        let mut parameters = Parameters::with_capacity(1);
         parameters.string(cluster.to_owned());
-        self.lane.execute(RECORD_CLUSTER.into(), parameters).await?;
-        cluster_id(&mut self.lane).await.map(Option::unwrap_or_default)
+        self.connection.execute(RECORD_CLUSTER.into(), parameters).await?;
+        cluster_id(&mut self.connection).await.map(Option::unwrap_or_default)
     }
 
     /// Opens a transaction and checks that this process is still the writer.
     async fn begin(&mut self) -> Result<(), Error> {
-        let opened = self.lane.fixed(BEGIN).await;
+        let opened = self.connection.run_static(BEGIN).await;
         let guarded = match &opened {
             Ok(rows) => rows.first().map_or(Ok(0), |row| row.number(0)),
             Err(_) => Ok(0),
         };
         match (opened, guarded) {
-            (Ok(_), Ok(epoch)) => match self.guard(epoch) {
+            (Ok(_), Ok(epoch)) => match self.check_writer_epoch(epoch) {
                 Ok(()) => Ok(()),
                 Err(lost) => self.end(Err(lost)).await,
             },
@@ -244,7 +246,7 @@ impl Writer {
         }
     }
 
-    fn guard(&self, stored: i64) -> Result<(), Error> {
+    fn check_writer_epoch(&self, stored: i64) -> Result<(), Error> {
         if unsigned(stored) == self.epoch {
             return Ok(());
         }
@@ -258,7 +260,7 @@ impl Writer {
     /// Commits if `done` is `Ok`, and rolls back otherwise. After an error, no part of the transaction remains.
     async fn end(&mut self, done: Result<(), Error>) -> Result<(), Error> {
         let error = match done {
-            Ok(()) => match self.lane.fixed("COMMIT").await {
+            Ok(()) => match self.connection.run_static("COMMIT").await {
                 Ok(_) => return Ok(()),
                 Err(error) => error,
             },
@@ -271,7 +273,7 @@ impl Writer {
     /// Rolls back the open transaction. Errors are ignored, because SQLite may have rolled it back already. If it is
     /// still open, the next BEGIN fails with a fatal error.
     async fn roll_back(&mut self) {
-        if let Err(error) = self.lane.fixed("ROLLBACK").await {
+        if let Err(error) = self.connection.run_static("ROLLBACK").await {
             tracing::debug!(%error, "no transaction was left to roll back");
         }
     }

@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use callboard_statestore::{StateStore, Verdict};
+use callboard_statestore::{CommitResult, StateStore};
 use tempfile::TempDir;
 
 use super::{batch, commit, id, open, pack, revision, turn};
@@ -17,8 +17,8 @@ use callboard_types::Millis;
 /// both cases.
 #[tokio::test]
 async fn a_caller_that_stops_waiting_neither_loses_nor_repeats_a_commit() {
-    let folder = TempDir::new().expect("a directory");
-    let store = open(folder.path()).await;
+    let dir = TempDir::new().expect("a directory");
+    let store = open(dir.path()).await;
     for round in 0..200_u64 {
         let before = revision(&store, "a").await;
         let mut one = turn("a", before, &round.to_le_bytes());
@@ -30,7 +30,7 @@ async fn a_caller_that_stops_waiting_neither_loses_nor_repeats_a_commit() {
                 // The writer has its own thread and may finish first. A finished future must not be polled again.
                 let polled = committing.as_mut().poll(&mut Context::from_waker(Waker::noop()));
                 if let Poll::Ready(results) = polled {
-                    assert_eq!(results.expect("commit"), [Verdict::Committed]);
+                    assert_eq!(results.expect("commit"), [CommitResult::Committed]);
                     break;
                 }
                 tokio::task::yield_now().await;
@@ -50,8 +50,8 @@ async fn a_caller_that_stops_waiting_neither_loses_nor_repeats_a_commit() {
 /// Aborting tasks at arbitrary points leaves no open transaction and no held lock.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn aborted_tasks_leave_the_store_in_order() {
-    let folder = TempDir::new().expect("a directory");
-    let store = open(folder.path()).await;
+    let dir = TempDir::new().expect("a directory");
+    let store = open(dir.path()).await;
     let mut tasks = vec![];
     for caller in 0..16 {
         let store = Arc::clone(&store);
@@ -59,8 +59,8 @@ async fn aborted_tasks_leave_the_store_in_order() {
             let key = format!("actor-{caller}");
             for previous in 0.. {
                 let turns = vec![turn(&key, previous, b"x")];
-                let verdicts = store.commit(batch(turns)).await.expect("commit");
-                assert_eq!(verdicts, [Verdict::Committed]);
+                let results = store.commit(batch(turns)).await.expect("commit");
+                assert_eq!(results, [CommitResult::Committed]);
                 store.load(&[id(&key)]).await.expect("load");
             }
         }));

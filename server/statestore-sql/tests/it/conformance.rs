@@ -14,21 +14,23 @@ use tempfile::TempDir;
 use super::shared::{Database, Kind, options};
 
 /// The location of the store's data.
-enum Place {
-    Folder(TempDir),
+enum Location {
+    Directory(TempDir),
     Database(Database),
 }
 
-struct Kept {
-    place: Place,
+struct SqlFixture {
+    place: Location,
     open: Option<Arc<SqlStore>>,
 }
 
-impl Kept {
+impl SqlFixture {
     async fn opened(&self) -> Arc<SqlStore> {
         let opened = match &self.place {
-            Place::Folder(folder) => SqlStore::open_sqlite(SqliteOptions::new(folder.path())).await,
-            Place::Database(database) => {
+            Location::Directory(folder) => {
+                SqlStore::open_sqlite(SqliteOptions::new(folder.path())).await
+            }
+            Location::Database(database) => {
                 SqlStore::open_shared(options(&database.at_next_host())).await
             }
         };
@@ -37,7 +39,7 @@ impl Kept {
 }
 
 #[async_trait]
-impl Fixture for Kept {
+impl Fixture for SqlFixture {
     async fn store(&mut self) -> Arc<dyn StateStore> {
         let store = match self.open.take() {
             Some(open) => open,
@@ -56,14 +58,14 @@ impl Fixture for Kept {
 }
 
 #[async_trait]
-impl SharedFixture for Kept {
+impl SharedFixture for SqlFixture {
     async fn node(&mut self) -> Arc<dyn StateStore> {
         self.opened().await
     }
 }
 
-async fn folder() -> Kept {
-    Kept { place: Place::Folder(TempDir::new().expect("a directory")), open: None }
+async fn folder() -> SqlFixture {
+    SqlFixture { place: Location::Directory(TempDir::new().expect("a directory")), open: None }
 }
 
 mod sqlite {
@@ -71,10 +73,10 @@ mod sqlite {
 }
 
 /// A SQLite fixture with encryption enabled.
-struct Secret(Kept);
+struct EncryptedFixture(SqlFixture);
 
 #[async_trait]
-impl Fixture for Secret {
+impl Fixture for EncryptedFixture {
     async fn store(&mut self) -> Arc<dyn StateStore> {
         encrypted(self.0.store().await).await
     }
@@ -89,8 +91,8 @@ async fn encrypted(store: Arc<dyn StateStore>) -> Arc<dyn StateStore> {
     Arc::new(Encrypted::open(store, keys).await.expect("the key matches the store"))
 }
 
-async fn secret() -> Secret {
-    Secret(folder().await)
+async fn secret() -> EncryptedFixture {
+    EncryptedFixture(folder().await)
 }
 
 mod encrypted_sqlite {
@@ -100,10 +102,10 @@ mod encrypted_sqlite {
 macro_rules! shared {
     ($($name:ident $kind:ident),+) => {$(
         mod $name {
-            use super::{Kept, Kind, Place};
+            use super::{SqlFixture, Kind, Location};
 
-            async fn database() -> Kept {
-                Kept { place: Place::Database(Kind::$kind.database()), open: None }
+            async fn database() -> SqlFixture {
+                SqlFixture { place: Location::Database(Kind::$kind.database()), open: None }
             }
 
             callboard_statestore::state_store_conformance!(database);

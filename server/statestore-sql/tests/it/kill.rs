@@ -20,8 +20,8 @@ const FOLDER: &str = "CALLBOARD_TEST_STORE_FOLDER";
 #[ignore = "started by the tests that kill it"]
 #[expect(clippy::print_stdout, reason = "its output is what the parent reads")]
 async fn the_process_that_is_killed() {
-    let folder = std::env::var_os(FOLDER).expect("started by a parent");
-    let store = open(Path::new(&folder)).await;
+    let dir = std::env::var_os(FOLDER).expect("started by a parent");
+    let store = open(Path::new(&dir)).await;
     for previous in revision(&store, "a").await.. {
         commit(
             &store,
@@ -32,10 +32,10 @@ async fn the_process_that_is_killed() {
     }
 }
 
-fn start(folder: &Path) -> (Child, BufReader<ChildStdout>) {
+fn start(dir: &Path) -> (Child, BufReader<ChildStdout>) {
     let mut child = Command::new(std::env::current_exe().expect("this binary"))
         .args(["--ignored", "--exact", "--nocapture", "kill::the_process_that_is_killed"])
-        .env(FOLDER, folder)
+        .env(FOLDER, dir)
         .stdout(Stdio::piped())
         .spawn()
         .expect("start");
@@ -61,16 +61,16 @@ fn acknowledged(output: &mut BufReader<ChildStdout>, count: usize) -> u64 {
 }
 
 #[tokio::test]
-async fn a_killed_process_keeps_its_commits_and_frees_its_folder() {
-    let folder = TempDir::new().expect("a directory");
+async fn a_killed_process_keeps_its_commits_and_unlocks_its_directory() {
+    let dir = TempDir::new().expect("a directory");
     for round in 0..5 {
-        let (mut child, mut output) = start(folder.path());
+        let (mut child, mut output) = start(dir.path());
         let seen = acknowledged(&mut output, 20 + round * 13);
-        let options = SqliteOptions::new(folder.path());
+        let options = SqliteOptions::new(dir.path());
         let Err(Error::Refused(why)) = SqlStore::open_sqlite(options).await else {
             panic!("two processes opened one directory");
         };
-        assert!(why.contains(&folder.path().display().to_string()), "{why}");
+        assert!(why.contains(&dir.path().display().to_string()), "{why}");
         assert!(why.contains(&format!("process {}", child.id())), "{why}");
         child.kill().expect("kill");
         // Revisions that were printed before the kill were acknowledged too.
@@ -79,7 +79,7 @@ async fn a_killed_process_keeps_its_commits_and_frees_its_folder() {
             .filter_map(|line| line.strip_prefix("committed ")?.parse().ok())
             .fold(seen, u64::max);
         child.wait().expect("wait");
-        let store = open(folder.path()).await;
+        let store = open(dir.path()).await;
         let (a, b) = (revision(&store, "a").await, revision(&store, "b").await);
         assert!(a >= last, "{last} was acknowledged, {a} is stored");
         assert!(a <= last + 1 && a == b, "commits are atomic: {a}, {b}, {last}");

@@ -5,8 +5,8 @@ use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 use callboard_statestore::{
-    ActorCommit, ActorRecord, CommitBatch, OutboxDone, OutboxInsert, OutboxRow, ShardClaim,
-    SpillPack, StateBlob, StateStore, Verdict,
+    ActorCommit, ActorRecord, CommitBatch, CommitResult, OutboxDone, OutboxInsert, OutboxRow,
+    ShardClaim, SpillPack, StateBlob, StateStore,
 };
 use callboard_statestore_sql::{SqlStore, SqliteOptions};
 use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId};
@@ -19,8 +19,8 @@ mod pressure;
 mod shared;
 mod upgrade;
 
-async fn open(folder: &Path) -> Arc<SqlStore> {
-    let options = SqliteOptions::new(folder);
+async fn open(dir: &Path) -> Arc<SqlStore> {
+    let options = SqliteOptions::new(dir);
     let store = SqlStore::open_sqlite(options).await.expect("open");
     store.claim(&[claim()]).await.expect("claim");
     Arc::new(store)
@@ -56,9 +56,9 @@ fn turn(key: &str, previous: u64, data: &[u8]) -> ActorCommit {
         spill: vec![],
         inbox_done: vec![],
         outbox: Vec::new(),
-        letters: Vec::new(),
+        dead_letters: Vec::new(),
         history: Vec::new(),
-        forget: None,
+        history_cutoff: None,
     }
 }
 
@@ -74,7 +74,7 @@ fn sending(key: &str, previous: u64, sequence: u64) -> ActorCommit {
 }
 
 fn ended(sequence: u64) -> OutboxDone {
-    OutboxDone { shard: claim().shard, epoch: claim().epoch, sequence, dead: None }
+    OutboxDone { shard: claim().shard, epoch: claim().epoch, sequence, dead_letter: None }
 }
 
 /// Returns all outbox rows of shard 0.
@@ -95,8 +95,8 @@ fn batch(actors: Vec<ActorCommit>) -> CommitBatch {
 
 async fn commit(store: &SqlStore, actors: Vec<ActorCommit>) {
     let count = actors.len();
-    let verdicts = store.commit(batch(actors)).await.expect("commit");
-    assert_eq!(verdicts, vec![Verdict::Committed; count]);
+    let results = store.commit(batch(actors)).await.expect("commit");
+    assert_eq!(results, vec![CommitResult::Committed; count]);
 }
 
 async fn revision(store: &SqlStore, key: &str) -> u64 {

@@ -11,8 +11,8 @@ use super::{batch, claim, commit, id, open, pack, revision, turn};
 
 #[tokio::test]
 async fn a_full_disk_refuses_commits_changes_nothing_and_recovers() {
-    let folder = TempDir::new().expect("a directory");
-    let mut options = SqliteOptions::new(folder.path());
+    let dir = TempDir::new().expect("a directory");
+    let mut options = SqliteOptions::new(dir.path());
     options.max_pages = 400;
     let store = SqlStore::open_sqlite(options.clone()).await.expect("open");
     store.claim(&[claim()]).await.expect("claim");
@@ -44,8 +44,8 @@ async fn a_full_disk_refuses_commits_changes_nothing_and_recovers() {
 #[tokio::test]
 async fn the_log_stays_bounded_while_commits_never_pause() {
     const LIMIT: u64 = 4 * 1_024 * 1_024;
-    let folder = TempDir::new().expect("a directory");
-    let mut options = SqliteOptions::new(folder.path());
+    let dir = TempDir::new().expect("a directory");
+    let mut options = SqliteOptions::new(dir.path());
     options.wal_limit = LIMIT;
     let store = Arc::new(SqlStore::open_sqlite(options).await.expect("open"));
     store.claim(&[claim()]).await.expect("claim");
@@ -64,7 +64,7 @@ async fn the_log_stays_bounded_while_commits_never_pause() {
         }
         (largest, revision)
     };
-    let log = folder.path().join("store.db-wal");
+    let log = dir.path().join("store.db-wal");
     let start = |n| tokio::spawn(caller(n, Arc::clone(&store), log.clone()));
     let callers: Vec<_> = (0..4).map(start).collect();
     let mut last = 0;
@@ -74,16 +74,16 @@ async fn the_log_stays_bounded_while_commits_never_pause() {
         last = revision;
     }
     store.close().await;
-    let store = open(folder.path()).await;
+    let store = open(dir.path()).await;
     assert_eq!(revision(&store, "actor-3-7").await, last);
 }
 
 #[tokio::test]
 async fn a_quiet_store_copies_its_log_to_the_end() {
-    let folder = TempDir::new().expect("a directory");
-    let store = open(folder.path()).await;
+    let dir = TempDir::new().expect("a directory");
+    let store = open(dir.path()).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
-    let database = folder.path().join("store.db");
+    let database = dir.path().join("store.db");
     let before = fs::read(&database).expect("read");
     let copied = async {
         while fs::read(&database).expect("read") == before {
@@ -96,10 +96,10 @@ async fn a_quiet_store_copies_its_log_to_the_end() {
 
 #[tokio::test]
 async fn packs_are_found_after_the_outcome_window_was_changed() {
-    let folder = TempDir::new().expect("a directory");
+    let dir = TempDir::new().expect("a directory");
     let now = 1_700_000_000_000;
     for (opening, seconds) in (0..).zip([600, 60, 3_600, 1]) {
-        let mut options = SqliteOptions::new(folder.path());
+        let mut options = SqliteOptions::new(dir.path());
         options.outcome_window = std::time::Duration::from_secs(seconds);
         let store = SqlStore::open_sqlite(options).await.expect("open");
         store.claim(&[claim()]).await.expect("claim");

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use callboard_statestore::{CommitBatch, Error, StateStore, Verdict};
+use callboard_statestore::{CommitBatch, CommitResult, Error, StateStore};
 use callboard_statestore_sql::{SharedOptions, SqlStore};
 use callboard_test_support::{daemon, mysql as mysql_server, postgres as server};
 
@@ -23,7 +23,6 @@ macro_rules! on_each {
         }
     )+};
 }
-
 
 mod certificates;
 mod failover;
@@ -72,11 +71,11 @@ async fn open_with(options: SharedOptions) -> Arc<SqlStore> {
 
 /// Commits with the data plane's retry logic. A failed batch is retried. After an unknown outcome, the shard is claimed
 /// again and the stored revision shows whether the batch was applied. Also returns the number of failures.
-async fn commit_whatever_it_takes(store: &SqlStore, batch: &CommitBatch) -> (Vec<Verdict>, u32) {
+async fn commit_with_retries(store: &SqlStore, batch: &CommitBatch) -> (Vec<CommitResult>, u32) {
     let mut failures = 0;
     loop {
         match store.commit(batch.clone()).await {
-            Ok(verdicts) => return (verdicts, failures),
+            Ok(results) => return (results, failures),
             Err(Error::Unavailable(_)) => {}
             Err(Error::OutcomeUnknown(_)) => {
                 while let Err(error) = store.claim(&[claim()]).await {
@@ -84,9 +83,9 @@ async fn commit_whatever_it_takes(store: &SqlStore, batch: &CommitBatch) -> (Vec
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 let first = &batch.actors[0];
-                let stored = revision_whatever_it_takes(store, &first.id.key).await;
+                let stored = revision_with_retries(store, &first.id.key).await;
                 if stored == first.record.revision.0 {
-                    return (vec![Verdict::Committed; batch.len()], failures + 1);
+                    return (vec![CommitResult::Committed; batch.len()], failures + 1);
                 }
             }
             Err(error) => panic!("{error}"),
@@ -97,7 +96,7 @@ async fn commit_whatever_it_takes(store: &SqlStore, batch: &CommitBatch) -> (Vec
 }
 
 /// Reads an actor's revision, retrying while the store is unavailable.
-async fn revision_whatever_it_takes(store: &SqlStore, key: &str) -> u64 {
+async fn revision_with_retries(store: &SqlStore, key: &str) -> u64 {
     loop {
         match store.load(&[super::id(key)]).await {
             Ok(rows) => return rows[0].as_ref().map_or(0, |row| row.revision.0),

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use callboard_migrations::{Migrator, MigratorTrait};
-use callboard_statestore::{CommitBatch, StateStore, Verdict};
+use callboard_statestore::{CommitBatch, CommitResult, StateStore};
 use callboard_statestore_sql::SqlStore;
 use callboard_types::{Millis, Revision};
 use sea_orm::{ConnectionTrait, Database, DatabaseConnection};
@@ -44,7 +44,7 @@ async fn execute(database: &DatabaseConnection, statements: &[String]) {
 }
 
 /// Creates a database in the previous release's format.
-async fn make_old(url: &str, empty: &str) {
+async fn create_old(url: &str, empty: &str) {
     let database = Database::connect(url).await.expect("connect");
     Migrator::up(&database, Some(1)).await.expect("the first migration");
     execute(&database, &old_rows(empty)).await;
@@ -52,14 +52,14 @@ async fn make_old(url: &str, empty: &str) {
 }
 
 /// Checks that the new features work on old data, and that the previous release's turns still work.
-async fn goes_on(store: &SqlStore, old_turn: impl AsyncFn()) {
+async fn check_upgraded(store: &SqlStore, old_turn: impl AsyncFn()) {
     let loaded = store.load(&[id("old")]).await.expect("load").remove(0).expect("a row");
     assert_eq!((loaded.revision, loaded.deleted), (Revision(3), false));
     assert_eq!(store.keys(&claim().shard, "", 10).await.expect("keys"), ["old"]);
     commit(store, vec![sending("old", 3, 1), sending("new", 0, 2)]).await;
     let outbox_done = vec![ended(1)];
     let done = store.commit(CommitBatch { outbox_done, ..CommitBatch::default() }).await;
-    assert_eq!(done.expect("commit"), [Verdict::Committed]);
+    assert_eq!(done.expect("commit"), [CommitResult::Committed]);
     assert_eq!(sequences(store).await, [2]);
     let mut deletion = turn("old", 4, b"");
     deletion.record.deleted = true;
@@ -76,41 +76,41 @@ async fn goes_on(store: &SqlStore, old_turn: impl AsyncFn()) {
 }
 
 /// Statements that simulate a crash during a migration: it is partly applied, and not recorded.
-const HALF_MADE: [&str; 3] = [
+const HALF_MIGRATED: [&str; 3] = [
     "DROP TABLE history",
     "DELETE FROM seaql_migrations WHERE version LIKE '%_000002_%'",
     "UPDATE store_meta SET value = '1' WHERE name = 'schema_version'",
 ];
 
-fn half_made() -> Vec<String> {
-    HALF_MADE.map(ToOwned::to_owned).to_vec()
+fn half_migrated() -> Vec<String> {
+    HALF_MIGRATED.map(ToOwned::to_owned).to_vec()
 }
 
-fn file(folder: &Path) -> String {
-    format!("sqlite:{}?mode=rwc", folder.join("store.db").display())
+fn file(dir: &Path) -> String {
+    format!("sqlite:{}?mode=rwc", dir.join("store.db").display())
 }
 
 #[tokio::test]
-async fn an_old_data_folder_is_brought_up_to_date() {
-    let folder = TempDir::new().expect("a directory");
-    let url = file(folder.path());
-    make_old(&url, "''").await;
-    let store = open(folder.path()).await;
-    goes_on(&store, async || run(&url, &[OLD_TURN.to_owned()]).await).await;
+async fn an_old_data_directory_is_migrated() {
+    let dir = TempDir::new().expect("a directory");
+    let url = file(dir.path());
+    create_old(&url, "''").await;
+    let store = open(dir.path()).await;
+    check_upgraded(&store, async || run(&url, &[OLD_TURN.to_owned()]).await).await;
     store.close().await;
-    run(&url, &half_made()).await;
-    let store = open(folder.path()).await;
+    run(&url, &half_migrated()).await;
+    let store = open(dir.path()).await;
     assert_eq!(sequences(&store).await, [2]);
 }
 
 #[tokio::test]
 async fn an_old_shared_database_is_brought_up_to_date() {
     let url = Postgres::shared().database();
-    make_old(&url, "''::bytea").await;
+    create_old(&url, "''::bytea").await;
     let store = shared::open(&url).await;
-    goes_on(&store, async || run(&url, &[OLD_TURN.to_owned()]).await).await;
+    check_upgraded(&store, async || run(&url, &[OLD_TURN.to_owned()]).await).await;
     store.close().await;
-    run(&url, &half_made()).await;
+    run(&url, &half_migrated()).await;
     let store = shared::open(&url).await;
     assert_eq!(sequences(&store).await, [2]);
 }

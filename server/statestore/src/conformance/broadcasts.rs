@@ -7,7 +7,8 @@ use callboard_types::{Epoch, Millis, Revision, limits::DELIVERED_WINDOW_MS};
 
 use super::{Fixture, claim, claimed, commit, id, shard, turn};
 use crate::{
-    ActorCommit, BroadcastChange, BroadcastRow, BroadcastStep, CommitBatch, StateStore, Verdict,
+    ActorCommit, BroadcastChange, BroadcastRow, BroadcastStep, CommitBatch, CommitResult,
+    StateStore,
 };
 
 const NOW: i64 = 1_700_000_000_000;
@@ -38,7 +39,7 @@ fn row(id: &str, sequence: u64, cursor: &str) -> BroadcastRow {
     }
 }
 
-async fn apply(store: &Arc<dyn StateStore>, broadcasts: Vec<BroadcastChange>) -> Vec<Verdict> {
+async fn apply(store: &Arc<dyn StateStore>, broadcasts: Vec<BroadcastChange>) -> Vec<CommitResult> {
     let batch = CommitBatch { broadcasts, ..CommitBatch::default() };
     store.commit(batch).await.expect("apply")
 }
@@ -54,7 +55,7 @@ pub async fn broadcasts_are_walked_in_sequence_and_go_when_done(fixture: &mut im
     store.claim(&[claim(1, 1)]).await.expect("claim");
     let elsewhere = BroadcastChange { shard: shard(1), ..record("m1", 1) };
     let steps = vec![record("m2", 9), record("m1", 4), record("m3", 5), elsewhere];
-    assert_eq!(apply(&store, steps).await, [Verdict::Committed; 4]);
+    assert_eq!(apply(&store, steps).await, [CommitResult::Committed; 4]);
     let all = [row("m1", 4, ""), row("m3", 5, ""), row("m2", 9, "")];
     assert_eq!(rows(&store, 0, 100).await, all);
     assert_eq!(rows(&store, 4, 1).await, all[1..2]);
@@ -77,7 +78,7 @@ pub async fn a_broadcast_is_recorded_once(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     apply(&store, vec![record("m", 1), record("m", 2)]).await;
     apply(&store, vec![advance("m", "k")]).await;
-    assert_eq!(apply(&store, vec![record("m", 3)]).await, [Verdict::Committed]);
+    assert_eq!(apply(&store, vec![record("m", 3)]).await, [CommitResult::Committed]);
     assert_eq!(rows(&store, 0, 10).await, [row("m", 1, "k")]);
     apply(&store, vec![done("m")]).await;
     drop(store);
@@ -104,9 +105,9 @@ pub async fn broadcast_steps_need_the_fence(fixture: &mut impl Fixture) {
         BroadcastChange { shard: shard(5), ..record("unclaimed", 1) },
         advance("m", "b"),
     ];
-    let lost = |stored| Verdict::FenceLost { stored: Epoch(stored) };
-    let verdicts = apply(&store, steps).await;
-    assert_eq!(verdicts, [lost(1), lost(1), lost(1), lost(0), Verdict::Committed]);
+    let lost = |stored| CommitResult::FenceLost { stored: Epoch(stored) };
+    let results = apply(&store, steps).await;
+    assert_eq!(results, [lost(1), lost(1), lost(1), lost(0), CommitResult::Committed]);
     assert_eq!(rows(&store, 0, 10).await, [row("m", 1, "b")]);
 }
 

@@ -7,8 +7,8 @@ use callboard_types::{Epoch, Millis, Revision};
 
 use super::{Fixture, claimed, commit, id, turn};
 use crate::{
-    ActorCommit, CommitBatch, Forget, HistoryAt, HistoryInsert, HistoryRow, StateBlob, StateStore,
-    Verdict,
+    ActorCommit, CommitBatch, CommitResult, HistoryAt, HistoryCutoff, HistoryInsert, HistoryRow,
+    StateBlob, StateStore,
 };
 
 fn state(revision: u64) -> StateBlob {
@@ -86,17 +86,18 @@ pub async fn past_states_are_forgotten_with_a_commit(fixture: &mut impl Fixture)
     let store = claimed(fixture).await;
     let all = || (1..=5).map(past).collect::<Vec<_>>();
     commit(&store, vec![keeping("a", 0, all()), keeping("b", 0, all())]).await;
-    let forget = |below, before| Some(Forget { below: Revision(below), before: Millis(before) });
+    let forget =
+        |below, before| Some(HistoryCutoff { below: Revision(below), before: Millis(before) });
     let mut below = keeping("a", 1, vec![past(6)]);
-    below.forget = forget(3, 0);
+    below.history_cutoff = forget(3, 0);
     commit(&store, vec![below]).await;
     assert_eq!(revisions(&store, "a").await, [6, 5, 4, 3]);
     let mut before = keeping("a", 2, vec![past(7)]);
-    before.forget = forget(0, 5_000);
+    before.history_cutoff = forget(0, 5_000);
     commit(&store, vec![before]).await;
     assert_eq!(revisions(&store, "a").await, [7, 6, 5]);
     let mut both = keeping("a", 3, (8..=12).map(past).collect());
-    both.forget = forget(10, 11_000);
+    both.history_cutoff = forget(10, 11_000);
     let mut deleted = keeping("b", 1, vec![past(6)]);
     deleted.record.deleted = true;
     commit(&store, vec![both, deleted, turn("c", 0, b"1")]).await;
@@ -109,14 +110,14 @@ pub async fn an_excluded_actor_keeps_its_past(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     commit(&store, vec![keeping("a", 0, vec![past(1)]), keeping("b", 0, vec![past(1)])]).await;
     let mut stale = keeping("a", 0, vec![past(2)]);
-    stale.forget = Some(Forget { below: Revision(9), before: Millis(0) });
+    stale.history_cutoff = Some(HistoryCutoff { below: Revision(9), before: Millis(0) });
     let mut lost = keeping("b", 1, vec![past(2)]);
     (lost.epoch, lost.record.deleted) = (Epoch(3), true);
     let actors = vec![stale, lost, keeping("c", 0, vec![past(1)])];
-    let verdicts = store.commit(CommitBatch { actors, ..CommitBatch::default() }).await;
-    let mismatch = Verdict::RevisionMismatch { stored: Revision(1) };
-    let fence = Verdict::FenceLost { stored: Epoch(1) };
-    assert_eq!(verdicts.expect("commit"), [mismatch, fence, Verdict::Committed]);
+    let results = store.commit(CommitBatch { actors, ..CommitBatch::default() }).await;
+    let mismatch = CommitResult::RevisionMismatch { stored: Revision(1) };
+    let fence = CommitResult::FenceLost { stored: Epoch(1) };
+    assert_eq!(results.expect("commit"), [mismatch, fence, CommitResult::Committed]);
     for key in ["a", "b", "c"] {
         assert_eq!(revisions(&store, key).await, [1], "{key}");
     }

@@ -7,8 +7,8 @@ use callboard_types::{ActorId, Epoch, Millis, Revision, limits};
 
 use super::{Fixture, claim, claimed, commit, load, shard, turn};
 use crate::{
-    ActorCommit, CommitBatch, DeadLetterRow, Error, OutboxDone, OutboxInsert, OutboxRow,
-    StateStore, Verdict, is_full_page,
+    ActorCommit, CommitBatch, CommitResult, DeadLetterRow, Error, OutboxDone, OutboxInsert,
+    OutboxRow, StateStore, is_full_page,
 };
 
 const EVER: Millis = Millis(i64::MAX);
@@ -23,19 +23,19 @@ fn sending(key: &str, previous: u64, outbox: Vec<OutboxInsert>) -> ActorCommit {
 }
 
 fn ended(sequence: u64) -> OutboxDone {
-    OutboxDone { shard: shard(0), epoch: Epoch(1), sequence, dead: None }
+    OutboxDone { shard: shard(0), epoch: Epoch(1), sequence, dead_letter: None }
 }
 
-fn letter(id: &str, system: &str, actor_type: &str) -> DeadLetterRow {
+fn dead_letter(id: &str, system: &str, actor_type: &str) -> DeadLetterRow {
     DeadLetterRow {
         id: id.to_owned(),
         source: ActorId::parse(system, actor_type, "source").expect("a valid key"),
-        letter: Bytes::from(format!("letter {id}")),
+        payload: Bytes::from(format!("letter {id}")),
         died_at: Millis(1_700_000_000_123),
     }
 }
 
-async fn end(store: &Arc<dyn StateStore>, outbox_done: Vec<OutboxDone>) -> Vec<Verdict> {
+async fn end(store: &Arc<dyn StateStore>, outbox_done: Vec<OutboxDone>) -> Vec<CommitResult> {
     let batch = CommitBatch { outbox_done, ..CommitBatch::default() };
     store.commit(batch).await.expect("end")
 }
@@ -67,10 +67,10 @@ pub async fn outbox_rows_are_written_if_and_only_if_the_state_is(fixture: &mut i
         ],
         ..CommitBatch::default()
     };
-    let verdicts = store.commit(batch).await.expect("commit");
-    let fence = Verdict::FenceLost { stored: Epoch(9) };
-    let revision = Verdict::RevisionMismatch { stored: Revision(1) };
-    assert_eq!(verdicts, [Verdict::Committed, fence, revision, Verdict::Committed]);
+    let results = store.commit(batch).await.expect("commit");
+    let fence = CommitResult::FenceLost { stored: Epoch(9) };
+    let revision = CommitResult::RevisionMismatch { stored: Revision(1) };
+    assert_eq!(results, [CommitResult::Committed, fence, revision, CommitResult::Committed]);
     drop(store);
     let store = fixture.reopened().await;
     let row = |sequence, due_at| OutboxRow {
@@ -132,11 +132,11 @@ pub async fn a_page_ends_with_its_bytes_too(fixture: &mut impl Fixture) {
     }
     assert!(pages.iter().all(|page| page.len() <= 3), "{pages:?}");
     assert_eq!(pages.concat(), [1, 2, 3, 4, 5], "{pages:?}");
-    let letters = ["l1", "l2", "l3"].map(|id| DeadLetterRow {
-        letter: Bytes::from(vec![7; limits::PAGE_BYTES]),
-        ..letter(id, "default", "Counter")
+    let dead_letters = ["l1", "l2", "l3"].map(|id| DeadLetterRow {
+        payload: Bytes::from(vec![7; limits::PAGE_BYTES]),
+        ..dead_letter(id, "default", "Counter")
     });
-    store.bury(letters.to_vec()).await.expect("buried");
+    store.insert_dead_letters(dead_letters.to_vec()).await.expect("buried");
     let ids = |rows: Vec<DeadLetterRow>| rows.into_iter().map(|row| row.id).collect::<Vec<_>>();
     assert_eq!(ids(store.dead_letters("default", "", "", 9).await.expect("read")), ["l1"]);
     let of_type = store.dead_letters("default", "Counter", "l1", 9).await;
@@ -148,7 +148,7 @@ pub async fn the_ends_of_an_outbox_are_known(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let ends = |after| {
         let store = Arc::clone(&store);
-        async move { store.outbox_ends(&shard(0), Millis(after)).await.expect("ends") }
+        async move { store.outbox_bounds(&shard(0), Millis(after)).await.expect("ends") }
     };
     assert_eq!(ends(0).await, (None, 0));
     let sent = vec![item(5, 0), item(11, 700), item(6, 300), item(12, 0)];
@@ -158,7 +158,7 @@ pub async fn the_ends_of_an_outbox_are_known(fixture: &mut impl Fixture) {
     assert_eq!(ends(700).await, (None, 12));
     end(&store, vec![ended(12), ended(6)]).await;
     assert_eq!(ends(0).await, (Some(Millis(700)), 11));
-    let other = store.outbox_ends(&shard(1), Millis(0)).await.expect("ends");
+    let other = store.outbox_bounds(&shard(1), Millis(0)).await.expect("ends");
     assert_eq!(other, (None, 0));
 }
 
@@ -185,10 +185,10 @@ pub async fn an_ended_delivery_goes_under_its_fence(fixture: &mut impl Fixture) 
     commit(&store, vec![sending("a", 0, sent)]).await;
     let stale = OutboxDone { epoch: Epoch(7), ..ended(2) };
     let elsewhere = OutboxDone { shard: shard(3), ..ended(4) };
-    let verdicts = end(&store, vec![ended(1), stale, elsewhere, ended(99), ended(3)]).await;
-    let lost = |stored| Verdict::FenceLost { stored: Epoch(stored) };
-    let done = Verdict::Committed;
-    assert_eq!(verdicts, [done, lost(1), lost(0), done, done]);
+    let results = end(&store, vec![ended(1), stale, elsewhere, ended(99), ended(3)]).await;
+    let lost = |stored| CommitResult::FenceLost { stored: Epoch(stored) };
+    let done = CommitResult::Committed;
+    assert_eq!(results, [done, lost(1), lost(0), done, done]);
     assert_eq!(end(&store, vec![ended(1)]).await, [done]);
     assert_eq!(end(&store, vec![OutboxDone { epoch: Epoch(2), ..ended(2) }]).await, [lost(1)]);
     drop(store);
@@ -208,10 +208,10 @@ pub async fn a_batch_mixes_turns_and_ended_deliveries(fixture: &mut impl Fixture
         outbox_done: (1..=699).map(ended).collect(),
         ..CommitBatch::default()
     };
-    let verdicts = store.commit(batch).await.expect("commit");
-    let mut expected = vec![Verdict::Committed; 702];
-    expected[1] = Verdict::RevisionMismatch { stored: Revision(0) };
-    assert_eq!(verdicts, expected);
+    let results = store.commit(batch).await.expect("commit");
+    let mut expected = vec![CommitResult::Committed; 702];
+    expected[1] = CommitResult::RevisionMismatch { stored: Revision(0) };
+    assert_eq!(results, expected);
     assert_eq!(sequences(&store).await, [700, 701]);
     assert_eq!(store.inbox(&shard(0), 0, 10).await.expect("inbox").len(), 1);
 }
@@ -235,27 +235,27 @@ pub async fn dead_letters_stay_until_they_are_dropped(fixture: &mut impl Fixture
     let store = claimed(fixture).await;
     let sent = (1..=4).map(|sequence| item(sequence, 0)).collect();
     commit(&store, vec![sending("a", 0, sent)]).await;
-    let dead = |sequence, dead| OutboxDone { dead: Some(dead), ..ended(sequence) };
-    let counter = |id| letter(id, "default", "Counter");
+    let dead = |sequence, dead| OutboxDone { dead_letter: Some(dead), ..ended(sequence) };
+    let counter = |id| dead_letter(id, "default", "Counter");
     let ends = vec![
         dead(3, counter("0c")),
-        dead(1, letter("0b", "default", "Order")),
+        dead(1, dead_letter("0b", "default", "Order")),
         dead(2, counter("0a")),
         OutboxDone { epoch: Epoch(4), ..dead(4, counter("0d")) },
-        dead(50, letter("0e", "elsewhere", "Counter")),
+        dead(50, dead_letter("0e", "elsewhere", "Counter")),
     ];
-    let lost = Verdict::FenceLost { stored: Epoch(1) };
-    let done = Verdict::Committed;
+    let lost = CommitResult::FenceLost { stored: Epoch(1) };
+    let done = CommitResult::Committed;
     assert_eq!(end(&store, ends).await, [done, done, done, lost, done]);
     // A retry after a lost response leaves the original dead letter unchanged.
-    let again = DeadLetterRow { letter: Bytes::from_static(b"other"), ..counter("0c") };
+    let again = DeadLetterRow { payload: Bytes::from_static(b"other"), ..counter("0c") };
     assert_eq!(end(&store, vec![dead(3, again)]).await, [done]);
     // A failed call's dead letter is stored only if its actor's commit succeeds.
     let giving_up = |key, previous, id| {
-        let letters = vec![letter(id, "default", "Ledger")];
-        ActorCommit { letters, ..turn(key, previous, b"gave up") }
+        let dead_letters = vec![dead_letter(id, "default", "Ledger")];
+        ActorCommit { dead_letters, ..turn(key, previous, b"gave up") }
     };
-    let refused = Verdict::RevisionMismatch { stored: Revision(1) };
+    let refused = CommitResult::RevisionMismatch { stored: Revision(1) };
     let batch = vec![giving_up("b", 0, "0f"), giving_up("a", 7, "0g")];
     let batch = CommitBatch { actors: batch, ..CommitBatch::default() };
     assert_eq!(store.commit(batch).await.expect("commit"), [done, refused]);
@@ -266,8 +266,8 @@ pub async fn dead_letters_stay_until_they_are_dropped(fixture: &mut impl Fixture
         let store = Arc::clone(&store);
         async move { store.dead_letters("default", of_type, after, limit).await.expect("list") }
     };
-    let order = letter("0b", "default", "Order");
-    let ledger = letter("0f", "default", "Ledger");
+    let order = dead_letter("0b", "default", "Order");
+    let ledger = dead_letter("0f", "default", "Ledger");
     let all = [counter("0a"), order.clone(), counter("0c"), ledger];
     assert_eq!(list("", "", 100).await, all);
     assert_eq!(list("Counter", "", 100).await, [counter("0a"), counter("0c")]);
@@ -279,6 +279,6 @@ pub async fn dead_letters_stay_until_they_are_dropped(fixture: &mut impl Fixture
     assert_eq!(store.dead_letter("0c").await.expect("read"), None);
     assert_eq!(list("Counter", "", 100).await, [counter("0a")]);
     let changed = DeadLetterRow { died_at: Millis(99), ..counter("0a") };
-    store.bury(vec![changed, counter("0d")]).await.expect("keep");
+    store.insert_dead_letters(vec![changed, counter("0d")]).await.expect("keep");
     assert_eq!(list("Counter", "", 100).await, [counter("0a"), counter("0d")]);
 }

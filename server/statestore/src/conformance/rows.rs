@@ -6,10 +6,10 @@ use bytes::Bytes;
 use callboard_types::{Millis, Revision};
 
 use super::{Fixture, accepted, claimed, commit, id, load, pack, record, shard, turn};
-use crate::{ActorCommit, ActorRecord, CommitBatch, Error, StateBlob, StateStore, Verdict};
+use crate::{ActorCommit, ActorRecord, CommitBatch, CommitResult, Error, StateBlob, StateStore};
 
-fn mismatch(stored: u64) -> Verdict {
-    Verdict::RevisionMismatch { stored: Revision(stored) }
+fn mismatch(stored: u64) -> CommitResult {
+    CommitResult::RevisionMismatch { stored: Revision(stored) }
 }
 
 /// An actor with a stale revision is skipped and gets the stored revision back. The others are committed.
@@ -21,9 +21,9 @@ pub async fn a_revision_mismatch_excludes_only_that_actor(fixture: &mut impl Fix
         inbox: vec![accepted("a", 1)],
         ..CommitBatch::default()
     };
-    let verdicts = store.commit(batch).await.expect("commit");
-    let done = Verdict::Committed;
-    assert_eq!(verdicts, [done, mismatch(1), done, done]);
+    let results = store.commit(batch).await.expect("commit");
+    let done = CommitResult::Committed;
+    assert_eq!(results, [done, mismatch(1), done, done]);
     assert_eq!(load(&store, "a").await, Some(record(2, b"2")));
     assert_eq!(load(&store, "b").await, Some(record(1, b"1")));
     assert_eq!(load(&store, "c").await, Some(record(1, b"1")));
@@ -48,8 +48,8 @@ pub async fn an_excluded_actor_leaves_no_trace(fixture: &mut impl Fixture) {
     let mut good = turn("b", 0, b"1");
     good.spill = vec![pack(5, 9, "good")];
     let batch = CommitBatch { actors: vec![stale, good], inbox: vec![], ..CommitBatch::default() };
-    let verdicts = store.commit(batch).await.expect("commit");
-    assert_eq!(verdicts, [mismatch(1), Verdict::Committed]);
+    let results = store.commit(batch).await.expect("commit");
+    assert_eq!(results, [mismatch(1), CommitResult::Committed]);
     assert_eq!(store.inbox(&shard(0), 0, 10).await.expect("inbox").len(), 1);
     let queries = [(id("a"), Millis(7)), (id("b"), Millis(7))];
     let packs = store.spilled(&queries).await.expect("spilled");
@@ -64,8 +64,8 @@ pub async fn a_missing_row_is_a_mismatch_for_a_later_revision(fixture: &mut impl
         let mut actors = companions;
         actors.push(turn("missing", 3, b"x"));
         let batch = CommitBatch { actors, inbox: vec![], ..CommitBatch::default() };
-        let verdicts = store.commit(batch).await.expect("commit");
-        assert_eq!(verdicts.last(), Some(&mismatch(0)));
+        let results = store.commit(batch).await.expect("commit");
+        assert_eq!(results.last(), Some(&mismatch(0)));
         assert_eq!(load(&store, "missing").await, None);
     }
     assert!(load(&store, "there").await.is_some());
@@ -83,10 +83,10 @@ pub async fn many_mismatches_in_a_large_batch_are_all_found(fixture: &mut impl F
         inbox: vec![],
         ..CommitBatch::default()
     };
-    let verdicts = store.commit(batch).await.expect("commit");
-    for (n, verdict) in verdicts.iter().enumerate() {
-        let expected = if n % 2 == 0 { Verdict::Committed } else { mismatch(1) };
-        assert_eq!(*verdict, expected, "actor {n}");
+    let results = store.commit(batch).await.expect("commit");
+    for (n, result) in results.iter().enumerate() {
+        let expected = if n % 2 == 0 { CommitResult::Committed } else { mismatch(1) };
+        assert_eq!(*result, expected, "actor {n}");
     }
     let ids: Vec<_> = (0..300).map(|n| id(&key(n))).collect();
     let rows = store.load(&ids).await.expect("load");
@@ -241,8 +241,8 @@ pub async fn large_batches_commit_whole(fixture: &mut impl Fixture) {
         inbox: (1..=1_500).map(|n| accepted("actor-1", n)).collect(),
         ..CommitBatch::default()
     };
-    let verdicts = store.commit(batch).await.expect("commit");
-    assert_eq!(verdicts, vec![Verdict::Committed; 3_000]);
+    let results = store.commit(batch).await.expect("commit");
+    assert_eq!(results, vec![CommitResult::Committed; 3_000]);
     let mut answered = turn("actor-1", 1, b"done");
     answered.inbox_done = (2..=1_500).collect();
     commit(&store, vec![answered]).await;
@@ -263,8 +263,8 @@ pub async fn commits_at_the_same_time_all_take_effect(fixture: &mut impl Fixture
                 inbox: vec![],
                 ..CommitBatch::default()
             };
-            let verdicts = store.commit(batch).await.expect("commit");
-            won += u64::from(verdicts == [Verdict::Committed]);
+            let results = store.commit(batch).await.expect("commit");
+            won += u64::from(results == [CommitResult::Committed]);
         }
         won
     };

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use callboard_types::{Epoch, Millis, NodeId, Revision};
 
 use super::{SharedFixture, accepted, claim, commit, id, load, pack, record, shard, turn};
-use crate::{ActorCommit, Claimed, CommitBatch, ShardClaim, StateStore, Verdict};
+use crate::{ActorCommit, ClaimResult, CommitBatch, CommitResult, ShardClaim, StateStore};
 
 /// Builds a claim whose node id equals its epoch, so that each epoch has a different node.
 fn takeover(number: u32, epoch: u64) -> ShardClaim {
@@ -21,7 +21,7 @@ fn at_epoch(epoch: u64, commit: ActorCommit) -> ActorCommit {
     ActorCommit { epoch: Epoch(epoch), ..commit }
 }
 
-const HELD: Claimed = Claimed::Held { low_water: Millis(0) };
+const HELD: ClaimResult = ClaimResult::Held { low_water: Millis(0) };
 
 /// State, accepted calls and the right to write pass from node to node.
 pub async fn what_one_node_commits_the_next_owner_loads(fixture: &mut impl SharedFixture) {
@@ -54,10 +54,10 @@ pub async fn a_higher_epoch_is_reported_with_its_value(fixture: &mut impl Shared
         inbox: vec![],
         ..CommitBatch::default()
     };
-    let lost = Verdict::FenceLost { stored: Epoch(41) };
-    assert_eq!(first.commit(batch).await.expect("commit"), [lost, Verdict::Committed]);
+    let lost = CommitResult::FenceLost { stored: Epoch(41) };
+    assert_eq!(first.commit(batch).await.expect("commit"), [lost, CommitResult::Committed]);
     let answers = first.claim(&[takeover(0, 40), takeover(1, 2)]).await.expect("claim");
-    assert_eq!(answers, [Claimed::Lost { stored: Epoch(41) }, HELD]);
+    assert_eq!(answers, [ClaimResult::Lost { stored: Epoch(41) }, HELD]);
 }
 
 /// Two nodes with the same epoch could not be fenced from each other, so the second node's claim fails.
@@ -65,7 +65,7 @@ pub async fn an_epoch_belongs_to_one_node(fixture: &mut impl SharedFixture) {
     let (first, second) = (fixture.node().await, fixture.node().await);
     let of = |node| ShardClaim { node: NodeId(node), ..claim(0, 7) };
     assert_eq!(first.claim(&[of(1)]).await.expect("first"), [HELD]);
-    let lost = Claimed::Lost { stored: Epoch(7) };
+    let lost = ClaimResult::Lost { stored: Epoch(7) };
     assert_eq!(second.claim(&[of(2)]).await.expect("second"), [lost]);
     assert_eq!(first.claim(&[of(1)]).await.expect("again"), [HELD]);
     commit(&first, vec![at_epoch(7, turn("a", 0, b"1"))]).await;
@@ -114,8 +114,8 @@ async fn write_until_lost(
         let one = at_epoch(epoch, turn("a", previous, b"old owner"));
         let batch = CommitBatch { actors: vec![one], inbox: vec![], ..CommitBatch::default() };
         match store.commit(batch).await.expect("commit")[..] {
-            [Verdict::Committed] => acknowledged.store(previous + 1, Ordering::Release),
-            [Verdict::FenceLost { stored }] => return stored,
+            [CommitResult::Committed] => acknowledged.store(previous + 1, Ordering::Release),
+            [CommitResult::FenceLost { stored }] => return stored,
             ref other => panic!("{other:?}"),
         }
         // The in-memory store never yields, so yield here to let the claim run.
@@ -140,20 +140,20 @@ pub async fn of_nodes_that_claim_at_once_the_highest_epoch_stays(fixture: &mut i
     for (task, epoch) in tasks.into_iter().zip([3, 9, 1, 5]) {
         for answer in task.await.expect("claim") {
             match answer {
-                Claimed::Held { .. } => {}
-                Claimed::Lost { stored } => assert!(stored > Epoch(epoch), "{stored:?}"),
+                ClaimResult::Held { .. } => {}
+                ClaimResult::Lost { stored } => assert!(stored > Epoch(epoch), "{stored:?}"),
             }
         }
     }
     for (node, epoch) in nodes.iter().zip([3, 9, 1, 5]) {
         let one = at_epoch(epoch, turn(&format!("of-{epoch}"), 0, b"1"));
         let batch = CommitBatch { actors: vec![one], inbox: vec![], ..CommitBatch::default() };
-        let verdicts = node.commit(batch).await.expect("commit");
+        let results = node.commit(batch).await.expect("commit");
         let expected = match epoch {
-            9 => Verdict::Committed,
-            _ => Verdict::FenceLost { stored: Epoch(9) },
+            9 => CommitResult::Committed,
+            _ => CommitResult::FenceLost { stored: Epoch(9) },
         };
-        assert_eq!(verdicts, [expected]);
+        assert_eq!(results, [expected]);
     }
 }
 
@@ -175,8 +175,8 @@ pub async fn nodes_commit_side_by_side(fixture: &mut impl SharedFixture) {
                 call.shard = number;
                 let batch =
                     CommitBatch { actors: vec![one], inbox: vec![call], ..CommitBatch::default() };
-                let verdicts = store.commit(batch).await.expect("commit");
-                assert_eq!(verdicts, [Verdict::Committed; 2]);
+                let results = store.commit(batch).await.expect("commit");
+                assert_eq!(results, [CommitResult::Committed; 2]);
             }
             let packs = store.spilled(&[(id(&key), Millis(1_000))]).await.expect("spilled");
             assert_eq!(packs[0].len() as u64, COMMITS);

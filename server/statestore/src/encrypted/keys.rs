@@ -56,8 +56,10 @@ impl Keys {
             keys.push(key);
         }
         match keys.len() {
-            0 => Err("there is no key; generate one with `echo \"first:$(openssl rand -base64 32)\"`"
-                .to_owned()),
+            0 => Err(
+                "there is no key; generate one with `echo \"first:$(openssl rand -base64 32)\"`"
+                    .to_owned(),
+            ),
             count if count > KEYS_MAX => Err(format!("there are more than {KEYS_MAX} keys")),
             _ => Ok(Self(keys.into())),
         }
@@ -67,11 +69,11 @@ impl Keys {
     /// the previous call.
     #[must_use]
     pub fn take_encryption_count(&self) -> Option<(String, u64)> {
-        self.writer().map(|key| (shown(&key.name), key.usage.take()))
+        self.encryption_key().map(|key| (display_name(&key.name), key.usage.take()))
     }
 
     /// Returns the key that encrypts new values, if there is one.
-    pub(super) fn writer(&self) -> Option<&Key> {
+    pub(super) fn encryption_key(&self) -> Option<&Key> {
         self.0.first()
     }
 
@@ -85,17 +87,17 @@ impl Keys {
 
 impl Key {
     fn parse(line: &str) -> Result<Self, String> {
-        let (said, key) = line.split_once(':').ok_or("is not NAME:KEY")?;
-        let (said, key) = (said.trim(), key.trim());
+        let (name_text, key) = line.split_once(':').ok_or("is not NAME:KEY")?;
+        let (name_text, key) = (name_text.trim(), key.trim());
         let is_fine = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
-        if !(1..=NAME_BYTES).contains(&said.len()) || !said.bytes().all(is_fine) {
+        if !(1..=NAME_BYTES).contains(&name_text.len()) || !name_text.bytes().all(is_fine) {
             return Err(format!(
                 "has an invalid key name: use 1 to {NAME_BYTES} ASCII letters, digits, '.', '_' or '-', \
                      followed by a colon"
             ));
         }
         let mut name = Name::default();
-        name[..said.len()].copy_from_slice(said.as_bytes());
+        name[..name_text.len()].copy_from_slice(name_text.as_bytes());
         let bytes = hexadecimal(key).or_else(|| BASE64.decode(key).ok()).unwrap_or_default();
         if bytes.len() != KEY_BYTES {
             return Err(format!(
@@ -110,12 +112,12 @@ impl Key {
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&shown(&self.name))
+        f.write_str(&display_name(&self.name))
     }
 }
 
 /// Formats a key name for display. It is escaped, because a name read from a store can contain any bytes.
-pub(super) fn shown(name: &[u8]) -> String {
+pub(super) fn display_name(name: &[u8]) -> String {
     let text = String::from_utf8_lossy(name);
     text.trim_end_matches('\0').escape_debug().to_string()
 }
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_that_is_no_key_is_named_and_not_shown() {
+    fn an_invalid_line_is_reported_without_its_contents() {
         let short = &SAME[..40];
         let refused = [
             (String::new(), "openssl rand"),

@@ -19,7 +19,7 @@ impl<R> Page<R> {
     }
 
     /// Returns the number of rows that still fit.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn remaining(&self) -> usize {
         self.limit - self.rows.len()
     }
 
@@ -30,7 +30,7 @@ impl<R> Page<R> {
         found: Vec<R>,
         open: impl Fn(&mut R) -> Result<(), Error>,
     ) -> Result<bool, Error> {
-        let may_go_on = is_full_page(self.room(), found.iter().map(self.size));
+        let may_have_more = is_full_page(self.remaining(), found.iter().map(self.size));
         for mut row in found {
             open(&mut row)?;
             self.bytes += (self.size)(&row);
@@ -39,6 +39,6 @@ impl<R> Page<R> {
                 return Ok(false);
             }
         }
-        Ok(may_go_on && self.room() > 0)
+        Ok(may_have_more && self.remaining() > 0)
     }
 }

@@ -6,32 +6,32 @@ use callboard_types::{ActorId, Millis, Revision, ShardId};
 
 use super::{
     keys::Keys,
-    place::{Kind, Place},
-    value::Unreadable,
+    location::{Kind, Location},
+    value::DecryptError,
 };
 use crate::{
     ActorCommit, ActorRecord, BroadcastRow, BroadcastStep, CommitBatch, DeadLetterRow, Error,
     HistoryRow, InboxRow, OutboxRow,
 };
 
-fn current(kind: Kind, id: &ActorId, revision: Revision) -> Place {
-    Place::of(kind, id).number(revision.0)
+fn current(kind: Kind, id: &ActorId, revision: Revision) -> Location {
+    Location::of(kind, id).number(revision.0)
 }
 
-fn past(kind: Kind, id: &ActorId, revision: Revision, at: Millis) -> Place {
-    Place::of(kind, id).number(revision.0).number(at.0.cast_unsigned())
+fn past(kind: Kind, id: &ActorId, revision: Revision, at: Millis) -> Location {
+    Location::of(kind, id).number(revision.0).number(at.0.cast_unsigned())
 }
 
-fn letter(row: &DeadLetterRow) -> Place {
-    Place::of(Kind::Letter, &row.source).text(&row.id)
+fn dead_letter(row: &DeadLetterRow) -> Location {
+    Location::of(Kind::DeadLetter, &row.source).text(&row.id)
 }
 
 /// Handles a decryption error in a page: ignores a damaged row, which fails later in its decoder, but reports a missing
 /// key.
-fn left_if_damaged(opened: Result<(), Unreadable>) -> Result<(), Error> {
+fn ignore_damaged(opened: Result<(), DecryptError>) -> Result<(), Error> {
     match opened {
-        Err(why @ Unreadable::NoKey(_)) => Err(why.into()),
-        Ok(()) | Err(Unreadable::Damaged) => Ok(()),
+        Err(why @ DecryptError::NoKey(_)) => Err(why.into()),
+        Ok(()) | Err(DecryptError::Damaged) => Ok(()),
     }
 }
 
@@ -39,21 +39,23 @@ fn left_if_damaged(opened: Result<(), Unreadable>) -> Result<(), Error> {
 
 impl Keys {
     pub(super) fn seal_batch(&self, batch: &mut CommitBatch) -> Result<(), Error> {
-        if self.writer().is_none() {
+        if self.encryption_key().is_none() {
             return Ok(());
         }
         batch.actors.iter_mut().try_for_each(|item| self.seal_actor(item))?;
         for item in &mut batch.inbox {
             let shard = shard_of(&item.id, item.shard);
-            let place = Place::in_shard(Kind::Call, &shard, &item.id.key, item.sequence);
+            let place = Location::in_shard(Kind::Call, &shard, &item.id.key, item.sequence);
             self.seal(&place, &mut item.call)?;
         }
         for item in &mut batch.outbox_done {
-            item.dead.as_mut().map_or(Ok(()), |letter| self.seal_letter(letter))?;
+            item.dead_letter
+                .as_mut()
+                .map_or(Ok(()), |dead_letter| self.seal_dead_letter(dead_letter))?;
         }
         for change in &mut batch.broadcasts {
             if let BroadcastStep::Record { sequence, item, .. } = &mut change.step {
-                let place = Place::in_shard(Kind::Message, &change.shard, &change.id, *sequence);
+                let place = Location::in_shard(Kind::Message, &change.shard, &change.id, *sequence);
                 self.seal(&place, item)?;
             }
         }
@@ -69,11 +71,11 @@ impl Keys {
         self.seal(&current(Kind::Tags, id, revision), &mut record.tags)?;
         self.seal(&current(Kind::Outcomes, id, revision), &mut record.outcomes)?;
         for pack in &mut item.spill {
-            self.seal(&Place::of(Kind::Pack, id), &mut pack.data)?;
+            self.seal(&Location::of(Kind::Pack, id), &mut pack.data)?;
         }
         let shard = shard_of(id, item.shard);
         for row in &mut item.outbox {
-            let place = Place::in_shard(Kind::Item, &shard, &id.key, row.sequence);
+            let place = Location::in_shard(Kind::Item, &shard, &id.key, row.sequence);
             self.seal(&place, &mut row.item)?;
         }
         for row in &mut item.history {
@@ -82,11 +84,11 @@ impl Keys {
             }
             self.seal(&past(Kind::PastTags, id, row.revision, row.at), &mut row.tags)?;
         }
-        item.letters.iter_mut().try_for_each(|letter| self.seal_letter(letter))
+        item.dead_letters.iter_mut().try_for_each(|dead_letter| self.seal_dead_letter(dead_letter))
     }
 
-    pub(super) fn seal_letter(&self, row: &mut DeadLetterRow) -> Result<(), Error> {
-        self.seal(&letter(row), &mut row.letter)
+    pub(super) fn seal_dead_letter(&self, row: &mut DeadLetterRow) -> Result<(), Error> {
+        self.seal(&dead_letter(row), &mut row.payload)
     }
 }
 
@@ -104,7 +106,7 @@ impl Keys {
     }
 
     pub(super) fn open_pack(&self, id: &ActorId, pack: &mut bytes::Bytes) -> Result<(), Error> {
-        Ok(self.open(&Place::of(Kind::Pack, id), pack)?)
+        Ok(self.open(&Location::of(Kind::Pack, id), pack)?)
     }
 
     pub(super) fn open_past(&self, id: &ActorId, row: &mut HistoryRow) -> Result<(), Error> {
@@ -116,13 +118,13 @@ impl Keys {
     }
 
     pub(super) fn open_call(&self, shard: &ShardId, row: &mut InboxRow) -> Result<(), Error> {
-        let place = Place::in_shard(Kind::Call, shard, &row.id.key, row.sequence);
-        left_if_damaged(self.open(&place, &mut row.call))
+        let place = Location::in_shard(Kind::Call, shard, &row.id.key, row.sequence);
+        ignore_damaged(self.open(&place, &mut row.call))
     }
 
     pub(super) fn open_item(&self, shard: &ShardId, row: &mut OutboxRow) -> Result<(), Error> {
-        let place = Place::in_shard(Kind::Item, shard, &row.key, row.sequence);
-        left_if_damaged(self.open(&place, &mut row.item))
+        let place = Location::in_shard(Kind::Item, shard, &row.key, row.sequence);
+        ignore_damaged(self.open(&place, &mut row.item))
     }
 
     pub(super) fn open_message(
@@ -130,12 +132,12 @@ impl Keys {
         shard: &ShardId,
         row: &mut BroadcastRow,
     ) -> Result<(), Error> {
-        let place = Place::in_shard(Kind::Message, shard, &row.id, row.sequence);
-        left_if_damaged(self.open(&place, &mut row.item))
+        let place = Location::in_shard(Kind::Message, shard, &row.id, row.sequence);
+        ignore_damaged(self.open(&place, &mut row.item))
     }
 
-    pub(super) fn open_letter(&self, row: &mut DeadLetterRow) -> Result<(), Error> {
-        left_if_damaged(self.open(&letter(row), &mut row.letter))
+    pub(super) fn open_dead_letter(&self, row: &mut DeadLetterRow) -> Result<(), Error> {
+        ignore_damaged(self.open(&dead_letter(row), &mut row.payload))
     }
 }
 

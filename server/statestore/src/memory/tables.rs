@@ -7,8 +7,8 @@ use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId, limits}
 
 use crate::{
     ActorCommit, ActorRecord, ActorSummary, BroadcastChange, BroadcastRow, BroadcastStep,
-    CommitBatch, DeadLetterRow, Error, HistoryInsert, HistoryRow, InboxInsert, OutboxDone,
-    OutboxRow, SpillPack, Verdict,
+    CommitBatch, CommitResult, DeadLetterRow, Error, HistoryInsert, HistoryRow, InboxInsert,
+    OutboxDone, OutboxRow, SpillPack,
 };
 
 /// The maximum number of spill packs and message ids that one [`StateStore::expire`](crate::StateStore::expire) call
@@ -60,19 +60,19 @@ struct Message {
 }
 
 impl Tables {
-    pub(super) fn commit(&mut self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
+    pub(super) fn commit(&mut self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
         let lost = |(shard, epoch): (ShardId, Epoch)| {
             let stored = self.fences.get(&shard).map_or(Epoch::ZERO, |row| row.epoch);
-            (stored != epoch).then_some(Verdict::FenceLost { stored })
+            (stored != epoch).then_some(CommitResult::FenceLost { stored })
         };
-        let lost: Vec<Option<Verdict>> = batch.fences().map(lost).collect();
+        let lost: Vec<Option<CommitResult>> = batch.fences().map(lost).collect();
         let (of_actors, rest) = lost.split_at(batch.actors.len());
-        let mut verdicts: Vec<Verdict> = (batch.actors.iter().zip(of_actors))
-            .map(|(commit, lost)| lost.unwrap_or_else(|| self.expects(commit)))
+        let mut results: Vec<CommitResult> = (batch.actors.iter().zip(of_actors))
+            .map(|(commit, lost)| lost.unwrap_or_else(|| self.check_revision(commit)))
             .collect();
-        verdicts.extend(rest.iter().map(|lost| lost.unwrap_or(Verdict::Committed)));
-        self.refuse_used_sequences(&batch, &verdicts)?;
-        let mut included = verdicts.iter().map(is_written);
+        results.extend(rest.iter().map(|lost| lost.unwrap_or(CommitResult::Committed)));
+        self.refuse_used_sequences(&batch, &results)?;
+        let mut included = results.iter().map(is_written);
         let mut is_included = || included.next().unwrap_or(false);
         let actors: Vec<_> = batch.actors.into_iter().filter(|_| is_included()).collect();
         let inbox: Vec<_> = batch.inbox.into_iter().filter(|_| is_included()).collect();
@@ -81,16 +81,16 @@ impl Tables {
         // Inserts inbox rows first, so that a turn in the same batch can complete one of them.
         inbox.into_iter().for_each(|insert| self.accept(insert));
         actors.into_iter().for_each(|commit| self.commit_actor(commit));
-        ended.into_iter().for_each(|done| self.end_delivery(done));
+        ended.into_iter().for_each(|done| self.complete_delivery(done));
         changes.into_iter().for_each(|change| self.change_broadcast(change));
-        Ok(verdicts)
+        Ok(results)
     }
 
-    fn expects(&self, commit: &ActorCommit) -> Verdict {
+    fn check_revision(&self, commit: &ActorCommit) -> CommitResult {
         let stored = self.actors.get(&commit.id).map_or(Revision::ZERO, |row| row.record.revision);
         match stored == commit.previous {
-            true => Verdict::Committed,
-            false => Verdict::RevisionMismatch { stored },
+            true => CommitResult::Committed,
+            false => CommitResult::RevisionMismatch { stored },
         }
     }
 
@@ -98,9 +98,9 @@ impl Tables {
     fn refuse_used_sequences(
         &self,
         batch: &CommitBatch,
-        verdicts: &[Verdict],
+        results: &[CommitResult],
     ) -> Result<(), Error> {
-        let (of_actors, of_inbox) = verdicts.split_at(batch.actors.len());
+        let (of_actors, of_inbox) = results.split_at(batch.actors.len());
         let mut calls = HashSet::new();
         let mut sent = HashSet::new();
         let used = |taken: bool, new: bool, sequence: u64| match taken || !new {
@@ -144,8 +144,11 @@ impl Tables {
             };
             self.outbox.insert((shard.clone(), insert.sequence), row);
         }
-        commit.letters.into_iter().for_each(|letter| self.bury(letter));
-        let (deleted, forget) = (commit.record.deleted, commit.forget);
+        commit
+            .dead_letters
+            .into_iter()
+            .for_each(|dead_letter| self.insert_dead_letter(dead_letter));
+        let (deleted, forget) = (commit.record.deleted, commit.history_cutoff);
         if deleted || forget.is_some() {
             let forgets =
                 |past: &HistoryInsert| deleted || forget.is_some_and(|forget| forget.covers(past));
@@ -158,15 +161,15 @@ impl Tables {
         self.actors.insert(commit.id, row);
     }
 
-    fn end_delivery(&mut self, done: OutboxDone) {
+    fn complete_delivery(&mut self, done: OutboxDone) {
         self.outbox.remove(&(done.shard, done.sequence));
-        if let Some(letter) = done.dead {
-            self.bury(letter);
+        if let Some(dead_letter) = done.dead_letter {
+            self.insert_dead_letter(dead_letter);
         }
     }
 
-    pub(super) fn bury(&mut self, letter: DeadLetterRow) {
-        self.dead_letters.entry(letter.id.clone()).or_insert(letter);
+    pub(super) fn insert_dead_letter(&mut self, dead_letter: DeadLetterRow) {
+        self.dead_letters.entry(dead_letter.id.clone()).or_insert(dead_letter);
     }
 
     fn change_broadcast(&mut self, change: BroadcastChange) {
@@ -210,22 +213,22 @@ impl Tables {
         let Some(low_water) = self.fences.values().map(|row| row.low_water).min() else {
             return false;
         };
-        let mut room = EXPIRE_MAX;
+        let mut remaining = EXPIRE_MAX;
         self.spilled.retain(|_, packs| {
             packs.retain(|pack| {
-                let drop = room > 0 && pack.until < low_water;
-                room -= usize::from(drop);
+                let drop = remaining > 0 && pack.until < low_water;
+                remaining -= usize::from(drop);
                 !drop
             });
             !packs.is_empty()
         });
         let delivered = low_water.plus(-limits::DELIVERED_WINDOW_MS);
         self.broadcasts.retain(|_, message| {
-            let drop = room > 0 && message.row.is_none() && message.at < delivered;
-            room -= usize::from(drop);
+            let drop = remaining > 0 && message.row.is_none() && message.at < delivered;
+            remaining -= usize::from(drop);
             !drop
         });
-        room == 0
+        remaining == 0
     }
 }
 
@@ -240,8 +243,8 @@ pub(super) fn past(past: &HistoryInsert) -> HistoryRow {
     }
 }
 
-fn is_written(verdict: &Verdict) -> bool {
-    *verdict == Verdict::Committed
+fn is_written(result: &CommitResult) -> bool {
+    *result == CommitResult::Committed
 }
 
 fn shard_id(id: &ActorId, number: u32) -> ShardId {

@@ -18,9 +18,9 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::{
     Accepted, Incoming,
-    caps::Permit,
+    connection_limits::Permit,
     refusal::{Refusal, Refusals},
-    tls::{Binding, HANDSHAKE_RECORD, Pipe, Secured, Wire},
+    tls::{Binding, HANDSHAKE_RECORD, Pipe, TlsInfo, Wire},
 };
 use crate::certificates::PeerCertificate;
 
@@ -33,9 +33,9 @@ pub struct Connection {
     wire: Wire,
     remote_address: SocketAddr,
     local_address: SocketAddr,
-    secured: Arc<OnceLock<Secured>>,
+    secured: Arc<OnceLock<TlsInfo>>,
     /// Set until the whole preface has arrived.
-    waiting: Option<Waiting>,
+    waiting: Option<PrefaceCheck>,
     refusals: Arc<Refusals>,
     _permit: Permit,
 }
@@ -45,11 +45,11 @@ pub struct Connection {
 pub struct ConnectInfo {
     tcp: TcpConnectInfo,
     /// Set by the TLS handshake, which completes before the first request.
-    secured: Arc<OnceLock<Secured>>,
+    secured: Arc<OnceLock<TlsInfo>>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PrefaceCheck {
     seen: usize,
     http1: bool,
     deadline: Pin<Box<Sleep>>,
@@ -61,7 +61,7 @@ impl ConnectInfo {
     /// Creates the information without a real connection, for tests.
     #[must_use]
     pub fn new(tcp: TcpConnectInfo, certificate: Option<PeerCertificate>) -> Self {
-        let secured = Secured { binding: Binding::default(), certificate };
+        let secured = TlsInfo { binding: Binding::default(), certificate };
         Self { tcp, secured: Arc::new(OnceLock::from(secured)) }
     }
 
@@ -88,18 +88,18 @@ impl ConnectInfo {
 // === impl Connection ===
 
 impl Connection {
-    pub(super) fn new(accepted: Accepted, lane: &Incoming) -> io::Result<Self> {
+    pub(super) fn new(accepted: Accepted, incoming: &Incoming) -> io::Result<Self> {
         Ok(Self {
-            wire: Wire::new(TcpStream::from_std(accepted.stream)?, lane.tls.as_ref()),
+            wire: Wire::new(TcpStream::from_std(accepted.stream)?, incoming.tls.as_ref()),
             remote_address: accepted.remote_address,
             local_address: accepted.local_address,
             secured: Arc::default(),
-            waiting: Some(Waiting {
+            waiting: Some(PrefaceCheck {
                 seen: 0,
-                deadline: Box::pin(tokio::time::sleep(lane.preface_timeout)),
-                http1: lane.http1,
+                deadline: Box::pin(tokio::time::sleep(incoming.preface_timeout)),
+                http1: incoming.http1,
             }),
-            refusals: Arc::clone(&lane.refusals),
+            refusals: Arc::clone(&incoming.refusals),
             _permit: accepted.permit,
         })
     }
@@ -131,7 +131,7 @@ impl Connection {
     fn check_deadline(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let deadline = self.waiting.as_mut().map(|waiting| waiting.deadline.as_mut());
         match deadline.map(|deadline| deadline.poll(cx)) {
-            Some(Poll::Ready(())) => Err(self.refuse(&Refusal::Late)),
+            Some(Poll::Ready(())) => Err(self.refuse(&Refusal::TimedOut)),
             _ => Ok(()),
         }
     }
@@ -149,7 +149,7 @@ impl Connected for Connection {
     }
 }
 
-impl Waiting {
+impl PrefaceCheck {
     /// Compares the received bytes with the rest of the preface. Returns true if the preface is complete or the client
     /// uses HTTP/1.
     fn check(&mut self, arrived: &[u8]) -> Result<bool, Refusal> {

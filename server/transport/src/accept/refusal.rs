@@ -14,9 +14,9 @@ const PAUSE_MILLIS: u64 = 60_000;
 #[derive(Debug)]
 pub(super) enum Refusal {
     /// The client closed the connection.
-    Gone(io::Error),
+    Disconnected(io::Error),
     /// The client did not start HTTP in time.
-    Late,
+    TimedOut,
     /// The client used plain text on a TLS port.
     PlainText,
     /// The client used TLS on a plain text port.
@@ -34,7 +34,7 @@ pub(super) enum Refusal {
 /// The time at which each reason was last logged for one listener.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    told: Mutex<HashMap<&'static str, Tick>>,
+    last_logged: Mutex<HashMap<&'static str, Tick>>,
 }
 
 /// Counts a connection that is closed before it is served.
@@ -46,15 +46,15 @@ pub(super) fn count(reason: &'static str) {
 
 impl From<io::Error> for Refusal {
     fn from(error: io::Error) -> Self {
-        Self::Gone(error)
+        Self::Disconnected(error)
     }
 }
 
 impl Refusal {
     fn label(&self) -> &'static str {
         match self {
-            Self::Gone(_) => "gone",
-            Self::Late => "preface_timeout",
+            Self::Disconnected(_) => "gone",
+            Self::TimedOut => "preface_timeout",
             Self::PlainText => "plain_text",
             Self::Tls => "tls",
             Self::Http1 => "http1",
@@ -65,16 +65,16 @@ impl Refusal {
     }
 
     /// Returns true if the reason indicates a misconfiguration that an operator can fix.
-    fn is_news(&self) -> bool {
-        !matches!(self, Self::Gone(_) | Self::Late | Self::Garbage)
+    fn is_actionable(&self) -> bool {
+        !matches!(self, Self::Disconnected(_) | Self::TimedOut | Self::Garbage)
     }
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Gone(error) => write!(f, "the client closed it: {error}"),
-            Self::Late => f.write_str("the client did not start HTTP in time"),
+            Self::Disconnected(error) => write!(f, "the client closed it: {error}"),
+            Self::TimedOut => f.write_str("the client did not start HTTP in time"),
             Self::PlainText => f.write_str(
                 "the client uses plain text, but this port requires TLS; use https://, and set CALLBOARD_CA \
                      to the CA of this node's certificate",
@@ -109,17 +109,17 @@ impl Refusals {
     pub(super) fn close(&self, refusal: &Refusal, from: SocketAddr, at: SocketAddr) -> io::Error {
         let label = refusal.label();
         count(label);
-        if refusal.is_news() && self.is_due(label, Tick::now()) {
+        if refusal.is_actionable() && self.is_due(label, Tick::now()) {
             tracing::warn!(%from, %at, "a connection was closed: {refusal}");
         }
         io::Error::new(io::ErrorKind::InvalidData, label)
     }
 
     fn is_due(&self, label: &'static str, now: Tick) -> bool {
-        let mut told = self.told.lock();
-        let is_due = told.get(label).is_none_or(|at| now >= at.plus_millis(PAUSE_MILLIS));
+        let mut last_logged = self.last_logged.lock();
+        let is_due = last_logged.get(label).is_none_or(|at| now >= at.plus_millis(PAUSE_MILLIS));
         if is_due {
-            told.insert(label, now);
+            last_logged.insert(label, now);
         }
         is_due
     }
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_hears_once_a_minute_of_each_kind() {
+    fn each_reason_is_logged_once_a_minute() {
         let refusals = Refusals::default();
         let lines = |label, seconds: std::ops::Range<u64>| {
             let times = seconds.map(|at| Tick(0).plus_millis(at * 1_000));

@@ -23,15 +23,15 @@ pub(super) struct Fixture {
 impl Fixture {
     pub(super) fn start(options: Options) -> Self {
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        let (acceptor, lanes) = listen(any_port, options, 2).expect("bind");
+        let (acceptor, queues) = listen(any_port, options, 2).expect("bind");
         let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
         let accepting = acceptor.run(shutdown.clone());
         let mut tasks = vec![tokio::spawn(async move { accepting.await.expect("accepting") })];
-        for lane in lanes {
+        for queue in queues {
             let (_, service) = tonic_health::server::health_reporter();
             let serving = crate::server::configure(Server::builder())
                 .add_service(service)
-                .serve_with_incoming(lane);
+                .serve_with_incoming(queue);
             tasks.push(tokio::spawn(async move { serving.await.expect("serving") }));
         }
         Self { address, shutdown, tasks }
@@ -75,7 +75,7 @@ fn hasty() -> Options {
 }
 
 #[tokio::test]
-async fn a_connection_that_says_nothing_is_closed() {
+async fn an_idle_connection_is_closed() {
     let server = Fixture::start(hasty());
     let silent: Vec<TcpStream> = futures::future::join_all((0..50).map(|_| server.connect())).await;
     server.is_served().await;
@@ -150,23 +150,26 @@ async fn more_connections_than_allowed_are_closed_and_the_first_ones_keep_workin
 }
 
 #[tokio::test]
-async fn lanes_take_connections_in_turn() {
+async fn connections_are_distributed_round_robin() {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let (acceptor, mut lanes) = listen(any_port, Options::default(), 3).expect("bind");
+    let (acceptor, mut queues) = listen(any_port, Options::default(), 3).expect("bind");
     let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
     let accepting = tokio::spawn(acceptor.run(shutdown.clone()));
     let mut clients = Vec::new();
     for _ in 0..2 {
-        for lane in &mut lanes {
+        for queue in &mut queues {
             let client = TcpStream::connect(address).await.expect("connect");
-            let connection = futures::StreamExt::next(lane).await.expect("open").expect("fine");
+            let connection = futures::StreamExt::next(queue).await.expect("open").expect("fine");
             assert_eq!(connection.remote_address(), client.local_addr().expect("bound"));
             clients.push(client);
         }
     }
     shutdown.cancel();
     accepting.await.expect("no panic").expect("ends quietly");
-    for lane in &mut lanes {
-        assert!(futures::StreamExt::next(lane).await.is_none(), "each stream ends when the acceptor stops");
+    for queue in &mut queues {
+        assert!(
+            futures::StreamExt::next(queue).await.is_none(),
+            "each stream ends when the acceptor stops"
+        );
     }
 }

@@ -44,7 +44,7 @@ pub struct Tls {
 
 /// The result of a successful handshake.
 #[derive(Clone, Debug)]
-pub(super) struct Secured {
+pub(super) struct TlsInfo {
     pub(super) binding: Binding,
     /// The client's certificate, if it presented one.
     pub(super) certificate: Option<PeerCertificate>,
@@ -157,7 +157,7 @@ impl Wire {
     pub(super) fn poll_open(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<Result<Option<Secured>, Refusal>> {
+    ) -> Poll<Result<Option<TlsInfo>, Refusal>> {
         // Peek at the first byte to distinguish plain text from a failed handshake.
         if let Self::Silent(stream, handshakes) = self {
             let is_tls = match ready!(first_byte(stream, cx))? {
@@ -186,7 +186,7 @@ impl Wire {
         let binding =
             binding_of(connection).map_err(|error| Refusal::Handshake(io::Error::other(error)))?;
         *self = Self::Secure(Box::new(stream));
-        Poll::Ready(Ok(Some(Secured { binding, certificate })))
+        Poll::Ready(Ok(Some(TlsInfo { binding, certificate })))
     }
 
     /// Returns the stream that carries HTTP, or `None` if the handshake is pending or has failed.
@@ -220,7 +220,7 @@ fn first_byte(stream: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<u8>> 
 fn failure(error: io::Error) -> Refusal {
     match error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>()) {
         Some(_) => Refusal::Handshake(error),
-        None => Refusal::Gone(error),
+        None => Refusal::Disconnected(error),
     }
 }
 

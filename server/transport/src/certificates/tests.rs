@@ -37,7 +37,7 @@ pub(crate) fn issue(issuer: &Ca, params: &CertificateParams) -> Pair {
     (certificate.pem(), key.serialize_pem())
 }
 
-fn refused(certificate: &str, key: &str) -> Fault {
+fn refused(certificate: &str, key: &str) -> TlsFileError {
     let files = Files { certificate: certificate.as_bytes(), key: key.as_bytes(), client_ca: None };
     server_config(files, Millis::now()).expect_err("refused")
 }
@@ -77,7 +77,7 @@ fn sec1(pkcs8: &str) -> String {
 }
 
 #[test]
-fn what_cannot_be_used_is_refused_with_the_file_and_the_reason() {
+fn unusable_files_are_rejected_with_the_file_and_the_reason() {
     let root = ca("root", None);
     let (certificate, key) = issue(&root, &named("leaf"));
     let (_, other) = issue(&root, &named("other"));
@@ -103,7 +103,7 @@ fn what_cannot_be_used_is_refused_with_the_file_and_the_reason() {
 }
 
 #[test]
-fn a_client_is_called_what_its_certificate_says() {
+fn a_client_is_named_by_its_certificate() {
     let root = ca("root", None);
     let text = |text: &str| Ia5String::try_from(text).expect("ASCII");
     let uri = |name: &str| SanType::URI(text(name));

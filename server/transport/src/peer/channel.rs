@@ -17,7 +17,7 @@ use tower::Service;
 
 use super::{
     PeerError, PeerIdentity, SESSION_UNKNOWN_KEY,
-    dial::{Live, Met, Target},
+    dial::{PeerConnection, PeerInfo, Target},
 };
 use crate::metrics::PEER_DIALS_FAILED;
 
@@ -54,7 +54,7 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    live: Option<Live>,
+    live: Option<PeerConnection>,
     failures: u32,
     /// The error of the last attempt, and the end of the backoff.
     pause: Option<(PeerError, Tick)>,
@@ -85,9 +85,9 @@ impl PeerDialer {
     ///
     /// # Errors
     /// Fails if the address is unreachable or the handshake is rejected.
-    pub async fn meet(&self, address: &str) -> Result<Met, PeerError> {
+    pub async fn identify(&self, address: &str) -> Result<PeerInfo, PeerError> {
         let to = Target { node: NodeId::ZERO, address: address.to_owned() };
-        Ok(Live::open(&self.identity, &to).await?.met)
+        Ok(PeerConnection::open(&self.identity, &to).await?.peer_info)
     }
 }
 
@@ -144,12 +144,12 @@ impl Shared {
         Ok(response)
     }
 
-    fn live(&self) -> Option<Live> {
+    fn live(&self) -> Option<PeerConnection> {
         let own = self.identity.node();
         self.state.lock().live.as_ref().filter(|live| live.serves(own)).cloned()
     }
 
-    async fn dial(self: Arc<Self>) -> Result<Live, PeerError> {
+    async fn dial(self: Arc<Self>) -> Result<PeerConnection, PeerError> {
         let _turn = self.dialing.lock().await;
         if let Some(live) = self.live() {
             return Ok(live);
@@ -162,12 +162,12 @@ impl Shared {
                 return Err(error.clone());
             }
         }
-        let opened = Box::pin(Live::open(&self.identity, &self.to)).await;
+        let opened = Box::pin(PeerConnection::open(&self.identity, &self.to)).await;
         let mut state = self.state.lock();
         match opened {
             Ok(live) => {
                 *state = State { live: Some(live.clone()), failures: 0, pause: None };
-                self.identity.0.complaints.connected(&self.to);
+                self.identity.0.dial_failures.connected(&self.to);
                 Ok(live)
             }
             Err(error) => {
@@ -178,7 +178,7 @@ impl Shared {
                 if expected {
                     tracing::debug!(%error, "failed to connect to a possible peer");
                 } else {
-                    self.identity.0.complaints.failed(&self.to, &error, Tick::now());
+                    self.identity.0.dial_failures.failed(&self.to, &error, Tick::now());
                 }
                 let pause = backoff(state.failures);
                 state.failures = state.failures.saturating_add(1);

@@ -38,7 +38,7 @@ const BROKEN: &str = "the connection to the peer broke";
 
 /// The identity of the node that responded to a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Met {
+pub struct PeerInfo {
     /// The node's cluster id. Empty if it has none yet.
     pub cluster_id: String,
     /// The node's id. [`NodeId::ZERO`] if it has none yet.
@@ -55,17 +55,17 @@ pub(super) struct Target {
 
 /// An authenticated connection. It closes when its last clone is dropped.
 #[derive(Clone)]
-pub(super) struct Live {
-    wire: Wire,
+pub(super) struct PeerConnection {
+    wire: Http2Connection,
     token: HeaderValue,
     /// This node's id at the time the session was opened.
     own: NodeId,
-    pub(super) met: Met,
+    pub(super) peer_info: PeerInfo,
 }
 
 /// An HTTP/2 connection as a tower service, used for the handshake and all later calls.
 #[derive(Clone)]
-pub(super) struct Wire {
+pub(super) struct Http2Connection {
     sender: SendRequest<Body>,
     authority: Authority,
 }
@@ -88,16 +88,16 @@ impl fmt::Display for Target {
 
 // === impl Live ===
 
-impl Live {
+impl PeerConnection {
     /// Connects and authenticates both sides. The connection is driven on the current runtime.
     pub(super) async fn open(identity: &PeerIdentity, to: &Target) -> Result<Self, PeerError> {
-        let (wire, binding) = Wire::connect(identity, to).await?;
+        let (wire, binding) = Http2Connection::connect(identity, to).await?;
         let secrets = identity.0.secrets.load_full();
         let opened =
             Self::shake_hands(identity, to, &wire, binding.as_ref(), &secrets.current).await;
         match (&opened, &secrets.previous) {
             // The peer may not have the new secret yet.
-            (Err(error), Some(previous)) if error.is_of_secrets() => {
+            (Err(error), Some(previous)) if error.is_secret_mismatch() => {
                 Self::shake_hands(identity, to, &wire, binding.as_ref(), previous).await
             }
             _ => opened,
@@ -107,7 +107,7 @@ impl Live {
     async fn shake_hands(
         identity: &PeerIdentity,
         to: &Target,
-        wire: &Wire,
+        wire: &Http2Connection,
         binding: Option<&Binding>,
         secret: &Secret,
     ) -> Result<Self, PeerError> {
@@ -132,12 +132,13 @@ impl Live {
             .max_decoding_message_size(HANDSHAKE_BYTES_MAX);
         let response = first_call(identity, to, client.open(request)).await?;
         let token = check(identity, to, &offer, &response, secret)?;
-        let met = Met { cluster_id: response.cluster_id, node: NodeId(response.node_id) };
+        let peer_info =
+            PeerInfo { cluster_id: response.cluster_id, node: NodeId(response.node_id) };
         Ok(Self {
             wire: wire.clone(),
             token: token_header(&token),
             own: NodeId(offer.from_node),
-            met,
+            peer_info,
         })
     }
 
@@ -171,11 +172,12 @@ pub(super) async fn first_call<T>(
         Ok(Ok(response)) => Ok(response.into_inner()),
         // In TLS 1.3, the client finishes its handshake before the server checks the client's certificate.
         Ok(Err(status)) if identity.0.tls.is_mutual() && status.message().contains(BROKEN) => {
-            let reason = "it closed the connection after receiving this node's certificate".to_owned();
+            let reason =
+                "it closed the connection after receiving this node's certificate".to_owned();
             Err(PeerError::Certificate { peer: to.to_string(), reason })
         }
         Ok(Err(status)) => Err(refusal(to, &status)),
-        Err(_) => Err(unreachable(to, &silence(HANDSHAKE_TIMEOUT))),
+        Err(_) => Err(unreachable(to, &timeout_message(HANDSHAKE_TIMEOUT))),
     }
 }
 
@@ -214,7 +216,7 @@ fn check(
         node: response.node_id,
         nonce,
     };
-    if !secret.answer_holds(offer, &answer, &response.proof) {
+    if !secret.verify_answer(offer, &answer, &response.proof) {
         return Err(PeerError::WrongSecret { peer: peer() });
     }
     let protocols = &identity.0.protocols;
@@ -250,15 +252,15 @@ impl Drop for Attempt<'_> {
 
 // === impl Wire ===
 
-impl Wire {
+impl Http2Connection {
     pub(super) async fn connect(
         identity: &PeerIdentity,
         to: &Target,
     ) -> Result<(Self, Option<Binding>), PeerError> {
-        let encrypted = identity.0.tls.connect(reach(to).await?, &to.address);
+        let encrypted = identity.0.tls.connect(connect_tcp(to).await?, &to.address);
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, encrypted).await {
             Ok(Ok((stream, binding))) => {
-                Ok((Self::speak(to, Either::Right(stream)).await?, Some(binding)))
+                Ok((Self::start_http2(to, Either::Right(stream)).await?, Some(binding)))
             }
             Ok(Err(error)) if identity.0.tls.is_mutual() || is_alert(&error) => {
                 Err(PeerError::Certificate { peer: to.to_string(), reason: error.to_string() })
@@ -266,18 +268,21 @@ impl Wire {
             // A release without peer TLS closes the connection, so retry in plain text. This does not allow a downgrade
             // attack: the proof covers the caller's newest protocol version, and a node that also supports that version
             // rejects plain text.
-            Ok(Err(_)) => Ok((Self::speak(to, Either::Left(reach(to).await?)).await?, None)),
-            Err(_) => Err(unreachable(to, &silence(HANDSHAKE_TIMEOUT))),
+            Ok(Err(_)) => {
+                Ok((Self::start_http2(to, Either::Left(connect_tcp(to).await?)).await?, None))
+            }
+            Err(_) => Err(unreachable(to, &timeout_message(HANDSHAKE_TIMEOUT))),
         }
     }
 
-    async fn speak(
+    async fn start_http2(
         to: &Target,
         stream: Either<TcpStream, TlsStream<TcpStream>>,
     ) -> Result<Self, PeerError> {
         let authority = to.address.parse();
-        let authority = authority
-            .map_err(|_| unreachable(to, &format!("\"{}\" is not a valid host:port", to.address)))?;
+        let authority = authority.map_err(|_| {
+            unreachable(to, &format!("\"{}\" is not a valid host:port", to.address))
+        })?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .keep_alive_interval(KEEPALIVE_INTERVAL)
@@ -305,10 +310,10 @@ fn is_alert(error: &io::Error) -> bool {
     matches!(cause, Some(rustls::Error::AlertReceived(_)))
 }
 
-async fn reach(to: &Target) -> Result<TcpStream, PeerError> {
+async fn connect_tcp(to: &Target) -> Result<TcpStream, PeerError> {
     let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&to.address))
         .await
-        .map_err(|_| unreachable(to, &silence(CONNECT_TIMEOUT)))?
+        .map_err(|_| unreachable(to, &timeout_message(CONNECT_TIMEOUT)))?
         .map_err(|error| unreachable(to, &error))?;
     // Disable Nagle's algorithm, which makes each small frame wait for the previous one's ACK.
     stream.set_nodelay(true).map_err(|error| unreachable(to, &error))?;
@@ -319,11 +324,11 @@ fn unreachable(to: &Target, reason: &dyn fmt::Display) -> PeerError {
     PeerError::Unreachable { peer: to.to_string(), reason: reason.to_string() }
 }
 
-fn silence(time: Duration) -> String {
+fn timeout_message(time: Duration) -> String {
     format!("no response for {} s", time.as_secs())
 }
 
-impl Service<Request<Body>> for Wire {
+impl Service<Request<Body>> for Http2Connection {
     type Response = Response<Incoming>;
     type Error = Status;
     type Future = BoxFuture<'static, Result<Response<Incoming>, Status>>;

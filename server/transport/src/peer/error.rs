@@ -117,7 +117,7 @@ impl PeerError {
     }
 
     /// Returns true if the two nodes have different secrets, regardless of which one detected it.
-    pub(super) fn is_of_secrets(&self) -> bool {
+    pub(super) fn is_secret_mismatch(&self) -> bool {
         match self {
             Self::WrongSecret { .. } => true,
             Self::Refused { error, .. } => {

@@ -68,7 +68,8 @@ impl<S> Guarded<S> {
     ) -> Result<PeerNode, (&'static str, String)> {
         let mut tokens = headers.get_all(SESSION_KEY).iter();
         let (Some(token), None) = (tokens.next(), tokens.next()) else {
-            let text = "this port is only for the nodes of a cluster, which must open a session first";
+            let text =
+                "this port is only for the nodes of a cluster, which must open a session first";
             return Err(("no_session", text.to_owned()));
         };
         let session = token_of(token).and_then(|token| self.identity.session(&token, remote));
@@ -77,7 +78,10 @@ impl<S> Guarded<S> {
             return Err(("unknown_session", text));
         };
         if peer.0 == NodeId::ZERO && !NEWCOMERS.contains(&path) {
-            return Err(("no_number", "this node has no id yet and must join the cluster first".to_owned()));
+            return Err((
+                "no_number",
+                "this node has no id yet and must join the cluster first".to_owned(),
+            ));
         }
         Ok(peer)
     }
@@ -115,7 +119,11 @@ where
             }
             Err((label, text)) => {
                 ::metrics::counter!(PEER_REFUSED, "reason" => label).increment(1);
-                tracing::debug!(?remote, reason = label, "rejected an unauthenticated peer request");
+                tracing::debug!(
+                    ?remote,
+                    reason = label,
+                    "rejected an unauthenticated peer request"
+                );
                 let error = CallError::new(ErrorKind::PeerRefused, text);
                 let mut response = to_status(&error).into_http();
                 if label == "unknown_session" {

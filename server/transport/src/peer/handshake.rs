@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     accept::{Binding, ConnectInfo},
-    door::AUDIT,
+    auth::AUDIT,
     metrics::{PEER_REFUSED, PEER_SESSIONS_OPENED},
     status::to_status,
 };
@@ -140,7 +140,7 @@ pub(super) fn refused(label: &'static str, text: String) -> Refusal {
     (label, CallError::new(ErrorKind::PeerRefused, text).with(REFUSED_KEY, label))
 }
 
-fn turn_away((label, error): &Refusal, remote: Option<SocketAddr>) -> Status {
+fn reject((label, error): &Refusal, remote: Option<SocketAddr>) -> Status {
     ::metrics::counter!(PEER_REFUSED, "reason" => *label).increment(1);
     // Log only at debug level, because unauthenticated callers could flood the log. The counter and the caller's own
     // log report the rejection.
@@ -161,7 +161,7 @@ impl HandshakeService for Handshake {
                 tracing::debug!(node = request.from_node, ?remote, "a peer opened a session");
                 Ok(Response::new(answer))
             }
-            Err(refusal) => Err(turn_away(&refusal, remote)),
+            Err(refusal) => Err(reject(&refusal, remote)),
         }
     }
 
@@ -172,7 +172,7 @@ impl HandshakeService for Handshake {
         let remote = request.remote_addr();
         let binding = request.extensions().get::<ConnectInfo>().and_then(ConnectInfo::binding);
         let granted = self.identity.grant(request.get_ref(), binding);
-        let granted = granted.map_err(|refusal| turn_away(&refusal, remote))?;
+        let granted = granted.map_err(|refusal| reject(&refusal, remote))?;
         let remote = remote.map(|address| address.to_string()).unwrap_or_default();
         let expires_at_ms = request.get_ref().expires_at_ms;
         tracing::info!(target: AUDIT, outcome = "done", remote, expires_at_ms, "a join token was redeemed");

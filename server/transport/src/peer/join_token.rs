@@ -15,11 +15,11 @@ use callboard_types::{CallError, ErrorKind, Millis, NodeId, clock::ClusterClock}
 
 use super::{
     JOIN_TOKEN_DAYS_MAX, PeerError, PeerIdentity,
-    dial::{Target, Wire, first_call},
+    dial::{Http2Connection, Target, first_call},
     handshake::{REFUSED_KEY, Refusal, refused},
     proof::{Claim, Digest, Secret},
 };
-use crate::{accept::Binding, door::secret::unquoted};
+use crate::{accept::Binding, auth::api_key::unquoted};
 
 /// The prefix of every token, which lets people and secret scanners recognize one.
 const PREFIX: &str = "cbj_";
@@ -101,7 +101,7 @@ impl PeerIdentity {
     /// Returns [`PeerError::Refused`] with the reason if the member rejects the token.
     pub async fn redeem(&self, token: &JoinToken, address: &str) -> Result<Bytes, PeerError> {
         let to = Target { node: NodeId::ZERO, address: address.to_owned() };
-        let (wire, Some(binding)) = Wire::connect(self, &to).await? else {
+        let (wire, Some(binding)) = Http2Connection::connect(self, &to).await? else {
             return Err(PeerError::NoJoinTokens { peer: to.to_string() });
         };
         let request = RedeemRequest {
@@ -120,7 +120,7 @@ impl PeerIdentity {
                 }
                 answer => answer?,
             };
-        match token.key.claim_holds(Claim::Grant(&binding, &secret), &proof) {
+        match token.key.verify_claim(Claim::Grant(&binding, &secret), &proof) {
             true => Ok(secret),
             false => Err(PeerError::WrongSecret { peer: to.to_string() }),
         }
@@ -147,7 +147,7 @@ impl PeerIdentity {
         // Never accept the previous secret here. Anyone who knows it could forge a token and obtain the new secret.
         let secrets = self.0.secrets.load();
         let key = secrets.current.join_key(&request.cluster_id, Millis(request.expires_at_ms));
-        if !key.claim_holds(Claim::Redeem(binding), &request.proof) {
+        if !key.verify_claim(Claim::Redeem(binding), &request.proof) {
             return refuse("was altered, or the cluster's secret has changed since it was created");
         }
         if now.0 >= request.expires_at_ms {

@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{
 };
 
 use super::tls::{Dialing, Name};
-use crate::certificates::{Fault, Files, Part, own, provider, roots};
+use crate::certificates::{Files, Part, TlsFileError, load_chain_and_key, provider, roots};
 
 /// A node's certificate, which it presents as both server and client, and the CAs that it trusts for other nodes.
 #[derive(Debug)]
@@ -35,10 +35,10 @@ impl MutualTls {
         files: Files<'_>,
         name: Option<ServerName<'static>>,
         now: Millis,
-    ) -> Result<Self, Fault> {
+    ) -> Result<Self, TlsFileError> {
         let provider = Arc::new(provider());
-        let (chain, key) = own(files.certificate, files.key, &provider, now)?;
-        let wrong_ca = |reason| Fault { part: Part::ClientCa, reason };
+        let (chain, key) = load_chain_and_key(files.certificate, files.key, &provider, now)?;
+        let wrong_ca = |reason| TlsFileError { part: Part::ClientCa, reason };
         let roots = roots(files.client_ca.unwrap_or_default()).map_err(wrong_ca)?;
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
@@ -46,7 +46,7 @@ impl MutualTls {
                 .map_err(|error| wrong_ca(format!("cannot be used: {error}")))?;
         // Verify our own certificate here, where the error can name the file. A peer would only close the connection.
         let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0.unsigned_abs()));
-        verifier.verify_client_cert(&chain[0], &chain[1..], now).map_err(|error| Fault {
+        verifier.verify_client_cert(&chain[0], &chain[1..], now).map_err(|error| TlsFileError {
             part: Part::Certificate,
             reason: format!(
                 "would be rejected by other nodes ({error}); it must be signed by a CA in cluster.tls_ca and \

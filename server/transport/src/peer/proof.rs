@@ -72,7 +72,7 @@ impl Secrets {
     /// Returns the secret that the offer's proof was computed with, if any.
     pub(super) fn of_offer(&self, offer: &Offer<'_>, proof: &[u8]) -> Option<&Secret> {
         let mut known = std::iter::once(&self.current).chain(&self.previous);
-        known.find(|secret| secret.offer_holds(offer, proof))
+        known.find(|secret| secret.verify_offer(offer, proof))
     }
 }
 
@@ -98,7 +98,7 @@ impl Secret {
     }
 
     /// Verifies the proof of a claim in constant time.
-    pub(super) fn claim_holds(&self, claim: Claim<'_>, proof: &[u8]) -> bool {
+    pub(super) fn verify_claim(&self, claim: Claim<'_>, proof: &[u8]) -> bool {
         self.mac_of_claim(claim).verify_slice(proof).is_ok()
     }
 
@@ -107,7 +107,7 @@ impl Secret {
     }
 
     /// Verifies the proof of an offer in constant time.
-    pub(super) fn offer_holds(&self, offer: &Offer<'_>, proof: &[u8]) -> bool {
+    pub(super) fn verify_offer(&self, offer: &Offer<'_>, proof: &[u8]) -> bool {
         self.mac(OFFER, offer, None).verify_slice(proof).is_ok()
     }
 
@@ -116,7 +116,7 @@ impl Secret {
     }
 
     /// Verifies the proof of an answer in constant time.
-    pub(super) fn answer_holds(
+    pub(super) fn verify_answer(
         &self,
         offer: &Offer<'_>,
         answer: &Answer<'_>,
@@ -194,11 +194,11 @@ mod tests {
         Answer { protocol: 1, cluster_id: "c", node: 2, nonce: &[4; 32] };
 
     #[test]
-    fn a_proof_holds_for_exactly_what_was_said_and_the_secret_that_said_it() {
+    fn a_proof_is_valid_only_for_the_same_fields_and_secret() {
         let secret = Secret::new(b"one secret of a cluster");
         let proof = secret.prove_offer(&OFFERED);
-        assert!(secret.offer_holds(&OFFERED, &proof));
-        assert!(!Secret::new(b"another one").offer_holds(&OFFERED, &proof));
+        assert!(secret.verify_offer(&OFFERED, &proof));
+        assert!(!Secret::new(b"another one").verify_offer(&OFFERED, &proof));
         let others = [
             Offer { protocol: 2, ..OFFERED },
             Offer { cluster_id: "d", ..OFFERED },
@@ -209,22 +209,22 @@ mod tests {
             Offer { binding: None, ..OFFERED },
         ];
         for other in others {
-            assert!(!secret.offer_holds(&other, &proof), "{other:?}");
+            assert!(!secret.verify_offer(&other, &proof), "{other:?}");
         }
         for wrong in [&[][..], &proof[..31], &[0; 32]] {
-            assert!(!secret.offer_holds(&OFFERED, wrong), "{wrong:?}");
+            assert!(!secret.verify_offer(&OFFERED, wrong), "{wrong:?}");
         }
     }
 
     #[test]
-    fn what_one_side_proved_is_no_proof_of_the_other_side_and_no_token() {
+    fn offer_proofs_answer_proofs_and_tokens_are_not_interchangeable() {
         let secret = Secret::new(b"one secret of a cluster");
         let (offer, answer) =
             (secret.prove_offer(&OFFERED), secret.prove_answer(&OFFERED, &ANSWERED));
         let token = secret.token(&OFFERED, &ANSWERED);
-        assert!(secret.answer_holds(&OFFERED, &ANSWERED, &answer));
-        assert!(!secret.answer_holds(&OFFERED, &ANSWERED, &offer));
-        assert!(!secret.answer_holds(&OFFERED, &ANSWERED, &token));
+        assert!(secret.verify_answer(&OFFERED, &ANSWERED, &answer));
+        assert!(!secret.verify_answer(&OFFERED, &ANSWERED, &offer));
+        assert!(!secret.verify_answer(&OFFERED, &ANSWERED, &token));
         let fresh = Answer { nonce: &[5; 32], ..ANSWERED };
         assert_ne!(secret.token(&OFFERED, &fresh), token, "a fresh nonce makes a fresh session");
     }

@@ -91,7 +91,11 @@ mod tests {
         assert_eq!(sessions.open.read().len(), 4);
         assert_eq!(sessions.find(&[1; 32], address(1)), Some(PeerNode(NodeId(1))));
         assert_eq!(sessions.find(&[2; 32], address(2)), Some(PeerNode(NodeId(2))));
-        assert_eq!(sessions.find(&[100; 32], address(9)), None, "the oldest unused session was evicted");
+        assert_eq!(
+            sessions.find(&[100; 32], address(9)),
+            None,
+            "the oldest unused session was evicted"
+        );
     }
 
     #[test]

@@ -120,7 +120,7 @@ impl HandshakeService for Echo {
 }
 
 /// A running peer listener.
-struct Listening {
+struct TestListener {
     address: SocketAddr,
     identity: PeerIdentity,
     members: Members,
@@ -128,7 +128,7 @@ struct Listening {
     runtime: Option<tokio::runtime::Runtime>,
 }
 
-impl Drop for Listening {
+impl Drop for TestListener {
     fn drop(&mut self) {
         let runtime = self.runtime.take().expect("dropped once");
         // A runtime cannot be dropped inside another runtime. The port is free after the join.
@@ -136,7 +136,7 @@ impl Drop for Listening {
     }
 }
 
-impl Listening {
+impl TestListener {
     fn start(identity: PeerIdentity) -> Self {
         Self::start_at(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), identity)
     }
@@ -147,7 +147,7 @@ impl Listening {
     }
 
     fn start_with(address: SocketAddr, identity: PeerIdentity, options: accept::Options) -> Self {
-        let (acceptor, mut lanes) = listen(address, options, 1).expect("bind");
+        let (acceptor, mut queues) = listen(address, options, 1).expect("bind");
         let address = acceptor.local_address();
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -160,7 +160,7 @@ impl Listening {
             .layer(PeerGuard::new(identity.clone()))
             .add_service(identity.handshake_service())
             .add_service(MembershipServiceServer::new(members.clone()));
-        runtime.spawn(server.serve_with_incoming(lanes.pop().expect("one queue")));
+        runtime.spawn(server.serve_with_incoming(queues.pop().expect("one queue")));
         Self { address, identity, members, runtime: Some(runtime) }
     }
 
@@ -179,7 +179,7 @@ fn node(number: u64) -> PeerIdentity {
 
 fn node_of(cluster: &str, secret: &str, number: u64) -> PeerIdentity {
     let identity = PeerIdentity::new(secret);
-    identity.settle(cluster, NodeId(number));
+    identity.set_membership(cluster, NodeId(number));
     identity
 }
 
@@ -193,7 +193,7 @@ fn renewal(from_node: u64) -> RenewLeaseRequest {
     RenewLeaseRequest { envelope: Some(envelope), ..RenewLeaseRequest::default() }
 }
 
-async fn refusal(identity: PeerIdentity, to: u64, listening: &Listening) -> (Status, PeerError) {
+async fn refusal(identity: PeerIdentity, to: u64, listening: &TestListener) -> (Status, PeerError) {
     let from = identity.node().0;
     let answer = client(&identity, to, &listening.address()).renew_lease(renewal(from)).await;
     let status = answer.expect_err("refused");
@@ -202,17 +202,17 @@ async fn refusal(identity: PeerIdentity, to: u64, listening: &Listening) -> (Sta
     (status.clone(), error.clone())
 }
 
-async fn plain(listening: &Listening) -> Channel {
+async fn plain(listening: &TestListener) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{}", listening.address));
     endpoint.expect("an address").connect().await.expect("connect")
 }
 
 #[tokio::test]
 async fn two_nodes_of_a_cluster_know_each_other_after_the_handshake() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let dialing = node(2);
-    let met = PeerDialer::new(dialing.clone()).meet(&listening.address()).await.expect("met");
-    assert_eq!(met, Met { cluster_id: "cluster-a".into(), node: NodeId(1) });
+    let met = PeerDialer::new(dialing.clone()).identify(&listening.address()).await.expect("met");
+    assert_eq!(met, PeerInfo { cluster_id: "cluster-a".into(), node: NodeId(1) });
     let mut client = client(&dialing, 1, &listening.address());
     let answer = client.renew_lease(renewal(2)).await.expect("served").into_inner();
     assert_eq!(answer.leader_id, 2, "the session is node 2's");
@@ -220,7 +220,7 @@ async fn two_nodes_of_a_cluster_know_each_other_after_the_handshake() {
 
 #[tokio::test]
 async fn a_session_of_one_node_cannot_speak_for_another() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let mut client = client(&node(3), 1, &listening.address());
     for claimed in [1, 2, 0] {
         let status = client.renew_lease(renewal(claimed)).await.expect_err("refused");
@@ -231,7 +231,7 @@ async fn a_session_of_one_node_cannot_speak_for_another() {
 
 #[tokio::test]
 async fn a_node_without_a_number_may_join_and_nothing_else() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let mut client = client(&PeerIdentity::new(SECRET), 0, &listening.address());
     let joined = client.join(JoinRequest::default()).await.expect("heard").into_inner();
     assert_eq!(joined.node_id, 0, "the session has no node id");
@@ -244,18 +244,18 @@ async fn a_node_without_a_number_may_join_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_node_that_gets_its_number_speaks_in_its_name_on_the_same_channel() {
-    let listening = Listening::start(node(1));
+async fn a_channel_authenticates_again_when_its_node_gets_an_id() {
+    let listening = TestListener::start(node(1));
     let newcomer = PeerIdentity::new(SECRET);
     let mut client = client(&newcomer, 0, &listening.address());
     client.join(JoinRequest::default()).await.expect("heard");
-    newcomer.settle("cluster-a", NodeId(2));
+    newcomer.set_membership("cluster-a", NodeId(2));
     client.renew_lease(renewal(2)).await.expect("a session of node 2");
 }
 
 #[tokio::test]
 async fn another_secret_is_refused_and_the_dialing_side_says_so() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let stranger = node_of("cluster-a", "a guess, or a cluster next door", 2);
     let (status, error) = refusal(stranger, 1, &listening).await;
     assert_eq!(from_status(&status).kind, ErrorKind::PeerRefused);
@@ -272,13 +272,13 @@ async fn a_listener_that_does_not_know_the_secret_is_refused_by_the_dialing_side
     let incoming = tokio_stream::wrappers::TcpListenerStream::new(socket);
     let service = HandshakeServiceServer::new(Echo);
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
-    let error = PeerDialer::new(node(2)).meet(&address).await.expect_err("refused");
+    let error = PeerDialer::new(node(2)).identify(&address).await.expect_err("refused");
     assert!(matches!(error, PeerError::WrongSecret { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn a_node_of_a_foreign_cluster_is_refused_although_it_knows_the_secret() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let (status, error) = refusal(node_of("cluster-b", SECRET, 2), 1, &listening).await;
     assert_eq!(from_status(&status).kind, ErrorKind::PeerRefused);
     let text = error.to_string();
@@ -287,44 +287,44 @@ async fn a_node_of_a_foreign_cluster_is_refused_although_it_knows_the_secret() {
 
 #[tokio::test]
 async fn a_node_that_moved_away_is_not_mistaken_for_the_one_at_its_address() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let (_, error) = refusal(node(2), 3, &listening).await;
     assert!(error.to_string().contains("this is node 1, not node 3"), "{error}");
 }
 
 #[tokio::test]
-async fn two_nodes_with_one_number_are_told_to_part() {
-    let listening = Listening::start(node(1));
+async fn two_nodes_with_the_same_id_are_rejected() {
+    let listening = TestListener::start(node(1));
     let (_, error) = refusal(node(1), 0, &listening).await;
     assert!(error.to_string().contains("data directory was copied"), "{error}");
 }
 
 #[tokio::test]
 async fn a_node_that_calls_itself_notices() {
-    let listening = Listening::start(PeerIdentity::new(SECRET));
+    let listening = TestListener::start(PeerIdentity::new(SECRET));
     let dialer = PeerDialer::new(listening.identity.clone());
-    let error = dialer.meet(&listening.address()).await.expect_err("refused");
+    let error = dialer.identify(&listening.address()).await.expect_err("refused");
     assert!(matches!(error, PeerError::Myself { .. }), "{error}");
 }
 
 #[tokio::test]
 async fn nodes_with_a_common_version_speak_the_newest_one() {
-    let listening = Listening::start(PeerIdentity::with_protocols(SECRET, 1..=2));
+    let listening = TestListener::start(PeerIdentity::with_protocols(SECRET, 1..=2));
     for versions in [1..=1, 1..=2, 2..=2, 2..=9] {
         let dialer = PeerDialer::new(PeerIdentity::with_protocols(SECRET, versions));
-        dialer.meet(&listening.address()).await.expect("2 or 1 is common");
+        dialer.identify(&listening.address()).await.expect("2 or 1 is common");
     }
 }
 
 #[tokio::test]
 async fn nodes_too_old_or_too_new_for_each_other_say_which_one_to_upgrade() {
-    let listening = Listening::start(PeerIdentity::with_protocols(SECRET, 2..=3));
+    let listening = TestListener::start(PeerIdentity::with_protocols(SECRET, 2..=3));
     let old = PeerDialer::new(PeerIdentity::with_protocols(SECRET, 1..=1));
-    let error = old.meet(&listening.address()).await.expect_err("too old");
+    let error = old.identify(&listening.address()).await.expect_err("too old");
     let PeerError::Refused { error, .. } = error else { panic!("{error}") };
     assert_eq!(error.kind, ErrorKind::ProtocolVersion);
     assert!(error.message.contains("upgrade the other node"), "{error}");
     let new = PeerDialer::new(PeerIdentity::with_protocols(SECRET, 4..=5));
-    let error = new.meet(&listening.address()).await.expect_err("too new");
+    let error = new.identify(&listening.address()).await.expect_err("too new");
     assert!(matches!(error, PeerError::Version { theirs: 3, min: 4, max: 5, .. }), "{error}");
 }

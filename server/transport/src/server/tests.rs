@@ -24,14 +24,14 @@ use crate::accept::{self, listen};
 /// Starts a health server that responds to Check immediately and keeps Watch open.
 fn start() -> (SocketAddr, CancellationToken) {
     let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let (acceptor, mut lanes) = listen(any_port, accept::Options::default(), 1).expect("bind");
+    let (acceptor, mut queues) = listen(any_port, accept::Options::default(), 1).expect("bind");
     let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
     tokio::spawn(acceptor.run(shutdown.clone()));
     let health = tonic_health::server::HealthService::from_health_reporter(HealthReporter::new());
     let service =
         health_server::HealthServer::new(health).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let lane = lanes.pop().expect("one queue");
-    tokio::spawn(configure(Server::builder()).add_service(service).serve_with_incoming(lane));
+    let incoming = queues.pop().expect("one queue");
+    tokio::spawn(configure(Server::builder()).add_service(service).serve_with_incoming(incoming));
     (address, shutdown)
 }
 
@@ -72,7 +72,11 @@ async fn ten_thousand_streams_on_one_connection_are_bounded() {
             break;
         }
     }
-    assert_eq!(sending.current_max_send_streams(), STREAMS_MAX as usize, "the server announces the limit");
+    assert_eq!(
+        sending.current_max_send_streams(),
+        STREAMS_MAX as usize,
+        "the server announces the limit"
+    );
     assert!(open.len() <= STREAMS_MAX as usize + 1, "{} streams", open.len());
     is_served(address).await;
     shutdown.cancel();

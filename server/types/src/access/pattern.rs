@@ -13,7 +13,7 @@ use crate::{
 
 /// The delimiter around a placeholder in the stored form. No release accepts this character in a pattern, so braces in
 /// rules from older releases remain literal text.
-const MARK: char = '\0';
+const DELIMITER: char = '\0';
 /// The placeholder for the caller's name without its prefix, such as `jwt:`.
 const SUBJECT: &str = "subject";
 /// The start of a placeholder for a claim.
@@ -50,7 +50,8 @@ impl Pattern {
         check_field(field, text, bytes_max + 1)?;
         let stem = text.strip_suffix('*').unwrap_or(text);
         if stem.contains('*') {
-            let text = format!("{field} may contain a * only at its end, where it matches any suffix");
+            let text =
+                format!("{field} may contain a * only at its end, where it matches any suffix");
             return Err(invalid(field, text));
         }
         Ok(if text.is_empty() { Self::any() } else { Self(text.to_owned()) })
@@ -73,7 +74,7 @@ impl Pattern {
                 );
                 return Err(invalid(field, text));
             }
-            stored.push_str(&format!("{before}{MARK}{name}{MARK}"));
+            stored.push_str(&format!("{before}{DELIMITER}{name}{DELIMITER}"));
             rest = after;
         }
         Ok(Self(stored + rest))
@@ -100,7 +101,7 @@ impl Pattern {
     /// Returns true if the pattern has placeholders, so that its matches depend on the caller.
     #[must_use]
     pub fn has_placeholders(&self) -> bool {
-        self.0.contains(MARK)
+        self.0.contains(DELIMITER)
     }
 
     /// Returns true if the pattern has literal text that looks like a placeholder.
@@ -127,8 +128,8 @@ impl Pattern {
 
     /// Returns true if the pattern may match any name in `part`. Used for deny rules, so a placeholder without a usable
     /// value matches everything from its position on.
-    pub(super) fn touches(&self, part: Part<'_>, caller: &Principal) -> bool {
-        let prefix = self.0.split_once(MARK).map(|(prefix, _)| prefix).or(self.stem());
+    pub(super) fn overlaps(&self, part: Part<'_>, caller: &Principal) -> bool {
+        let prefix = self.0.split_once(DELIMITER).map(|(prefix, _)| prefix).or(self.stem());
         match (part, prefix) {
             (Part::One(text), Some(prefix)) if self.unresolved(caller).is_some() => {
                 text.starts_with(prefix)
@@ -144,7 +145,7 @@ impl Pattern {
     /// Returns the text before the first placeholder, and the placeholders.
     fn placeholders(&self) -> (&str, impl Iterator<Item = Placeholder<'_>>) {
         let is_prefix = self.stem().is_some();
-        let mut parts = self.stem().unwrap_or(&self.0).split(MARK).peekable();
+        let mut parts = self.stem().unwrap_or(&self.0).split(DELIMITER).peekable();
         let prefix = parts.next().unwrap_or_default();
         let placeholders = std::iter::from_fn(move || {
             let (name, suffix) = (parts.next()?, parts.next()?);
@@ -192,7 +193,7 @@ impl Pattern {
 /// Formats the pattern as users write it.
 impl fmt::Display for Pattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.split(MARK).enumerate().try_for_each(|(position, part)| match position % 2 {
+        self.0.split(DELIMITER).enumerate().try_for_each(|(position, part)| match position % 2 {
             0 => f.write_str(part),
             _ => write!(f, "{{{part}}}"),
         })

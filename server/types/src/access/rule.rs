@@ -236,16 +236,20 @@ impl Rule {
             action: Pattern::literal("action", action, limits::ACTION_BYTES_MAX)?,
         };
         if ![Role::Caller, Role::Scheduler].contains(&role) && rule.action != Pattern::any() {
-            let text =
-                format!("the role {} cannot be limited to an action; only caller and scheduler can", role.name());
+            let text = format!(
+                "the role {} cannot be limited to an action; only caller and scheduler can",
+                role.name()
+            );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "action"));
         }
         let names_channels = rule.actor_type == Pattern::any() || actor_type.starts_with(CHANNEL);
         if [Role::Publisher, Role::Subscriber].contains(&role)
             && !(names_channels && rule.key == Pattern::any())
         {
-            let text =
-                format!("the role {} applies only to channels; specify '#NAME' or '#PREFIX*'", role.name());
+            let text = format!(
+                "the role {} applies only to channels; specify '#NAME' or '#PREFIX*'",
+                role.name()
+            );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "type"));
         }
         Ok(rule)
@@ -299,16 +303,22 @@ impl Rule {
 
     /// Returns true if this is an allow rule that matches anything in the system, or a deny rule that matches the whole
     /// system.
-    pub(super) fn reaches(&self, caller: &Principal, permission: Permission, system: &str) -> bool {
+    pub(super) fn applies_to_system(
+        &self,
+        caller: &Principal,
+        permission: Permission,
+        system: &str,
+    ) -> bool {
         let rest = [&self.actor_type, &self.key, &self.action];
         let fits =
             self.effect == Effect::Allow || rest.into_iter().all(|one| *one == Pattern::any());
-        fits && self.role.has(permission) && self.fits(&self.system, Part::One(system), caller)
+        fits && self.role.has(permission)
+            && self.matches_part(&self.system, Part::One(system), caller)
     }
 
     /// Returns true if the rule applies to this request. An allow rule must match the whole target; a deny rule may
     /// match any part of it.
-    pub(super) fn decides(
+    pub(super) fn applies_to(
         &self,
         caller: &Principal,
         permission: Permission,
@@ -318,13 +328,13 @@ impl Rule {
             && self
                 .parts(target)
                 .into_iter()
-                .all(|(pattern, part)| self.fits(pattern, part, caller))
+                .all(|(pattern, part)| self.matches_part(pattern, part, caller))
     }
 
     /// Explains a placeholder without a usable value, if the rule could otherwise apply to this request.
     pub(super) fn unresolved(&self, caller: &Principal, target: &Target<'_>) -> Option<String> {
         let parts = self.parts(target);
-        let could_apply = parts.iter().all(|(pattern, part)| pattern.touches(*part, caller));
+        let could_apply = parts.iter().all(|(pattern, part)| pattern.overlaps(*part, caller));
         let cause = parts.iter().find_map(|(pattern, _)| pattern.unresolved(caller));
         let effect = match self.effect {
             Effect::Allow => "does not match",
@@ -343,10 +353,10 @@ impl Rule {
         ]
     }
 
-    fn fits(&self, pattern: &Pattern, part: Part<'_>, caller: &Principal) -> bool {
+    fn matches_part(&self, pattern: &Pattern, part: Part<'_>, caller: &Principal) -> bool {
         match self.effect {
             Effect::Allow => pattern.covers(part, caller),
-            Effect::Deny => pattern.touches(part, caller),
+            Effect::Deny => pattern.overlaps(part, caller),
         }
     }
 }

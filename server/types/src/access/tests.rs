@@ -19,7 +19,7 @@ fn withdraw(key: &'static str) -> Target<'static> {
 }
 
 #[test]
-fn nobody_may_do_anything_that_no_rule_allows() {
+fn requests_are_denied_by_default() {
     let web = known("key:web", &[]);
     let mut access = Access::default();
     for permission in Permission::ALL {
@@ -46,7 +46,7 @@ fn nobody_may_do_anything_that_no_rule_allows() {
 }
 
 #[test]
-fn a_refusal_has_the_command_that_gives_the_role_unless_a_name_could_mean_more_to_a_shell() {
+fn a_permission_error_suggests_a_command_only_if_names_are_shell_safe() {
     let refusal = |name: &str, target: &Target<'_>| {
         let refused = Access::default().check(&known(name, &[]), Permission::Call, target);
         refused.expect_err("no rule").message
@@ -71,7 +71,7 @@ fn a_refusal_has_the_command_that_gives_the_role_unless_a_name_could_mean_more_t
 }
 
 #[test]
-fn a_rule_that_denies_wins_in_whatever_order_they_came() {
+fn a_deny_rule_takes_precedence_in_any_order() {
     let allow = rule(Effect::Allow, "*", Role::Caller, ["", "", "", ""]);
     let deny =
         rule(Effect::Deny, "group:trainees", Role::Caller, ["shop", "Bank", "vip-*", "withdraw"]);
@@ -88,7 +88,7 @@ fn a_rule_that_denies_wins_in_whatever_order_they_came() {
 }
 
 #[test]
-fn what_all_are_given_is_not_for_strangers_and_what_all_are_forbidden_is() {
+fn a_wildcard_matches_anonymous_callers_only_in_deny_rules() {
     let given = rule(Effect::Allow, "*", Role::Caller, ["", "", "", ""]);
     let mut access = Access::new(vec![], vec![given]);
     let may = |access: &Access, who: &Caller| {
@@ -103,7 +103,7 @@ fn what_all_are_given_is_not_for_strangers_and_what_all_are_forbidden_is() {
 }
 
 #[test]
-fn a_request_about_many_needs_all_of_them_and_meets_every_rule_that_denies_one() {
+fn a_prefix_target_must_be_fully_allowed_and_not_partly_denied() {
     let allow = rule(Effect::Allow, "key:ops", Role::Viewer, ["shop", "Cart", "eu-*", ""]);
     let mut access = Access::new(Vec::new(), vec![allow]);
     let ops = known("key:ops", &[]);
@@ -120,7 +120,7 @@ fn a_request_about_many_needs_all_of_them_and_meets_every_rule_that_denies_one()
 }
 
 #[test]
-fn the_only_actor_of_a_type_is_known_by_its_name_however_it_is_called() {
+fn rules_match_a_named_actor_with_or_without_its_key() {
     let deny = rule(Effect::Deny, "*", Role::Caller, ["", "Ledger", "Ledger", ""]);
     let allow = rule(Effect::Allow, "*", Role::Caller, ["", "", "", ""]);
     let access = Access::new(Vec::new(), vec![deny, allow]);
@@ -131,34 +131,34 @@ fn the_only_actor_of_a_type_is_known_by_its_name_however_it_is_called() {
 }
 
 #[test]
-fn a_revoked_key_takes_its_rules_with_it_and_a_new_one_of_that_name_is_somebody_else() {
+fn revoking_a_key_removes_its_rules_and_reusing_the_name_does_not_restore_it() {
     let mut access = Access::default();
     assert!(access.add_key(key("web", 1, 0)).unwrap());
     assert!(!access.add_key(key("web", 1, 0)).unwrap(), "a repetition");
     access.add_key(key("web", 2, 0)).expect_err("the name is taken");
     access.add_rule(rule(Effect::Allow, "key:web", Role::Caller, ["", "", "", ""])).unwrap();
-    let holder = Caller::Known(access.holder(&[1; 32]).expect("the key exists"));
-    assert!(access.check_known(&holder, Millis(5)).is_ok());
-    assert!(access.holder(&[2; 32]).is_none());
+    let holder = Caller::Known(access.principal_for_key(&[1; 32]).expect("the key exists"));
+    assert!(access.check_credentials(&holder, Millis(5)).is_ok());
+    assert!(access.principal_for_key(&[2; 32]).is_none());
 
     assert!(access.remove_key("web") && !access.remove_key("web"));
     access.add_key(key("web", 3, 0)).unwrap();
-    let error = access.check_known(&holder, Millis(5)).expect_err("revoked");
+    let error = access.check_credentials(&holder, Millis(5)).expect_err("revoked");
     assert_eq!(error.kind, ErrorKind::Unauthenticated);
     assert_eq!(access.rules().count(), 0);
 }
 
 #[test]
-fn a_key_ends_at_its_time() {
+fn a_key_expires() {
     let mut access = Access::default();
     access.add_key(key("web", 1, 100)).unwrap();
-    let holder = Caller::Known(access.holder(&[1; 32]).expect("the key exists"));
-    assert!(access.check_known(&holder, Millis(99)).is_ok());
-    access.check_known(&holder, Millis(100)).expect_err("expired");
+    let holder = Caller::Known(access.principal_for_key(&[1; 32]).expect("the key exists"));
+    assert!(access.check_credentials(&holder, Millis(99)).is_ok());
+    access.check_credentials(&holder, Millis(100)).expect_err("expired");
 }
 
 #[test]
-fn what_cannot_be_a_rule_is_refused() {
+fn invalid_rules_are_rejected() {
     for on in [["a*b", "", "", ""], ["", "x\0", "", ""], ["", "", "**", ""]] {
         Rule::parse(Effect::Allow, "key:a", Role::Caller, on).expect_err("invalid pattern");
     }
@@ -183,7 +183,7 @@ fn an_operator_can_do_what_viewers_and_callers_can_and_only_an_admin_all() {
 }
 
 #[test]
-fn whoever_may_do_anything_in_a_system_is_at_home_there_unless_all_of_it_is_forbidden() {
+fn has_within_needs_one_allow_rule_and_no_deny_rule_for_the_whole_system() {
     let web = known("key:web", &[]);
     let allow = rule(Effect::Allow, "key:web", Role::Caller, ["shop", "Cart", "eu-*", "add"]);
     let mut access = Access::new(Vec::new(), vec![allow]);

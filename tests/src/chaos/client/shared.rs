@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The delay before a state read is retried on another node.
-const READ_AGAIN: Duration = Duration::from_millis(20);
+const READ_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The state that all clients of a run share.
 pub struct Shared {
@@ -38,7 +38,7 @@ pub struct Shared {
     pub stopping: AtomicBool,
     pub(super) pause: Duration,
     /// The percentage of calls that trigger side effects.
-    pub talk: u32,
+    pub side_effect_percent: u32,
     pub(super) counters_only: bool,
 }
 
@@ -58,7 +58,7 @@ impl Shared {
             answered: AtomicU64::new(0),
             stopping: AtomicBool::new(false),
             pause: Duration::from_secs(1) * options.clients / options.rate.max(1),
-            talk: options.talk,
+            side_effect_percent: options.side_effect_percent,
             counters_only: options.counters_only,
         })
     }
@@ -117,7 +117,7 @@ impl Shared {
                     Err(error) => last = error.to_string(),
                 }
             }
-            tokio::time::sleep(READ_AGAIN).await;
+            tokio::time::sleep(READ_RETRY_DELAY).await;
         }
         let (kind, key) = (&actor.r#type, &actor.key);
         Err(Error::failed(format!("failed to read the final state of {kind}/{key}: {last}")))

@@ -2,7 +2,7 @@
 
 use futures::future::{join_all, select_all};
 
-use super::{Database, Engine, LOOK, START_MAX, server::Server};
+use super::{Database, Engine, POLL_INTERVAL, START_TIMEOUT, server::Server};
 use crate::{chaos::Error, net::Port};
 
 /// Creates a table outside the store, which is used to probe whether a member accepts writes.
@@ -22,7 +22,7 @@ fn status(names: &str) -> String {
 
 impl Database {
     /// Fails unless all members are replicating, so that the database can survive the loss of any one.
-    pub(super) async fn replicates(&self) -> Result<(), Error> {
+    pub(super) async fn check_replication(&self) -> Result<(), Error> {
         let whole = if self.engine == Engine::Galera {
             self.count_at_each(&status("'wsrep_local_state'")).await == [SYNCED; 3]
         } else {
@@ -55,7 +55,7 @@ impl Database {
     ///
     /// # Errors
     /// Fails if there is no primary.
-    pub async fn in_use(&self) -> Result<Port, Error> {
+    pub async fn primary_port(&self) -> Result<Port, Error> {
         Ok(self.primary().await?.port)
     }
 
@@ -63,7 +63,7 @@ impl Database {
     ///
     /// # Errors
     /// Fails on timeout.
-    pub async fn takes_writes(&self, dead: Port) -> Result<(), Error> {
+    pub async fn wait_until_writable(&self, dead: Port) -> Result<(), Error> {
         let write = format!("INSERT INTO probes.writes (port) VALUES ({dead})");
         self.first(Some(dead), async |server| server.query(&write).await.is_ok()).await.map(drop)
     }
@@ -88,12 +88,12 @@ impl Database {
         let waits = self.servers.iter().filter(|one| Some(one.port) != except).map(|server| {
             Box::pin(async move {
                 while !wanted(server).await {
-                    tokio::time::sleep(LOOK).await;
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 server
             })
         });
-        let found = tokio::time::timeout(START_MAX, select_all(waits)).await;
+        let found = tokio::time::timeout(START_TIMEOUT, select_all(waits)).await;
         found.map(|(server, ..)| server).map_err(|_| self.failed("has no primary"))
     }
 }

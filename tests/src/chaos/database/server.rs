@@ -8,21 +8,21 @@ use std::{
     time::Duration,
 };
 
-use super::{Engine, START_MAX, postgres};
+use super::{Engine, START_TIMEOUT, postgres};
 use crate::{
     chaos::{Error, disk::Disk, process::Process},
     net::{self, Namespace, Port},
 };
 
 /// The timeout of a query.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The port of Patroni's REST API.
 const PATRONI_PORT: u16 = 8008;
 
 /// The `unshare` arguments that make all of a member's processes die together. Otherwise PostgreSQL would outlive
 /// Patroni, and rsync would outlive MariaDB.
-const MACHINE: [&str; 6] =
+const UNSHARE_ARGS: [&str; 6] =
     ["--map-user=65534", "--map-group=65534", "--pid", "--ipc", "--mount-proc", "--kill-child"];
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Server {
     ) -> Result<Self, Error> {
         std::fs::create_dir_all(folder).map_err(Error::io("creating a database directory"))?;
         let process = Process::new("the database", &folder.with_extension("log"));
-        let disk = engine.is_replicated().then(|| Disk::roomy(folder)).transpose()?;
+        let disk = engine.is_replicated().then(|| Disk::large_tmpfs(folder)).transpose()?;
         Ok(Self { port, process, engine, namespace, folder: folder.into(), _disk: disk })
     }
 
@@ -56,10 +56,10 @@ impl Server {
         let mut command;
         if self.engine.is_replicated() {
             command = Command::new("unshare");
-            self.namespace.confine(command.args(MACHINE).arg("bash"));
+            self.namespace.confine(command.args(UNSHARE_ARGS).arg("bash"));
         } else {
             command = Command::new("bash");
-            self.namespace.confine_plain(&mut command);
+            self.namespace.confine_unprivileged(&mut command);
         }
         let ports = [&self.port].into_iter().chain(peers);
         command
@@ -72,7 +72,7 @@ impl Server {
     /// Stops the server without waiting for its sessions.
     pub(super) async fn stop(&mut self) -> Result<bool, Error> {
         let signal = if self.engine.is_postgres() { libc::SIGINT } else { libc::SIGTERM };
-        self.process.stop(signal, START_MAX).await
+        self.process.stop(signal, START_TIMEOUT).await
     }
 
     /// Runs statements as the administrator. Returns the rows of one column.
@@ -80,7 +80,7 @@ impl Server {
         if self.engine.is_postgres() {
             let statements = statements.to_owned();
             let ask = move |stream| postgres::query(stream, &statements);
-            return self.talk(self.engine.tcp_port(), ask).await;
+            return self.with_connection(self.engine.tcp_port(), ask).await;
         }
         let client = if self.engine == Engine::Mysql { "mysql" } else { "mariadb" };
         let mut command = tokio::process::Command::new(client);
@@ -89,7 +89,7 @@ impl Server {
             .args(["--batch", "--skip-column-names", "--execute", statements])
             .current_dir(&self.folder)
             .kill_on_drop(true);
-        let output = tokio::time::timeout(ANSWER_MAX, command.output())
+        let output = tokio::time::timeout(QUERY_TIMEOUT, command.output())
             .await
             .map_err(|_| Error::failed("the database query timed out"))?
             .map_err(Error::io(format!("running {client}")))?;
@@ -112,12 +112,12 @@ impl Server {
             write!(stream, "GET /sync HTTP/1.0\r\n\r\n")?;
             BufReader::new(stream).lines().collect::<io::Result<Vec<_>>>()
         };
-        let answer = self.talk(PATRONI_PORT, ask).await.unwrap_or_default();
+        let answer = self.with_connection(PATRONI_PORT, ask).await.unwrap_or_default();
         answer.first().is_some_and(|status| status.contains(" 200 "))
     }
 
     /// Connects to a TCP port from inside the server's namespace, and passes the connection to `ask`.
-    async fn talk(
+    async fn with_connection(
         &self,
         tcp_port: u16,
         ask: impl FnOnce(TcpStream) -> io::Result<Vec<String>> + Send + 'static,
@@ -126,7 +126,7 @@ impl Server {
         let address = (net::address(self.port), tcp_port);
         let asking = move || {
             let stream = TcpStream::connect(address)?;
-            stream.set_read_timeout(Some(ANSWER_MAX))?;
+            stream.set_read_timeout(Some(QUERY_TIMEOUT))?;
             ask(stream)
         };
         let (done, answer) = tokio::sync::oneshot::channel();

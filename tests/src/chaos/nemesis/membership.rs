@@ -6,98 +6,111 @@ use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{Error, Nemesis};
 use crate::{
-    chaos::{cluster, plan::Planned},
+    chaos::{cluster, plan::PlannedFault},
     net::Port,
 };
 
 /// The timeout of a membership change while other faults are active.
-const CHANGE_MAX: Duration = Duration::from_secs(40);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Pause between attempts.
-const AGAIN: Duration = Duration::from_millis(300);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 impl Nemesis<'_> {
     /// Drains a node, and undrains it after `lasts`.
     pub(super) async fn drain_node(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
         let port = self.any_member(random).await?;
-        self.begins(fault, format!("node {port} is drained"));
-        let drained = self.ask(port, cluster::Change::Drain).await;
+        self.record_start(fault, format!("node {port} is drained"));
+        let drained = self.request_change(port, cluster::Change::Drain).await;
         tokio::time::sleep(lasts).await;
         // Healing does not undrain nodes, and a cluster of drained nodes would test little.
-        let undrained = self.ask(port, cluster::Change::Undrain).await;
-        self.ends(fault, format!("drained: {}; undrained: {}", word(&drained), word(&undrained)));
+        let undrained = self.request_change(port, cluster::Change::Undrain).await;
+        self.record_end(
+            fault,
+            format!(
+                "drained: {}; undrained: {}",
+                describe_result(&drained),
+                describe_result(&undrained)
+            ),
+        );
         Ok(())
     }
 
     /// Adds a new node, and removes an old one.
     pub(super) async fn replace_node(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
-        let _trouble = self.node_trouble.lock().await;
+        let _guard = self.node_fault_lock.lock().await;
         let members = self.members.read().await.clone();
         let spare: Vec<Port> =
-            (1..=self.cast.nodes.len() as Port).filter(|port| !members.contains(port)).collect();
+            (1..=self.testbed.nodes.len() as Port).filter(|port| !members.contains(port)).collect();
         let (Some(old), Some(new)) =
             (members.choose(random).copied(), spare.choose(random).copied())
         else {
             return Err(Error::failed("no spare node is available"));
         };
-        self.begins(fault, format!("node {new} joins, and node {old} is removed"));
+        self.record_start(fault, format!("node {new} joins, and node {old} is removed"));
         {
-            let mut node = self.cast.node(new)?.lock().await;
+            let mut node = self.testbed.node(new)?.lock().await;
             node.wipe_disk()?;
             node.joins();
             node.start()?;
         }
-        if !self.joined(new).await {
+        if !self.wait_until_joined(new).await {
             // A node cannot join while the majority is unreachable. Kill the new node and remove it from the cluster.
-            self.cast.node(new)?.lock().await.process().kill().await?;
-            let removed = self.ask(new, cluster::Change::Remove).await;
-            self.ends(fault, format!("the new node did not join in time; removed: {}", word(&removed)));
+            self.testbed.node(new)?.lock().await.process().kill().await?;
+            let removed = self.request_change(new, cluster::Change::Remove).await;
+            self.record_end(
+                fault,
+                format!(
+                    "the new node did not join in time; removed: {}",
+                    describe_result(&removed)
+                ),
+            );
             return Ok(());
         }
         self.members.write().await.push(new);
         self.shared.use_node(new, true);
         tokio::time::sleep(lasts + Duration::from_millis(random.random_range(0..1_000))).await;
-        match self.ask(old, cluster::Change::Remove).await {
+        match self.request_change(old, cluster::Change::Remove).await {
             Ok(()) => {
                 self.shared.use_node(old, false);
                 self.members.write().await.retain(|port| *port != old);
-                let mut node = self.cast.node(old)?.lock().await;
+                let mut node = self.testbed.node(old)?.lock().await;
                 node.process().kill().await?;
                 node.wipe_disk()?;
-                self.ends(fault, "done");
+                self.record_end(fault, "done");
             }
-            Err(error) => self.ends(fault, format!("failed to remove the old node: {error}")),
+            Err(error) => self.record_end(fault, format!("failed to remove the old node: {error}")),
         }
         Ok(())
     }
 
     /// Waits until the cluster reports a node as up. Returns false on timeout.
-    async fn joined(&self, new: Port) -> bool {
-        let give_up = crate::chaos::now() + CHANGE_MAX;
+    async fn wait_until_joined(&self, new: Port) -> bool {
+        let give_up = crate::chaos::now() + CHANGE_TIMEOUT;
         while crate::chaos::now() < give_up {
             let members = self.members.read().await.clone();
             let status = cluster::any_status(&members).await;
             if status.is_some_and(|status| cluster::is_up(&status, new)) {
                 return true;
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         false
     }
 
     /// Requests a membership change from the other members in turn, until one succeeds or the time is up.
-    async fn ask(&self, port: Port, change: cluster::Change) -> Result<(), Error> {
-        let give_up = crate::chaos::now() + CHANGE_MAX;
+    async fn request_change(&self, port: Port, change: cluster::Change) -> Result<(), Error> {
+        let give_up = crate::chaos::now() + CHANGE_TIMEOUT;
         let mut last = Error::failed("no other member was available");
         while crate::chaos::now() < give_up {
             let members = self.members.read().await.clone();
@@ -107,12 +120,12 @@ impl Nemesis<'_> {
                     Err(error) => last = error,
                 }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         Err(last)
     }
 }
 
-fn word(outcome: &Result<(), Error>) -> String {
+fn describe_result(outcome: &Result<(), Error>) -> String {
     outcome.as_ref().err().map_or_else(|| "yes".to_owned(), ToString::to_string)
 }

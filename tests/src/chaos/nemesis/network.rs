@@ -7,22 +7,26 @@ use rand::{Rng, rngs::StdRng};
 use super::{Error, Nemesis};
 use crate::{
     chaos::{
-        cast::{CLIENTS, DATABASE, FIRST_HOST},
         client, cluster,
-        plan::{Kind, Planned},
+        plan::{Kind, PlannedFault},
+        testbed::{CLIENTS, DATABASE, FIRST_HOST},
     },
     net::{Effect, Port, Ports, Rule, rules::between},
 };
 
 impl Nemesis<'_> {
     /// Applies a network fault for its planned duration.
-    pub(super) async fn disturb(&self, fault: &Planned, random: &mut StdRng) -> Result<(), Error> {
+    pub(super) async fn inject_network_fault(
+        &self,
+        fault: &PlannedFault,
+        random: &mut StdRng,
+    ) -> Result<(), Error> {
         let (what, rules) = self.network_fault(fault.kind, random).await?;
-        self.begins(fault, what);
-        self.cast.switch.rules().set(fault.number, rules);
+        self.record_start(fault, what);
+        self.testbed.switch.rules().set(fault.number, rules);
         tokio::time::sleep(Duration::from_millis(fault.lasts_ms)).await;
-        self.cast.switch.rules().end(fault.number);
-        self.ends(fault, "");
+        self.testbed.switch.rules().end(fault.number);
+        self.record_end(fault, "");
         Ok(())
     }
 
@@ -45,26 +49,26 @@ impl Nemesis<'_> {
             }
             Kind::Minority => {
                 let alone = self.any_member(random).await?;
-                self.apart(alone, random, "node")
+                self.isolate(alone, random, "node")
             }
             Kind::IsolateLeader => {
                 let members = self.members.read().await.clone();
                 match cluster::leader(&members).await {
-                    Some(leader) => self.apart(leader, random, "the leader, node"),
+                    Some(leader) => self.isolate(leader, random, "the leader, node"),
                     None => {
                         let alone = self.any_member(random).await?;
-                        self.apart(alone, random, "no leader was found; node")
+                        self.isolate(alone, random, "no leader was found; node")
                     }
                 }
             }
             Kind::IsolateOwner => {
                 let members = self.members.read().await.clone();
-                let hot = client::hot_ledger(self.cast.recorder.seconds());
+                let hot = client::hot_ledger(self.testbed.recorder.seconds());
                 match cluster::owner(&members, &hot).await {
-                    Some(owner) => self.apart(owner, random, "the owner of a busy ledger, node"),
+                    Some(owner) => self.isolate(owner, random, "the owner of a busy ledger, node"),
                     None => {
                         let alone = self.any_member(random).await?;
-                        self.apart(alone, random, "no owner was found; node")
+                        self.isolate(alone, random, "no owner was found; node")
                     }
                 }
             }
@@ -90,15 +94,17 @@ impl Nemesis<'_> {
             }
             Kind::Loss => {
                 let permille = random.random_range(20..250);
-                let among = self.some(random).await?;
+                let among = self.one_node_or_all(random).await?;
                 let what = format!("{permille} of 1000 frames of {} are lost", name(among));
                 (what, between(among, Ports::ALL, Effect::Loss(permille)))
             }
             Kind::Delay => {
                 let (least, jitter) = (random.random_range(5..80), random.random_range(0..120));
-                let among = self.some(random).await?;
-                let what =
-                    format!("frames of {} are delayed by {least} ms plus up to {jitter} ms", name(among));
+                let among = self.one_node_or_all(random).await?;
+                let what = format!(
+                    "frames of {} are delayed by {least} ms plus up to {jitter} ms",
+                    name(among)
+                );
                 let rule =
                     Rule { from: among, to: Ports::ALL, effect: Effect::Delay(least, jitter) };
                 (what, vec![rule])
@@ -108,17 +114,17 @@ impl Nemesis<'_> {
     }
 
     /// Returns either one random node or all ports.
-    async fn some(&self, random: &mut StdRng) -> Result<Ports, Error> {
+    async fn one_node_or_all(&self, random: &mut StdRng) -> Result<Ports, Error> {
         let all = random.random_bool(0.4);
         Ok(if all { Ports::ALL } else { Ports::of([self.any_member(random).await?]) })
     }
 
     /// Returns rules that isolate a node, either completely or only from the other nodes. In the second case the node
     /// still reaches clients and the database, so it could cause damage.
-    fn apart(&self, alone: Port, random: &mut StdRng, who: &str) -> (String, Vec<Rule>) {
+    fn isolate(&self, alone: Port, random: &mut StdRng, who: &str) -> (String, Vec<Rule>) {
         let node = Ports::of([alone]);
         if random.random_bool(0.6) {
-            let nodes = self.cast.others().others();
+            let nodes = self.testbed.non_node_ports().others();
             let rules = between(node, nodes, Effect::Cut);
             return (format!("{who} {alone}, is cut off from the other nodes only"), rules);
         }

@@ -6,7 +6,7 @@ use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{Error, Nemesis};
 use crate::{
-    chaos::{cast::DATABASE, plan::Planned, process::Still},
+    chaos::{plan::PlannedFault, process::FreezeMode, testbed::DATABASE},
     net::Port,
 };
 
@@ -19,18 +19,18 @@ const JUMP: i64 = 3_600;
 impl Nemesis<'_> {
     pub(super) async fn kill_node(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
-        let _trouble = self.node_trouble.lock().await;
+        let _guard = self.node_fault_lock.lock().await;
         let port = self.any_member(random).await?;
-        self.begins(fault, format!("node {port} is killed"));
-        let node = self.cast.node(port)?;
-        self.note_end(port).await?;
+        self.record_start(fault, format!("node {port} is killed"));
+        let node = self.testbed.node(port)?;
+        self.check_unexpected_exit(port).await?;
         node.lock().await.process().kill().await?;
         tokio::time::sleep(lasts).await;
-        self.starts(port, fault, random).await
+        self.restart_node(port, fault, random).await
     }
 
     /// Cuts the power of a node's disk, kills the node, and restarts it on the surviving data.
@@ -45,21 +45,21 @@ impl Nemesis<'_> {
     /// must not acknowledge any more writes.
     pub(super) async fn cut_power(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
-        let _trouble = self.node_trouble.lock().await;
+        let _guard = self.node_fault_lock.lock().await;
         let port = self.any_member(random).await?;
-        self.note_end(port).await?;
-        let mut node = self.cast.node(port)?.lock().await;
+        self.check_unexpected_exit(port).await?;
+        let mut node = self.testbed.node(port)?.lock().await;
         if random.random_bool(0.5) {
-            self.begins(fault, format!("the power of node {port} is cut"));
-            node.process().freeze(Still::InFlight).await?;
+            self.record_start(fault, format!("the power of node {port} is cut"));
+            node.process().freeze(FreezeMode::InFlight).await?;
             node.disk().cut_power()?;
         } else {
-            self.begins(fault, format!("the power of the disk of node {port} is cut"));
-            node.process().freeze(Still::Idle).await?;
+            self.record_start(fault, format!("the power of the disk of node {port} is cut"));
+            node.process().freeze(FreezeMode::Idle).await?;
             node.disk().cut_power()?;
             node.process().resume()?;
             tokio::time::sleep(lasts).await;
@@ -67,132 +67,137 @@ impl Nemesis<'_> {
         node.process().kill().await?;
         node.disk().power_on().await?;
         drop(node);
-        self.starts(port, fault, random).await
+        self.restart_node(port, fault, random).await
     }
 
     pub(super) async fn pause_node(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
-        let _trouble = self.node_trouble.lock().await;
+        let _guard = self.node_fault_lock.lock().await;
         let port = self.any_member(random).await?;
-        self.begins(fault, format!("node {port} is paused"));
-        let node = self.cast.node(port)?;
+        self.record_start(fault, format!("node {port} is paused"));
+        let node = self.testbed.node(port)?;
         node.lock().await.process().pause()?;
         tokio::time::sleep(lasts).await;
         node.lock().await.process().resume()?;
-        self.ends(fault, "resumed");
+        self.record_end(fault, "resumed");
         Ok(())
     }
 
     /// Pauses a node while it has an open transaction, for longer than its lease.
     pub(super) async fn stop_in_commit(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
-        let Some(database) = &self.cast.database else {
+        let Some(database) = &self.testbed.database else {
             return Ok(());
         };
-        let _trouble = self.node_trouble.lock().await;
+        let _guard = self.node_fault_lock.lock().await;
         for _ in 0..COMMIT_TRIES {
             let port = self.any_member(random).await?;
-            let node = self.cast.node(port)?;
+            let node = self.testbed.node(port)?;
             node.lock().await.process().pause()?;
             // If the database is down, this finds no open transactions.
             let open = database.lock().await.transactions_of(port).await;
             if open > 0 {
                 let what = format!("node {port} is paused with {open} open transactions");
-                self.begins(fault, what);
+                self.record_start(fault, what);
                 tokio::time::sleep(lasts).await;
                 node.lock().await.process().resume()?;
-                self.ends(fault, "resumed");
+                self.record_end(fault, "resumed");
                 return Ok(());
             }
             node.lock().await.process().resume()?;
             tokio::time::sleep(Duration::from_millis(random.random_range(5..40))).await;
         }
-        self.cast.recorder.say("no node was caught with a transaction open");
+        self.testbed.recorder.log("no node was caught with a transaction open");
         Ok(())
     }
 
     pub(super) async fn jump_clock(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
-        let _trouble = self.clock_trouble.lock().await;
+        let _guard = self.clock_fault_lock.lock().await;
         let port = self.any_member(random).await?;
         let seconds = if random.random_bool(0.5) { JUMP } else { -JUMP };
-        self.begins(fault, format!("the clock of node {port} jumps by {seconds} s"));
-        self.cast.node(port)?.lock().await.clock().set(seconds)?;
+        self.record_start(fault, format!("the clock of node {port} jumps by {seconds} s"));
+        self.testbed.node(port)?.lock().await.clock().set(seconds)?;
         tokio::time::sleep(lasts).await;
-        self.cast.node(port)?.lock().await.clock().set(0)?;
-        self.ends(fault, "the clock is reset");
+        self.testbed.node(port)?.lock().await.clock().set(0)?;
+        self.record_end(fault, "the clock is reset");
         Ok(())
     }
 
     pub(super) async fn fill_disk(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
-        let _trouble = self.node_trouble.lock().await;
+        let _guard = self.node_fault_lock.lock().await;
         let port = self.any_member(random).await?;
-        self.begins(fault, format!("the disk of node {port} is full"));
-        self.note_end(port).await?;
-        self.excused.lock().await.push(port);
-        self.cast.node(port)?.lock().await.disk().fill()?;
+        self.record_start(fault, format!("the disk of node {port} is full"));
+        self.check_unexpected_exit(port).await?;
+        self.may_exit.lock().await.push(port);
+        self.testbed.node(port)?.lock().await.disk().fill()?;
         tokio::time::sleep(lasts).await;
-        let mut node = self.cast.node(port)?.lock().await;
+        let mut node = self.testbed.node(port)?.lock().await;
         node.disk().empty()?;
-        let ended = node.process().ended()?;
+        let ended = node.process().exit_status()?;
         // A node may exit when its disk is full. Restart it, as a supervisor would.
         node.start()?;
-        let became = ended.map_or("the node kept running".into(), |status| format!("the node exited: {status}"));
-        self.ends(fault, became);
+        let became = ended
+            .map_or("the node kept running".into(), |status| format!("the node exited: {status}"));
+        self.record_end(fault, became);
         Ok(())
     }
 
-    pub(super) async fn roll_nodes(&self, fault: &Planned, pause: Duration) -> Result<(), Error> {
-        let _trouble = self.node_trouble.lock().await;
-        self.begins(fault, "rolling restart of all nodes");
+    pub(super) async fn roll_nodes(
+        &self,
+        fault: &PlannedFault,
+        pause: Duration,
+    ) -> Result<(), Error> {
+        let _guard = self.node_fault_lock.lock().await;
+        self.record_start(fault, "rolling restart of all nodes");
         let members = self.members.read().await.clone();
         for port in members {
-            self.note_end(port).await?;
-            let well = self.cast.node(port)?.lock().await.leave().await?;
-            if !well {
-                self.cast.recorder.say(format!("node {port} did not shut down gracefully"));
+            self.check_unexpected_exit(port).await?;
+            let graceful = self.testbed.node(port)?.lock().await.shut_down().await?;
+            if !graceful {
+                self.testbed.recorder.log(format!("node {port} did not shut down gracefully"));
             }
             tokio::time::sleep(pause).await;
-            self.cast.node(port)?.lock().await.start()?;
+            self.testbed.node(port)?.lock().await.start()?;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        self.ends(fault, "all nodes restarted");
+        self.record_end(fault, "all nodes restarted");
         Ok(())
     }
 
     /// Checks for an unexpected exit of a node, which the next kill would otherwise hide.
-    async fn note_end(&self, port: Port) -> Result<(), Error> {
-        let mut node = self.cast.node(port)?.lock().await;
+    async fn check_unexpected_exit(&self, port: Port) -> Result<(), Error> {
+        let mut node = self.testbed.node(port)?.lock().await;
         self.revive(port, &mut node).await
     }
 
     pub(super) async fn kill_host(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
         random: &mut StdRng,
     ) -> Result<(), Error> {
         let all = random.random_ratio(1, 4);
-        let one = self.cast.hosts.choose(random);
+        let one = self.testbed.hosts.choose(random);
         let hosts: Vec<_> = match all {
-            true => self.cast.hosts.iter().collect(),
+            true => self.testbed.hosts.iter().collect(),
             false => one.into_iter().collect(),
         };
         let mut names = Vec::new();
@@ -201,51 +206,55 @@ impl Nemesis<'_> {
             host.kill().await?;
             names.push(host.name().to_owned());
         }
-        self.begins(fault, format!("hosts are killed: {}", names.join(", ")));
+        self.record_start(fault, format!("hosts are killed: {}", names.join(", ")));
         tokio::time::sleep(lasts).await;
         for host in hosts {
             host.lock().await.start()?;
         }
-        self.ends(fault, "restarted");
+        self.record_end(fault, "restarted");
         Ok(())
     }
 
-    pub(super) async fn roll_hosts(&self, fault: &Planned, pause: Duration) -> Result<(), Error> {
-        self.begins(fault, "rolling restart of all hosts");
-        for host in &self.cast.hosts {
+    pub(super) async fn roll_hosts(
+        &self,
+        fault: &PlannedFault,
+        pause: Duration,
+    ) -> Result<(), Error> {
+        self.record_start(fault, "rolling restart of all hosts");
+        for host in &self.testbed.hosts {
             let mut host = host.lock().await;
-            if !host.leave().await? {
+            if !host.shut_down().await? {
                 let text = format!("host {} did not shut down gracefully", host.name());
-                self.cast.recorder.say(text);
+                self.testbed.recorder.log(text);
             }
             tokio::time::sleep(pause).await;
             host.start()?;
         }
-        self.ends(fault, "all hosts restarted");
+        self.record_end(fault, "all hosts restarted");
         Ok(())
     }
 
     /// Stops the database gracefully or kills it, and then restarts it.
-    pub(super) async fn end_database(
+    pub(super) async fn restart_database(
         &self,
-        fault: &Planned,
+        fault: &PlannedFault,
         lasts: Duration,
-        well: bool,
+        graceful: bool,
     ) -> Result<(), Error> {
-        let Some(database) = &self.cast.database else {
+        let Some(database) = &self.testbed.database else {
             return Ok(());
         };
         let mut database = database.lock().await;
-        if well {
-            self.begins(fault, "the database is restarted");
+        if graceful {
+            self.record_start(fault, "the database is restarted");
             database.stop().await?;
         } else {
-            self.begins(fault, "the database is killed");
+            self.record_start(fault, "the database is killed");
             database.kill(DATABASE).await?;
         }
         tokio::time::sleep(lasts).await;
         database.start().await?;
-        self.ends(fault, "restarted");
+        self.record_end(fault, "restarted");
         Ok(())
     }
 }

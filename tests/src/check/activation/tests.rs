@@ -9,12 +9,12 @@ const SEEDS: u64 = 50;
 /// Generates overlapping calls to an actor that is occasionally reactivated or moved.
 fn good(seed: u64) -> (Vec<Count>, StdRng) {
     let mut random = StdRng::seed_from_u64(seed);
-    let (mut now, mut epoch, mut life, mut count) = (10_000, 1, 100, 0);
+    let (mut now, mut epoch, mut incarnation, mut count) = (10_000, 1, 100, 0);
     let mut counts = Vec::new();
     for number in 0..400 {
         now += random.random_range(1..100);
         if random.random_ratio(1, 40) {
-            (life, count) = (life + 1, 0);
+            (incarnation, count) = (incarnation + 1, 0);
             if random.random_bool(0.5) {
                 epoch += random.random_range(1..3);
             }
@@ -25,7 +25,7 @@ fn good(seed: u64) -> (Vec<Count>, StdRng) {
             invoked_ns: now - random.random_range(0..500),
             returned_ns: now + random.random_range(1..500),
             epoch,
-            life,
+            incarnation,
             count,
         });
     }
@@ -39,7 +39,7 @@ fn always_found(
     for seed in 0..SEEDS {
         let (mut counts, mut random) = good(seed);
         break_it(&mut counts, &mut random);
-        let violations = check(&counts, Lives::End);
+        let violations = check(&counts, Persistence::Volatile);
         assert!(violations.iter().any(&is_it), "seed {seed}: {violations:?}");
     }
 }
@@ -48,8 +48,8 @@ fn always_found(
 fn histories_of_one_owner_at_a_time_pass() {
     for seed in 0..SEEDS {
         let (counts, _) = good(seed);
-        assert_eq!(check(&counts, Lives::End), [], "seed {seed}");
-        assert_eq!(check(&counts, Lives::GoOn), [], "seed {seed}");
+        assert_eq!(check(&counts, Persistence::Volatile), [], "seed {seed}");
+        assert_eq!(check(&counts, Persistence::Snapshot), [], "seed {seed}");
     }
 }
 
@@ -71,7 +71,7 @@ fn an_owner_that_answers_after_its_successor_did_is_found() {
 }
 
 #[test]
-fn two_copies_of_one_life_are_found() {
+fn two_copies_of_one_incarnation_are_found() {
     always_found(
         |counts, random| {
             let mut twin = counts[random.random_range(0..counts.len())];
@@ -108,7 +108,7 @@ fn a_count_that_falls_is_found() {
 }
 
 #[test]
-fn lives_that_take_turns_are_found() {
+fn overlapping_incarnations_are_found() {
     always_found(
         |counts, _| {
             let last = counts[counts.len() - 1];
@@ -117,18 +117,18 @@ fn lives_that_take_turns_are_found() {
                     number: 1_000 + step,
                     invoked_ns: last.returned_ns + 600 + step * 10,
                     returned_ns: last.returned_ns + 605 + step * 10,
-                    life: 5_000 + step % 2,
+                    incarnation: 5_000 + step % 2,
                     count: step / 2 + 1,
                     ..last
                 });
             }
         },
-        |violation| matches!(violation, Violation::LivesOverlap { .. }),
+        |violation| matches!(violation, Violation::IncarnationsOverlap { .. }),
     );
 }
 
 #[test]
-fn a_life_that_outlives_its_epoch_is_found() {
+fn an_incarnation_that_outlives_its_epoch_is_found() {
     always_found(
         |counts, _| {
             let last = counts[counts.len() - 1];
@@ -141,6 +141,6 @@ fn a_life_that_outlives_its_epoch_is_found() {
                 ..last
             });
         },
-        |violation| matches!(violation, Violation::LifeCrossedEpochs { .. }),
+        |violation| matches!(violation, Violation::IncarnationCrossedEpochs { .. }),
     );
 }

@@ -2,8 +2,8 @@
 
 use super::*;
 
-fn place(actor: &str, number: u64, not_before_ms: i64) -> Place {
-    Place { actor: actor.into(), amount: 5, number, not_before_ms, may_miss: false }
+fn place(actor: &str, number: u64, not_before_ms: i64) -> ExpectedMark {
+    ExpectedMark { actor: actor.into(), amount: 5, number, not_before_ms, may_miss: false }
 }
 
 fn mark(cause: u64, number: u64, at_ms: i64) -> Mark {
@@ -17,16 +17,16 @@ fn marks(marks: &[Mark]) -> Marks {
 
 /// Returns valid observations. Cause 1 sent a one-way call. Causes 2 and 3 got no reply, and only 2 happened. Cause 4
 /// fired twice, and cause 5 was rejected.
-fn good() -> Story {
-    let cause = |known, places: &[Place]| Cause { known, places: places.to_vec() };
+fn good() -> Observations {
+    let cause = |known, places: &[ExpectedMark]| Cause { known, places: places.to_vec() };
     let told = [place("a", 0, 0), place("b", 0, 100)];
-    Story {
+    Observations {
         causes: BTreeMap::from([
-            (1, cause(Known::Happened, &told)),
-            (2, cause(Known::AsTheFirst, &told)),
-            (3, cause(Known::AsTheFirst, &told)),
-            (4, cause(Known::Happened, &[place("c", 1, 10), place("c", 2, 20)])),
-            (5, cause(Known::Never, &told)),
+            (1, cause(CauseStatus::Happened, &told)),
+            (2, cause(CauseStatus::IfFirstMarkExists, &told)),
+            (3, cause(CauseStatus::IfFirstMarkExists, &told)),
+            (4, cause(CauseStatus::Happened, &[place("c", 1, 10), place("c", 2, 20)])),
+            (5, cause(CauseStatus::Never, &told)),
         ]),
         actors: BTreeMap::from([
             ("a".into(), marks(&[mark(1, 0, 90), mark(2, 0, 91)])),
@@ -36,23 +36,23 @@ fn good() -> Story {
     }
 }
 
-fn found_after(change: impl FnOnce(&mut Story)) -> Vec<Violation> {
+fn found_after(change: impl FnOnce(&mut Observations)) -> Vec<Violation> {
     let mut story = good();
     change(&mut story);
     check(&story)
 }
 
-fn set(story: &mut Story, actor: &str, of: &[Mark]) {
+fn set(story: &mut Observations, actor: &str, of: &[Mark]) {
     story.actors.insert(actor.into(), marks(of));
 }
 
 #[test]
-fn a_good_story_passes() {
+fn valid_observations_pass() {
     assert_eq!(check(&good()), []);
 }
 
 #[test]
-fn what_was_set_going_and_did_not_run_is_found() {
+fn a_missing_effect_is_found() {
     let missing = |cause, actor: &str, number| {
         vec![Violation::Missing { cause, actor: actor.into(), number }]
     };
@@ -64,7 +64,7 @@ fn what_was_set_going_and_did_not_run_is_found() {
 }
 
 #[test]
-fn what_ran_twice_is_found() {
+fn a_duplicate_effect_is_found() {
     let twice = [mark(2, 0, 100), mark(1, 0, 120), mark(1, 0, 130)];
     let found = found_after(|story| set(story, "b", &twice));
     let doubled = Violation::Doubled { cause: 1, actor: "b".into(), number: 0, times: 2 };
@@ -72,9 +72,9 @@ fn what_ran_twice_is_found() {
 }
 
 #[test]
-fn what_ran_without_a_cause_is_found() {
+fn an_effect_without_a_cause_is_found() {
     let unasked =
-        |cause, actor: &str| vec![Violation::Unasked { cause, actor: actor.into(), number: 0 }];
+        |cause, actor: &str| vec![Violation::Unexpected { cause, actor: actor.into(), number: 0 }];
     let b = [mark(2, 0, 100), mark(1, 0, 120)];
     // The turn of cause 3 did not commit.
     let found = found_after(|story| set(story, "b", &[&b[..], &[mark(3, 0, 110)]].concat()));
@@ -88,14 +88,15 @@ fn what_ran_without_a_cause_is_found() {
 }
 
 #[test]
-fn what_ran_before_its_time_is_found() {
+fn an_early_effect_is_found() {
     let found = found_after(|story| set(story, "c", &[mark(4, 1, 7), mark(4, 2, 25)]));
     assert_eq!(found, [Violation::Early { cause: 4, actor: "c".into(), by_ms: 3 }]);
 }
 
 #[test]
 fn a_total_or_an_amount_that_is_wrong_is_found() {
-    let found = found_after(|story| story.actors.get_mut("a").expect("the actor exists").total = 11);
+    let found =
+        found_after(|story| story.actors.get_mut("a").expect("the actor exists").total = 11);
     assert_eq!(found, [Violation::Total { actor: "a".into(), total: 11, sum: 10 }]);
     let other = Mark { amount: 4, ..mark(1, 0, 90) };
     let found = found_after(|story| set(story, "a", &[other, mark(2, 0, 91)]));
@@ -103,9 +104,9 @@ fn a_total_or_an_amount_that_is_wrong_is_found() {
 }
 
 #[test]
-fn of_what_nobody_knows_each_mark_may_be_there_or_not_but_once() {
-    let unknown = |story: &mut Story| {
-        story.causes.get_mut(&1).expect("the cause exists").known = Known::Nothing;
+fn marks_of_an_unknown_cause_are_optional_but_unique() {
+    let unknown = |story: &mut Observations| {
+        story.causes.get_mut(&1).expect("the cause exists").known = CauseStatus::Unknown;
     };
     let found = found_after(|story| {
         unknown(story);

@@ -14,29 +14,29 @@ use callboard_tests::{
 use callboard_transport::status::from_status;
 use callboard_types::{ErrorKind, limits};
 
-use super::{hearer, news, publish};
+use super::{news, publish, subscriber_type};
 
 #[tokio::test]
-async fn what_breaks_a_rule_is_not_said_and_the_publisher_learns_why() {
+async fn an_invalid_publish_is_rejected_with_the_reason() {
     let mesh = Mesh::start(1).await;
-    let said = |change: fn(&mut PublishRequest)| {
+    let modified = |change: fn(&mut PublishRequest)| {
         let mut request = news("1");
         change(&mut request);
         request
     };
     let too_old = now_ms() - limits::OUTCOME_WINDOW_MS - 1_000;
     let cases = [
-        (said(|r| r.channel = String::new()), ErrorKind::InvalidArgument),
-        (said(|r| r.channel = "a\nb".to_owned()), ErrorKind::InvalidArgument),
-        (said(|r| r.channel = "c".repeat(129)), ErrorKind::InvalidArgument),
-        (said(|r| r.request_id = "i".repeat(129)), ErrorKind::InvalidArgument),
-        (said(|r| r.system = "nowhere".to_owned()), ErrorKind::UnknownSystem),
+        (modified(|r| r.channel = String::new()), ErrorKind::InvalidArgument),
+        (modified(|r| r.channel = "a\nb".to_owned()), ErrorKind::InvalidArgument),
+        (modified(|r| r.channel = "c".repeat(129)), ErrorKind::InvalidArgument),
+        (modified(|r| r.request_id = "i".repeat(129)), ErrorKind::InvalidArgument),
+        (modified(|r| r.system = "nowhere".to_owned()), ErrorKind::UnknownSystem),
         (
-            said(|r| r.message = Some(Message::Payload(json(&"1".repeat(1024 * 1024 + 1))))),
+            modified(|r| r.message = Some(Message::Payload(json(&"1".repeat(1024 * 1024 + 1))))),
             ErrorKind::PayloadTooLarge,
         ),
         (
-            said(|r| drop(r.metadata.insert("m".to_owned(), "v".repeat(9_000)))),
+            modified(|r| drop(r.metadata.insert("m".to_owned(), "v".repeat(9_000)))),
             ErrorKind::MetadataTooLarge,
         ),
         (PublishRequest { created_at_ms: too_old, ..news("1") }, ErrorKind::RequestExpired),
@@ -57,11 +57,11 @@ async fn what_breaks_a_rule_is_not_said_and_the_publisher_learns_why() {
 }
 
 #[tokio::test]
-async fn a_message_for_more_shards_than_one_may_go_to_is_refused() {
+async fn a_message_over_the_shard_limit_is_rejected() {
     let mesh = Mesh::start(1).await;
     for number in 0..5 {
         let name = format!("Wide{number}");
-        let mut wide = hearer(&name, Durability::Durable, Deliver::Every);
+        let mut wide = subscriber_type(&name, Durability::Durable, Deliver::Every);
         wide.shards = 4_096;
         let _session = mesh.host(1, wide).await;
     }
@@ -72,9 +72,10 @@ async fn a_message_for_more_shards_than_one_may_go_to_is_refused() {
 }
 
 #[tokio::test]
-async fn a_message_that_not_every_shard_recorded_in_time_says_so_and_may_be_repeated() {
+async fn a_publish_times_out_if_a_shard_has_no_owner_and_can_be_retried() {
     let mesh = Mesh::start(2).await;
-    let _session = mesh.host(1, hearer("Counter", Durability::Durable, Deliver::Every)).await;
+    let _session =
+        mesh.host(1, subscriber_type("Counter", Durability::Durable, Deliver::Every)).await;
     mesh.script().give("Counter", 5, 0);
     let message = PublishRequest { timeout_ms: 300, ..news("1") };
     let error = publish(&mesh, 1, message.clone()).await.expect_err("one shard has no owner");
@@ -85,7 +86,7 @@ async fn a_message_that_not_every_shard_recorded_in_time_says_so_and_may_be_repe
 }
 
 #[tokio::test]
-async fn a_subscription_that_cannot_be_is_refused() {
+async fn an_invalid_subscription_is_rejected() {
     let mesh = Mesh::start(1).await;
     let mut client = GatewayServiceClient::new(mesh.channel(1).await);
     let named =

@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use crate::node::{Node, callboard, grpcurl, succeeds};
 
 /// A child process whose stdout is read line by line. It is killed on drop.
-struct Listening {
+struct Subscriber {
     process: Child,
     lines: Lines<BufReader<ChildStdout>>,
 }
 
-impl Listening {
+impl Subscriber {
     fn start(command: &mut Command) -> Self {
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut process = command.spawn().expect("the program runs");
@@ -28,7 +28,7 @@ impl Listening {
     }
 }
 
-impl Drop for Listening {
+impl Drop for Subscriber {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -37,18 +37,18 @@ impl Drop for Listening {
 
 fn publish(address: &str, message: &str) -> Value {
     let arguments = ["-o", "jsonl", "--server", address, "publish", "news", "-d", message];
-    let said = succeeds(Command::new(callboard()).args(arguments));
-    serde_json::from_slice(&said.stdout).expect("one JSON line")
+    let output = succeeds(Command::new(callboard()).args(arguments));
+    serde_json::from_slice(&output.stdout).expect("one JSON line")
 }
 
 #[test]
-fn grpcurl_hears_what_the_command_line_says() {
+fn grpcurl_receives_a_message_published_by_the_cli() {
     let node = Node::start();
     let asked = r#"{"channels": ["news"]}"#;
     let method = "callboard.gateway.v1.GatewayService/Subscribe";
     let mut command = Command::new(grpcurl());
     let mut listening =
-        Listening::start(command.args(["-plaintext", "-d", asked, node.address(), method]));
+        Subscriber::start(command.args(["-plaintext", "-d", asked, node.address(), method]));
     let mut document = || {
         // grpcurl indents its JSON, so an unindented closing brace ends a document.
         let mut text = String::new();
@@ -60,19 +60,19 @@ fn grpcurl_hears_what_the_command_line_says() {
     };
     assert!(document()["subscribed"]["resumeToken"].is_string());
     assert_eq!(publish(node.address(), r#"{"title": "It rains"}"#)["types"], 0);
-    let heard = &document()["message"];
-    assert_eq!(heard["channel"], "news");
-    assert_eq!(heard["json"], json!({"title": "It rains"}));
+    let received = &document()["message"];
+    assert_eq!(received["channel"], "news");
+    assert_eq!(received["json"], json!({"title": "It rains"}));
 }
 
 #[test]
-fn the_command_line_hears_what_it_says_and_goes_on_where_it_was() {
+fn the_cli_publishes_subscribes_and_resumes() {
     let node = Node::start();
     let subscribe = |more: &[&str]| {
         let first = ["-o", "jsonl", "--server", node.address(), "subscribe", "news"];
         let mut command = Command::new(callboard());
         command.args(first).args(more).stderr(Stdio::piped());
-        let mut listening = Listening::start(&mut command);
+        let mut listening = Subscriber::start(&mut command);
         // Wait until the command reports on stderr that it has subscribed.
         let stderr = listening.process.stderr.take().expect("stderr is a pipe");
         let talk = BufReader::new(stderr).lines().next().expect("a line").expect("text");

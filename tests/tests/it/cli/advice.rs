@@ -13,7 +13,7 @@ fn run(folder: &Path, line: &str) -> (Option<i32>, String, String) {
 }
 
 #[test]
-fn a_client_certificate_of_version_1_is_refused_with_the_way_to_a_better_one() {
+fn a_version_1_client_certificate_is_rejected_with_advice() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     assert_eq!(run(folder.path(), "certs . --client me").0, Some(0));
     // Byte 12 of a certificate is its version, and the 18th base64 character has its low bits.
@@ -23,14 +23,14 @@ fn a_client_certificate_of_version_1_is_refused_with_the_way_to_a_better_one() {
     assert_eq!(&pem[at..at + 2], "Ag");
     pem.replace_range(at..at + 2, "AA");
     fs::write(&path, pem).expect("written");
-    let (exit, _, said) = run(
+    let (exit, _, stderr) = run(
         folder.path(),
         "health --server 127.0.0.1:1 --ca ca.pem --cert me.pem --cert-key me.key",
     );
-    assert_eq!(exit, Some(2), "{said}");
+    assert_eq!(exit, Some(2), "{stderr}");
     assert!(
-        said.contains("version 1") && said.contains("-extfile") && !said.contains("--ca"),
-        "{said}"
+        stderr.contains("version 1") && stderr.contains("-extfile") && !stderr.contains("--ca"),
+        "{stderr}"
     );
 }
 
@@ -43,9 +43,9 @@ fn gen_names_the_packages_that_its_output_needs_until_they_are_installed() {
     let generate = || run(folder.path(), "gen --lang typescript --out src/gen a.proto -o name");
     let install = |name| fs::create_dir_all(folder.path().join("node_modules").join(name));
     install("@callboard/sdk").expect("made");
-    let (exit, names, said) = generate();
+    let (exit, names, stderr) = generate();
     assert_eq!((exit, names.lines().count()), (Some(0), 2), "a name on each line: {names}");
-    assert!(said.contains("`npm install @bufbuild/protobuf`"), "{said}");
+    assert!(stderr.contains("`npm install @bufbuild/protobuf`"), "{stderr}");
     install("@bufbuild/protobuf").expect("made");
     assert!(!generate().2.contains("npm"));
 }

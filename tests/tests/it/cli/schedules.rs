@@ -36,8 +36,8 @@ async fn an_update_keeps_every_option_that_it_neither_gives_nor_clears() {
     assert!(schedule(&shell, "list --prefix x").contains("begins with \"x\""));
     let mut expected =
         ScheduleSpec { when: Some(When::Cron("@weekly".into())), ..spec(&shell).await };
-    let said = schedule(&shell, "update poll Feed/1 poll --cron @weekly");
-    assert!(said.contains("keeps its argument"), "{said}");
+    let stderr = schedule(&shell, "update poll Feed/1 poll --cron @weekly");
+    assert!(stderr.contains("keeps its argument"), "{stderr}");
     assert_eq!(spec(&shell).await, expected);
 
     schedule(
@@ -52,8 +52,8 @@ async fn an_update_keeps_every_option_that_it_neither_gives_nor_clears() {
     expected = ScheduleSpec { jitter_ms: 0, catchup_window_ms: 0, ..expected };
     assert_eq!(spec(&shell).await, expected);
 
-    let said = schedule(&shell, "update poll Feed/1 poll --every 1h -q");
-    assert!(said.contains("Europe/Berlin is removed"), "{said}");
+    let stderr = schedule(&shell, "update poll Feed/1 poll --every 1h -q");
+    assert!(stderr.contains("Europe/Berlin is removed"), "{stderr}");
 
     schedule(&shell, "update poll Feed/1 poll --every 1h --clear all");
     let cleared = spec(&shell).await;
@@ -69,11 +69,11 @@ fn an_update_that_moves_the_next_run_warns_and_says_how_to_keep_it() {
             || shell.json(&["schedule", "get", "poll"])["nextMs"].as_i64().expect("a time") / 1_000;
         schedule(&shell, &format!("create poll Feed/1 poll --every {every} -d 5"));
         let (before, update) = (next(), format!("update poll Feed/1 poll --every {every} -d 6"));
-        let said = schedule(&shell, &format!("{update} -q"));
-        let (_, from) = said.split_once("repeat the command with ").expect(&said);
-        let said =
+        let stderr = schedule(&shell, &format!("{update} -q"));
+        let (_, from) = stderr.split_once("repeat the command with ").expect(&stderr);
+        let stderr =
             schedule(&shell, &format!("{update} {}", from.lines().next().expect("an option")));
-        assert!(!said.contains("starts again"), "{said}");
+        assert!(!stderr.contains("starts again"), "{stderr}");
         assert_eq!(next(), before);
     }
 }
@@ -95,8 +95,8 @@ fn a_caller_who_may_not_read_a_schedule_is_warned_that_an_update_replaces_it() {
     };
     let (key, _) = run(ADMIN, "keys create web --role caller -o name");
     run(&key, "schedule create poll Feed/1 poll -d 7 --every 1h");
-    let (_, said) = run(&key, "schedule update poll Feed/1 poll --every 2h -q");
-    assert!(said.starts_with("warning:") && said.contains("argument"), "{said}");
+    let (_, stderr) = run(&key, "schedule update poll Feed/1 poll --every 2h -q");
+    assert!(stderr.starts_with("warning:") && stderr.contains("argument"), "{stderr}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -104,17 +104,17 @@ async fn a_schedule_for_an_unknown_action_or_type_gets_a_warning() {
     let shell = Shell::start();
     let _host = shell.host(definition("Report", Durability::Durable, &["run"])).await;
     for verb in ["create --replace", "update"] {
-        let said = |call: &str| {
+        let stderr = |call: &str| {
             schedule(
                 &shell,
                 &format!("{verb} nightly {call} --every 1h --from 2090-01-01T00:00:00Z"),
             )
         };
         assert!(
-            said("Report/1 runn")
+            stderr("Report/1 runn")
                 .contains("warning: type Report has no action \"runn\" (it has: run)")
         );
-        assert!(said("Repord/1 run").contains("warning: system default has no type Repord"));
-        assert!(!said("Report/1 run").contains("warning"));
+        assert!(stderr("Repord/1 run").contains("warning: system default has no type Repord"));
+        assert!(!stderr("Report/1 run").contains("warning"));
     }
 }

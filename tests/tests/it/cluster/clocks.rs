@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use callboard_proto::gateway::v1::{InvokeMode, InvokeRequest};
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     chaos::clock::{self, Clock},
     local::caller::{call, text},
 };
@@ -14,32 +14,32 @@ use super::{Client, Hosts};
 use crate::node::Node;
 
 /// Returns an `add` call that carries its age, as SDK calls do, so that the caller's clock does not matter.
-fn adding(key: &str, amount: &str) -> InvokeRequest {
+fn add_call(key: &str, amount: &str) -> InvokeRequest {
     InvokeRequest { age_ms: Some(0), ..call("Counter", key, "add", amount) }
 }
 
 /// Waits until the counter reaches at least `least`, and returns its total.
-async fn counted(client: &Client, key: &str, least: i64) -> i64 {
+async fn wait_for_total(client: &Client, key: &str, least: i64) -> i64 {
     let begun = Tick::now();
     loop {
-        let reply = client.insist(adding(key, "0")).await.expect("served");
+        let reply = client.invoke_with_retries(add_call(key, "0")).await.expect("served");
         let total = text(&reply).parse().expect("a number");
         if total >= least {
             return total;
         }
         let waited = Duration::from_micros(Tick::now().micros_since(begun));
-        assert!(waited < PATIENCE, "{key} is stuck at {total} after the clock correction");
+        assert!(waited < TIMEOUT, "{key} is stuck at {total} after the clock correction");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_asked_for_in_a_wrong_hour_does_not_wait_for_it_to_come_round_again() {
+async fn schedules_and_delayed_calls_still_fire_after_the_clock_is_set_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let library = clock::build(folder.path()).expect("a C compiler");
     let clock = Clock::create(&library, &folder.path().join("clock")).expect("a clock");
     clock.set(3_600).expect("an hour ahead");
-    let node = Node::with(|command| clock.give_to(command));
+    let node = Node::with(|command| clock.apply_to(command));
     let address = [node.address().to_owned()];
     let _hosts = Hosts::start(&address).await;
     let client = Client::new(&address);
@@ -49,11 +49,11 @@ async fn what_was_asked_for_in_a_wrong_hour_does_not_wait_for_it_to_come_round_a
     let later = InvokeRequest {
         mode: InvokeMode::Async.into(),
         delay_ms: 10_000,
-        ..adding("delayed", "1")
+        ..add_call("delayed", "1")
     };
-    client.insist(later).await.expect("accepted");
-    let before = counted(&client, "often", 1).await;
+    client.invoke_with_retries(later).await.expect("accepted");
+    let before = wait_for_total(&client, "often", 1).await;
     clock.set(0).expect("the clock is corrected");
-    counted(&client, "often", before + 3).await;
-    counted(&client, "delayed", 1).await;
+    wait_for_total(&client, "often", before + 3).await;
+    wait_for_total(&client, "delayed", 1).await;
 }

@@ -16,7 +16,7 @@ fn token(gateway: &str, lasts: &str) -> String {
 }
 
 /// Writes a file that only its owner can read, and returns its path.
-fn private(folder: &Path, name: &str, text: &str) -> String {
+fn write_private_file(folder: &Path, name: &str, text: &str) -> String {
     let (file, path) =
         (tempfile::NamedTempFile::new_in(folder).expect("a file"), folder.join(name));
     fs::write(&file, text).expect("written");
@@ -26,7 +26,7 @@ fn private(folder: &Path, name: &str, text: &str) -> String {
 
 fn start(member: &mut Member, settings: &[(&str, &str)]) {
     member.spawn(settings);
-    tokio::task::block_in_place(|| member.serves());
+    tokio::task::block_in_place(|| member.wait_until_ready());
 }
 
 #[track_caller]
@@ -43,7 +43,7 @@ async fn a_node_joins_with_a_token_and_needs_none_after_that() {
     let (peers, store) = (("cluster.peers", peer.as_str()), ("store.url", store.as_str()));
     let [expired, valid] = ["1ms", "1h"].map(|lasts| token(fleet.member(0).gateway(), lasts));
     let mut new = Member::new();
-    let file = private(new.data(), "token", &valid);
+    let file = write_private_file(new.data(), "token", &valid);
     let settings = [peers, store, ("cluster.join_token_file", &file)];
     start(&mut new, &settings);
     let kept = fs::metadata(new.data().join("cluster.secret")).expect("the secret is kept");
@@ -53,7 +53,10 @@ async fn a_node_joins_with_a_token_and_needs_none_after_that() {
     assert!(!logs.contains(SECRET) && !logs.contains(&valid), "{logs}");
 
     assert_fails(&[peers, store, ("cluster.join_token", &expired)], "the join token expired");
-    assert_fails(&[peers, store, ("cluster.join_token", &valid[..60])], "is not a complete join token");
+    assert_fails(
+        &[peers, store, ("cluster.join_token", &valid[..60])],
+        "is not a complete join token",
+    );
     assert_fails(&[store, ("cluster.join_token", &valid)], "--join");
 
     new.end("-KILL");
@@ -61,8 +64,8 @@ async fn a_node_joins_with_a_token_and_needs_none_after_that() {
     start(&mut new, &settings);
     new.end("-KILL");
     // Simulate a secret rotation that has not reached the other node yet.
-    private(new.data(), "cluster.previous", SECRET);
-    private(new.data(), "cluster.secret", "the secret that comes after");
+    write_private_file(new.data(), "cluster.previous", SECRET);
+    write_private_file(new.data(), "cluster.secret", "the secret that comes after");
     start(&mut new, &[peers, store]);
     let status = fleet::status(new.gateway()).expect("it answers");
     assert_eq!(fleet::nodes(&status).len(), 2, "it is the same node each time: {status}");
@@ -70,7 +73,7 @@ async fn a_node_joins_with_a_token_and_needs_none_after_that() {
 
 /// Creates a CA and a node certificate signed by it. Returns the CA certificate, and the node certificate with its key,
 /// as PEM.
-fn site(name: &str) -> (String, String) {
+fn create_ca_and_certificate(name: &str) -> (String, String) {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -83,13 +86,16 @@ fn site(name: &str) -> (String, String) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_a_new_ca_gets_in_once_a_running_member_has_that_ca_in_its_bundle() {
     let store = tokio::task::block_in_place(|| Postgres::shared().database());
-    let ((old_ca, old_pair), (new_ca, new_pair)) = (site("old"), site("new"));
+    let ((old_ca, old_pair), (new_ca, new_pair)) =
+        (create_ca_and_certificate("old"), create_ca_and_certificate("new"));
     let bundle = format!("{old_ca}{new_ca}");
     let (mut first, mut second) = (Member::new(), Member::new());
     let shared = [("store.url", store.as_str()), ("cluster.tls_name", "nodes.test")];
 
-    let (pair, ca) =
-        (private(first.data(), "pair", &old_pair), private(first.data(), "ca", &old_ca));
+    let (pair, ca) = (
+        write_private_file(first.data(), "pair", &old_pair),
+        write_private_file(first.data(), "ca", &old_ca),
+    );
     let own = [
         ("cluster.bootstrap_expect", "1"),
         ("cluster.secret", SECRET),
@@ -98,8 +104,10 @@ async fn a_node_of_a_new_ca_gets_in_once_a_running_member_has_that_ca_in_its_bun
     assert_fails(&[&shared[..], &own].concat(), "requires cluster.tls_ca");
     start(&mut first, &[&shared[..], &own, &[("cluster.tls_ca", &ca)]].concat());
 
-    let (pair, ca) =
-        (private(second.data(), "pair", &new_pair), private(second.data(), "ca", &bundle));
+    let (pair, ca) = (
+        write_private_file(second.data(), "pair", &new_pair),
+        write_private_file(second.data(), "ca", &bundle),
+    );
     let token = token(first.gateway(), "1h");
     let own = [
         ("cluster.peers", first.peer()),
@@ -108,12 +116,15 @@ async fn a_node_of_a_new_ca_gets_in_once_a_running_member_has_that_ca_in_its_bun
         ("cluster.tls_ca", &ca),
     ];
     second.spawn(&[&shared[..], &own].concat());
-    fleet::eventually("the node logs why it is waiting", || second.log().contains("cluster.tls_ca")).await;
+    fleet::eventually("the node logs why it is waiting", || {
+        second.log().contains("cluster.tls_ca")
+    })
+    .await;
     assert!(!second.data().join("cluster.secret").exists(), "a token alone is not enough");
 
-    private(first.data(), "ca", &bundle);
+    write_private_file(first.data(), "ca", &bundle);
     fleet::eventually("it gets the secret", || second.data().join("cluster.secret").exists()).await;
-    tokio::task::block_in_place(|| second.serves());
+    tokio::task::block_in_place(|| second.wait_until_ready());
     let metrics = fleet::admin(second.admin(), "/metrics");
     assert!(
         metrics.contains("\ncallboard_peer_certificate_expires_timestamp_seconds "),

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use callboard_tests::{PATIENCE, ports, postgres::Postgres};
+use callboard_tests::{TIMEOUT, ports, postgres::Postgres};
 use callboard_types::Tick;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -37,7 +37,7 @@ pub(super) struct Fleet {
 }
 
 /// Returns a loopback address with a free port.
-pub(super) fn free() -> String {
+pub(super) fn free_address() -> String {
     format!("127.0.0.1:{}", ports::free())
 }
 
@@ -46,7 +46,14 @@ pub(super) fn free() -> String {
 impl Member {
     pub(super) fn new() -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder can be made");
-        Self { folder, gateway: free(), admin: free(), peer: free(), process: None, number: 0 }
+        Self {
+            folder,
+            gateway: free_address(),
+            admin: free_address(),
+            peer: free_address(),
+            process: None,
+            number: 0,
+        }
     }
 
     pub(super) fn gateway(&self) -> &str {
@@ -86,11 +93,11 @@ impl Member {
     pub(super) fn fails(&self, settings: &[(&str, &str)]) -> Output {
         let mut command = self.command(settings);
         let child = command.stderr(Stdio::piped()).spawn().expect("the binary runs");
-        ended(child)
+        wait_for_exit(child)
     }
 
     /// Deletes the data directory of a stopped node, to simulate a lost disk.
-    pub(super) fn lose(&mut self) {
+    pub(super) fn delete_data(&mut self) {
         assert!(self.process.is_none(), "the node is still running");
         std::fs::remove_dir_all(self.folder.path()).expect("its folder is there");
     }
@@ -108,7 +115,7 @@ impl Member {
     }
 
     /// Waits until the node is ready, and records its id.
-    pub(super) fn serves(&mut self) {
+    pub(super) fn wait_until_ready(&mut self) {
         let process = self.process.as_mut().expect("it runs");
         let stdout = process.stdout.take().expect("stdout is a pipe");
         let mut line = String::new();
@@ -147,14 +154,14 @@ impl Drop for Member {
 }
 
 /// Waits for a process to exit and returns its output. On timeout, kills the process and panics.
-fn ended(child: Child) -> Output {
+fn wait_for_exit(child: Child) -> Output {
     let id = child.id().to_string();
     let (done, waited) = std::sync::mpsc::channel();
     std::thread::spawn(move || done.send(child.wait_with_output()));
-    let output = waited.recv_timeout(PATIENCE).unwrap_or_else(|_| {
+    let output = waited.recv_timeout(TIMEOUT).unwrap_or_else(|_| {
         let _ = Command::new("kill").args(["-KILL", &id]).status();
-        let said = waited.recv().expect("a killed process ends").expect("its output").stderr;
-        panic!("process {id} did not end by itself:\n{}", String::from_utf8_lossy(&said))
+        let stderr = waited.recv().expect("a killed process ends").expect("its output").stderr;
+        panic!("process {id} did not end by itself:\n{}", String::from_utf8_lossy(&stderr))
     });
     output.expect("its output")
 }
@@ -174,7 +181,7 @@ impl Fleet {
             let nodes = nodes(status);
             nodes.len() == count && nodes.iter().all(|node| node["role"] != "learner")
         };
-        fleet.until(PATIENCE, "all nodes vote", whole).await;
+        fleet.until(TIMEOUT, "all nodes vote", whole).await;
         fleet
     }
 
@@ -183,7 +190,7 @@ impl Fleet {
     }
 
     /// Switches to a new, empty database for nodes that start after this call.
-    pub(super) fn lose_store(&mut self) {
+    pub(super) fn replace_store(&mut self) {
         self.store = tokio::task::block_in_place(|| Postgres::shared().database());
     }
 
@@ -221,7 +228,7 @@ impl Fleet {
     /// Waits for a leader and returns its index in the fleet.
     pub(super) async fn leader(&self) -> usize {
         let led = |status: &Value| status["leaderId"] != 0;
-        let status = self.until(PATIENCE, "there is a leader", led).await;
+        let status = self.until(TIMEOUT, "there is a leader", led).await;
         let leader = status["leaderId"].as_u64();
         let found = self.members.iter().position(|member| Some(member.number) == leader);
         found.expect("the leader is one of the nodes")
@@ -243,14 +250,14 @@ impl Fleet {
     pub(super) async fn start_again(&mut self, at: usize) {
         self.spawn(at);
         let member = &mut self.members[at];
-        tokio::task::block_in_place(|| member.serves());
+        tokio::task::block_in_place(|| member.wait_until_ready());
     }
 
     pub(super) async fn start_all_again(&mut self) {
         for at in 0..self.members.len() {
             self.spawn(at);
         }
-        tokio::task::block_in_place(|| self.members.iter_mut().for_each(Member::serves));
+        tokio::task::block_in_place(|| self.members.iter_mut().for_each(Member::wait_until_ready));
     }
 
     /// Runs a command with the settings of the node at index `at`, and returns its output.
@@ -269,19 +276,19 @@ impl Fleet {
     /// Waits until the cluster status from the first responding node satisfies the condition, and returns that status.
     pub(super) async fn until(
         &self,
-        patience: Duration,
+        timeout: Duration,
         what: &str,
-        is_so: impl Fn(&Value) -> bool,
+        condition: impl Fn(&Value) -> bool,
     ) -> Value {
         let running: Vec<&Member> = self.members.iter().filter(|it| it.process.is_some()).collect();
-        let look = || running.iter().find_map(|member| status(&member.gateway));
-        poll(patience, what, look, is_so).await
+        let fetch = || running.iter().find_map(|member| status(&member.gateway));
+        poll(timeout, what, fetch, condition).await
     }
 
     /// Waits until the cluster status from the node at index `at` satisfies the condition. That node's view may lag
     /// behind the others.
-    pub(super) async fn until_at(&self, at: usize, what: &str, is_so: impl Fn(&Value) -> bool) {
-        poll(super::WHOLE_AGAIN, what, || status(&self.members[at].gateway), is_so).await;
+    pub(super) async fn until_at(&self, at: usize, what: &str, condition: impl Fn(&Value) -> bool) {
+        poll(super::RECOVERY_TIMEOUT, what, || status(&self.members[at].gateway), condition).await;
     }
 }
 
@@ -297,27 +304,27 @@ pub(super) fn admin(address: &str, path: &str) -> String {
 }
 
 /// Polls until the condition is true, and panics on timeout.
-pub(super) async fn eventually(what: &str, is_so: impl Fn() -> bool) {
-    let look = || Some(Value::Null);
-    poll(super::WHOLE_AGAIN, what, look, |_| is_so()).await;
+pub(super) async fn eventually(what: &str, condition: impl Fn() -> bool) {
+    let fetch = || Some(Value::Null);
+    poll(super::RECOVERY_TIMEOUT, what, fetch, |_| condition()).await;
 }
 
 async fn poll(
-    patience: Duration,
+    timeout: Duration,
     what: &str,
-    look: impl Fn() -> Option<Value>,
-    is_so: impl Fn(&Value) -> bool,
+    fetch: impl Fn() -> Option<Value>,
+    condition: impl Fn(&Value) -> bool,
 ) -> Value {
     let begun = Tick::now();
     loop {
-        let seen = look();
+        let seen = fetch();
         if let Some(status) = &seen
-            && is_so(status)
+            && condition(status)
         {
             return status.clone();
         }
         let waited = Duration::from_micros(Tick::now().micros_since(begun));
-        assert!(waited < patience, "timed out waiting until {what}; last seen: {seen:?}");
+        assert!(waited < timeout, "timed out waiting until {what}; last seen: {seen:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

@@ -7,7 +7,7 @@ use callboard_types::Tick;
 use serde_json::Value;
 
 use super::{
-    Client, Fleet, Hosts, Traffic, WHOLE_AGAIN,
+    Client, Fleet, Hosts, RECOVERY_TIMEOUT, Traffic,
     fleet::{self, admin},
 };
 
@@ -19,7 +19,7 @@ fn voters(status: &Value) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothing() {
+async fn a_node_that_lost_its_disk_becomes_a_voter_again() {
     let mut fleet = Fleet::start(3).await;
     let _hosts = Hosts::start(&fleet.gateways()).await;
     let traffic = Traffic::start(&fleet.gateways(), 24, 6).await;
@@ -28,11 +28,11 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
     let lost = (leader + 1) % 3;
     let former = fleet.number(lost);
     fleet.kill(lost);
-    fleet.member(lost).lose();
+    fleet.member(lost).delete_data();
 
     // The quorum needs both remaining voters. The cluster status, `/readyz` and the metrics must all report this risk.
     let at_risk = |status: &Value| status["lossesTolerated"] == 0;
-    let status = fleet.until(WHOLE_AGAIN, "no further loss is tolerated", at_risk).await;
+    let status = fleet.until(RECOVERY_TIMEOUT, "no further loss is tolerated", at_risk).await;
     let advice = status["advice"].as_str().unwrap_or_default();
     assert!(advice.contains("callboard serve --join 127.0.0.1:"), "{status}");
     assert!(advice.contains(&format!("start node {former} ")), "{status}");
@@ -50,7 +50,7 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
     assert_ne!(successor, former, "a voter that lost its Raft state must get a new id");
     let voted = Tick::now();
     fleet
-        .until(WHOLE_AGAIN, "the new node votes instead of the old one", |status| {
+        .until(RECOVERY_TIMEOUT, "the new node votes instead of the old one", |status| {
             let voters = voters(status);
             voters.len() == 3 && voters.contains(&successor) && status["lossesTolerated"] == 1
         })
@@ -60,9 +60,9 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
 
     let next = (0..3).find(|at| *at != lost && *at != leader).expect("the third one");
     fleet.kill(next);
-    traffic.until_served_by_everybody().await;
+    traffic.until_every_caller_is_served().await;
     fleet
-        .until(2 * WHOLE_AGAIN, "the lost node is forgotten", |status| {
+        .until(2 * RECOVERY_TIMEOUT, "the lost node is forgotten", |status| {
             fleet::nodes(status).iter().all(|node| node["nodeId"] != former)
         })
         .await;
@@ -70,7 +70,7 @@ async fn a_node_that_lost_its_disk_votes_again_so_that_the_next_loss_stops_nothi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_last_node_of_a_cluster_ends_at_once_and_lets_go_of_its_callers() {
+async fn a_node_without_a_quorum_stops_quickly_and_releases_its_callers() {
     let mut fleet = Fleet::start(3).await;
     let _hosts = Hosts::start(&fleet.gateways()).await;
     let traffic = Traffic::start(&fleet.gateways(), 24, 6).await;
@@ -83,7 +83,7 @@ async fn the_last_node_of_a_cluster_ends_at_once_and_lets_go_of_its_callers() {
     let waiting = tokio::spawn(async move {
         let calls = (0..24).map(|key| {
             let client = client.clone();
-            async move { client.once(call("Counter", &format!("k{key}"), "add", "1")).await }
+            async move { client.invoke_once(call("Counter", &format!("k{key}"), "add", "1")).await }
         });
         futures::future::join_all(calls).await
     });

@@ -3,7 +3,7 @@
 use callboard_tests::postgres::Postgres;
 
 use super::{
-    Fleet, WHOLE_AGAIN,
+    Fleet, RECOVERY_TIMEOUT,
     fleet::{self, Member, SECRET},
 };
 
@@ -13,8 +13,8 @@ fn joining<'a>(peer: &'a str, secret: &'a str, store: &'a str) -> [(&'a str, &'a
 }
 
 #[test]
-fn a_second_node_on_sqlite_is_refused_with_what_to_do() {
-    let peer = fleet::free();
+fn a_cluster_on_sqlite_is_rejected_with_advice() {
+    let peer = fleet::free_address();
     let settings = [("cluster.peers", peer.as_str()), ("cluster.secret", SECRET)];
     for store in ["", "sqlite:elsewhere"] {
         let output = Member::new().fails(&[&settings[..], &[("store.url", store)]].concat());
@@ -32,11 +32,11 @@ async fn a_fourth_node_joins_through_any_member_and_gets_its_share() {
     let mut fourth = Member::new();
     let store = fleet.store().to_owned();
     fourth.spawn(&joining(&peer, SECRET, &store));
-    tokio::task::block_in_place(|| fourth.serves());
+    tokio::task::block_in_place(|| fourth.wait_until_ready());
     let _more = super::Hosts::start(&[fourth.gateway().to_owned()]).await;
     fleet::callboard(fourth.gateway(), &["cluster", "rebalance"]);
     fleet
-        .until(WHOLE_AGAIN, "four nodes share the shards", |status| {
+        .until(RECOVERY_TIMEOUT, "four nodes share the shards", |status| {
             let nodes = fleet::nodes(status);
             nodes.len() == 4 && nodes.iter().all(|node| node["shardsOwned"] == 16)
         })
@@ -45,7 +45,7 @@ async fn a_fourth_node_joins_through_any_member_and_gets_its_share() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_a_foreign_secret_or_a_foreign_database_stay_outside() {
+async fn nodes_with_the_wrong_secret_or_database_cannot_join() {
     let mut fleet = Fleet::start(3).await;
     let (peer, store) = (fleet.member(0).peer().to_owned(), fleet.store().to_owned());
 
@@ -77,7 +77,7 @@ async fn nodes_with_a_foreign_secret_or_a_foreign_database_stay_outside() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_copy_of_a_node_is_refused_while_the_node_goes_on() {
+async fn a_copy_of_a_node_is_rejected_and_the_original_keeps_serving() {
     let mut fleet = Fleet::start(3).await;
     let number = fleet.number(2);
     fleet.terminate(2);
@@ -87,7 +87,7 @@ async fn a_copy_of_a_node_is_refused_while_the_node_goes_on() {
     crate::node::succeeds(std::process::Command::new("cp").arg("-a").arg(from).arg(copy.data()));
     fleet.start_again(2).await;
     fleet
-        .until(WHOLE_AGAIN, "the node is back", |status| {
+        .until(RECOVERY_TIMEOUT, "the node is back", |status| {
             fleet::node(status, number)["state"] == "up"
         })
         .await;
@@ -105,8 +105,7 @@ async fn a_copy_of_a_node_is_refused_while_the_node_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_with_a_wrong_secret_says_once_a_minute_which_setting_to_change_and_so_do_the_others()
- {
+async fn a_wrong_secret_is_logged_on_both_sides_with_advice_and_a_rate_limit() {
     let mut fleet = Fleet::start(3).await;
     fleet.terminate(2);
     let mut settings = fleet.settings();
@@ -122,13 +121,14 @@ async fn a_member_with_a_wrong_secret_says_once_a_minute_which_setting_to_change
         refused.filter_map(|line| line.rsplit_once(' ')?.1.parse::<u64>().ok()).sum::<u64>()
     };
     fleet::eventually("it tries often", || attempts() > 30).await;
-    let told = |log: &str| log.lines().filter(|line| line.contains("secret")).count();
+    let secret_warnings = |log: &str| log.lines().filter(|line| line.contains("secret")).count();
     let log = fleet.member(2).log();
     assert!(log.contains("set cluster.secret (or cluster.secret_file) of this node"), "{log}");
-    assert!(told(&log) <= 2, "one line per peer: {log}");
+    assert!(secret_warnings(&log) <= 2, "one line per peer: {log}");
     let number = fleet.number(2);
-    let whose =
-        format!("set cluster.secret (or cluster.secret_file) of node {number} at {peer} to their secret");
+    let whose = format!(
+        "set cluster.secret (or cluster.secret_file) of node {number} at {peer} to their secret"
+    );
     let others = |fleet: &mut Fleet| [0, 1].map(|at| fleet.member(at).log());
     let begun = callboard_types::Tick::now();
     while !others(&mut fleet).iter().any(|log| log.contains(&whose)) {
@@ -137,6 +137,6 @@ async fn a_member_with_a_wrong_secret_says_once_a_minute_which_setting_to_change
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     let others = others(&mut fleet);
-    assert!(others.iter().all(|log| told(log) <= 1), "{others:?}");
+    assert!(others.iter().all(|log| secret_warnings(log) <= 1), "{others:?}");
     fleet.member(2).end("-KILL");
 }

@@ -8,7 +8,7 @@ use callboard_tests::{
     postgres,
 };
 
-use super::{Client, Fleet, Hosts, WHOLE_AGAIN, callboard, fleet};
+use super::{Client, Fleet, Hosts, RECOVERY_TIMEOUT, callboard, fleet};
 use crate::data::{Operator, bank::Bank, line, state_of};
 
 /// The number of actors in each test.
@@ -28,14 +28,14 @@ fn epochs(store: &str) -> BTreeMap<u32, u64> {
 async fn add(client: &Client, amount: i64, total: i64) {
     for key in 0..KEYS {
         let add = call("Counter", &format!("c{key}"), "add", &amount.to_string());
-        let reply = client.insist(add).await.expect("served");
+        let reply = client.invoke_with_retries(add).await.expect("served");
         assert_eq!(text(&reply), total.to_string(), "c{key}");
     }
 }
 
 /// Starts a cluster, stores some actor state and runs `before`. Then stops all nodes and deletes their data
 /// directories.
-async fn lost(before: impl FnOnce(&Fleet)) -> Fleet {
+async fn lost_cluster(before: impl FnOnce(&Fleet)) -> Fleet {
     let mut fleet = Fleet::start(3).await;
     let hosts = Hosts::start(&fleet.gateways()).await;
     add(&Client::new(&fleet.gateways()), 5, 5).await;
@@ -48,13 +48,13 @@ async fn lost(before: impl FnOnce(&Fleet)) -> Fleet {
         fleet.kill(at);
     }
     for at in 0..3 {
-        fleet.member(at).lose();
+        fleet.member(at).delete_data();
     }
     fleet
 }
 
 /// Runs the recovery command `verb` on one node, starts all nodes, and checks that no state was lost.
-async fn comes_back(mut fleet: Fleet, verb: &[&str]) {
+async fn recover_and_check(mut fleet: Fleet, verb: &[&str]) {
     let before = epochs(fleet.store());
     assert!(!before.is_empty());
     let output = fleet.run_as(1, verb);
@@ -63,11 +63,11 @@ async fn comes_back(mut fleet: Fleet, verb: &[&str]) {
     let above = |(shard, epoch): (&u32, &u64)| fenced[shard] > *epoch;
     assert!(before.iter().all(above), "a node that still ran could commit: {before:?} {fenced:?}");
     let again = fleet.run_as(1, verb);
-    refused(&again, "has a control plane");
+    assert_rejected(&again, "has a control plane");
 
     fleet.start_all_again().await;
     fleet
-        .until(WHOLE_AGAIN, "three nodes are up", |status| {
+        .until(RECOVERY_TIMEOUT, "three nodes are up", |status| {
             let nodes = fleet::nodes(status);
             nodes.len() == 3 && nodes.iter().all(|node| node["state"] == "up")
         })
@@ -82,7 +82,7 @@ async fn comes_back(mut fleet: Fleet, verb: &[&str]) {
 }
 
 /// Asserts that a recovery command was rejected with a message that contains `why`.
-fn refused(output: &Output, why: &str) {
+fn assert_rejected(output: &Output, why: &str) {
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(6), "{text}");
     assert!(text.contains(why), "{text}");
@@ -94,7 +94,7 @@ async fn a_lost_cluster_is_restored_from_its_backup_with_every_acknowledged_add(
     let file = folder.path().join("backup");
     let path = file.to_str().expect("text");
     let backup = |fleet: &Fleet| drop(callboard(&fleet.gateways()[0], &["backup", path]));
-    let mut fleet = lost(backup).await;
+    let mut fleet = lost_cluster(backup).await;
 
     // A rejected restore must not change the data directory or the database.
     let before = epochs(fleet.store());
@@ -105,12 +105,12 @@ async fn a_lost_cluster_is_restored_from_its_backup_with_every_acknowledged_add(
     for bytes in [&flipped[..], &whole[..whole.len() / 2], b"", b"something else altogether"] {
         fs::write(&damaged, bytes).expect("written");
         let output = fleet.run_as(1, &["restore", damaged.to_str().expect("text")]);
-        refused(&output, "backup");
+        assert_rejected(&output, "backup");
     }
     let data = fleet.member(1).data().to_owned();
     fs::create_dir(&data).expect("made");
     fs::write(data.join("notes"), "not to be lost").expect("written");
-    refused(&fleet.run_as(1, &["restore", path]), "it contains notes");
+    assert_rejected(&fleet.run_as(1, &["restore", path]), "it contains notes");
     fs::remove_dir_all(&data).expect("removed");
     let name = |name: &str| {
         let old = "(SELECT value FROM store_meta WHERE name = 'cluster_id')";
@@ -118,17 +118,17 @@ async fn a_lost_cluster_is_restored_from_its_backup_with_every_acknowledged_add(
         postgres::sql(fleet.store(), &format!("SELECT {old}; {set}"))
     };
     let own = name("another-one");
-    refused(&fleet.run_as(1, &["restore", path]), "belongs to cluster another-one");
+    assert_rejected(&fleet.run_as(1, &["restore", path]), "belongs to cluster another-one");
     name(&own);
     assert!(!data.exists() && epochs(fleet.store()) == before);
 
-    comes_back(fleet, &["restore", path]).await;
+    recover_and_check(fleet, &["restore", path]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_cluster_without_a_backup_comes_back_when_hosts_register_again() {
-    let fleet = lost(|_| {}).await;
-    comes_back(fleet, &["cluster", "recover"]).await;
+    let fleet = lost_cluster(|_| {}).await;
+    recover_and_check(fleet, &["cluster", "recover"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -146,9 +146,9 @@ async fn a_cluster_that_lost_its_database_too_comes_back_from_a_full_backup_take
     let bank = Bank::back_up(&operator, &gateways).await;
     for at in 0..3 {
         fleet.kill(at);
-        fleet.member(at).lose();
+        fleet.member(at).delete_data();
     }
-    fleet.lose_store();
+    fleet.replace_store();
     let output = fleet.run_as(1, &["restore", operator.path("backup").to_str().expect("text")]);
     assert!(output.status.success(), "{output:?}");
     fleet.start_all_again().await;

@@ -12,7 +12,7 @@ use tokio::{
 use tonic::transport::Endpoint;
 
 use super::{
-    Fleet, Hosts, WHOLE_AGAIN,
+    Fleet, Hosts, RECOVERY_TIMEOUT,
     fleet::{self, callboard},
 };
 
@@ -76,7 +76,7 @@ async fn a_node_with_stale_rules_neither_accepts_a_revoked_key_nor_rejects_a_new
     let reconnects = response.starts_with("HTTP/1.1 200") && response.contains("LEASE_LOST");
     assert!(reconnects, "EventSource gives up at any other status: {response}");
     fleet.start_again(0).await;
-    let current = tokio::time::timeout(WHOLE_AGAIN, async {
+    let current = tokio::time::timeout(RECOVERY_TIMEOUT, async {
         loop {
             match read(&revoked).await.expect_err("it is revoked").kind {
                 ErrorKind::LeaseLost => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -98,7 +98,7 @@ async fn a_node_without_a_majority_asks_for_retries_and_tolerates_no_loss() {
     (retry.age_ms, retry.timeout_ms) = (Some(2_000), 1_000);
     let error = caller.invoke(retry).await.expect_err("there is no majority");
     assert_ne!(error.retry(), Retry::Never, "{error}");
-    let status = fleet.until(WHOLE_AGAIN, "the node answers", |_| true).await;
+    let status = fleet.until(RECOVERY_TIMEOUT, "the node answers", |_| true).await;
     assert_eq!(status["lossesTolerated"], 0, "{status}");
 }
 
@@ -107,9 +107,9 @@ async fn a_node_replaced_at_once_joins_and_counts_only_when_it_votes() {
     let mut fleet = Fleet::start(3).await;
     let replaced = fleet.leader().await;
     fleet.kill(replaced);
-    fleet.member(replaced).lose();
+    fleet.member(replaced).delete_data();
     fleet.start_again(replaced).await;
     let tolerant = |status: &Value| status["lossesTolerated"] == 1;
-    let status = fleet.until(2 * WHOLE_AGAIN, "a loss is tolerated", tolerant).await;
+    let status = fleet.until(2 * RECOVERY_TIMEOUT, "a loss is tolerated", tolerant).await;
     assert_ne!(fleet::node(&status, fleet.number(replaced))["role"], "learner", "{status}");
 }

@@ -16,7 +16,7 @@ use callboard_proto::{
     types::v1::Durability,
 };
 use callboard_tests::{
-    PATIENCE,
+    TIMEOUT,
     local::{
         caller::{Caller, call, text},
         host::{ScriptedHost, definition, hello, result, state_of},
@@ -60,7 +60,7 @@ impl Hosts {
         let mut tasks = Vec::new();
         for address in addresses {
             let registered = Arc::new(Notify::new());
-            let host = forever(channel(address), Arc::clone(&registered), work);
+            let host = run_host(channel(address), Arc::clone(&registered), work);
             tasks.push(tokio::spawn(host));
             registered.notified().await;
         }
@@ -74,7 +74,7 @@ impl Drop for Hosts {
     }
 }
 
-async fn forever(channel: Channel, registered: Arc<Notify>, work: Duration) {
+async fn run_host(channel: Channel, registered: Arc<Notify>, work: Duration) {
     loop {
         // Run the session in its own task, so that a panic during its setup only causes a reconnect.
         let session = tokio::spawn(session(channel.clone(), Arc::clone(&registered), work));
@@ -124,13 +124,19 @@ impl Client {
     }
 
     /// Sends a call to the first node, without retries.
-    pub(super) async fn once(&self, mut call: InvokeRequest) -> Result<InvokeResponse, CallError> {
+    pub(super) async fn invoke_once(
+        &self,
+        mut call: InvokeRequest,
+    ) -> Result<InvokeResponse, CallError> {
         call.timeout_ms = u32::try_from(DEADLINE.as_millis()).unwrap_or(u32::MAX);
         self.nodes[0].invoke(call).await
     }
 
     /// Sends a call and retries it with the same request id until an SDK's deadline would expire.
-    pub(super) async fn insist(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
+    pub(super) async fn invoke_with_retries(
+        &self,
+        call: InvokeRequest,
+    ) -> Result<InvokeResponse, CallError> {
         let (begun, mut pause) = (Tick::now(), PAUSE.0);
         loop {
             let at = self.next.load(Ordering::Relaxed) % self.nodes.len();
@@ -167,12 +173,12 @@ pub(super) struct Traffic {
     stop: Arc<AtomicBool>,
     /// The number of acknowledged adds for each caller.
     served: Arc<[AtomicU64]>,
-    callers: Vec<JoinHandle<Books>>,
+    callers: Vec<JoinHandle<CallerResults>>,
 }
 
 /// The results of one caller.
 #[derive(Default)]
-struct Books {
+struct CallerResults {
     /// For each key, the number of acknowledged adds and the number of failed adds, which may have been applied.
     keys: BTreeMap<String, (i64, i64)>,
     errors: Vec<CallError>,
@@ -214,16 +220,16 @@ impl Traffic {
     }
 
     /// Waits until every caller has completed a new add on every key, which shows that all their shards are served.
-    pub(super) async fn until_served_by_everybody(&self) {
+    pub(super) async fn until_every_caller_is_served(&self) {
         let before: Vec<u64> = self.served.iter().map(|it| it.load(Ordering::Acquire)).collect();
         let goal = |at: usize| self.served[at].load(Ordering::Acquire) >= before[at] + 26;
         self.wait("every caller is served", || (0..before.len()).all(goal)).await;
     }
 
-    async fn wait(&self, what: &str, is_so: impl Fn() -> bool) {
+    async fn wait(&self, what: &str, condition: impl Fn() -> bool) {
         let begun = Tick::now();
-        while !is_so() {
-            assert!(since(begun) < PATIENCE, "timed out waiting until {what}");
+        while !condition() {
+            assert!(since(begun) < TIMEOUT, "timed out waiting until {what}");
             assert!(!self.callers.iter().any(JoinHandle::is_finished), "a caller ended");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -241,17 +247,17 @@ impl Traffic {
         };
         let mut keys: BTreeMap<String, (i64, i64)> = BTreeMap::new();
         for caller in self.callers {
-            let books = caller.await.expect("a caller ends");
-            for (key, (sure, maybe)) in books.keys {
+            let results = caller.await.expect("a caller ends");
+            for (key, (sure, maybe)) in results.keys {
                 let all = keys.entry(key).or_default();
                 (all.0, all.1) = (all.0 + sure, all.1 + maybe);
             }
-            report.longest = report.longest.max(books.longest);
-            report.errors.extend(books.errors);
+            report.longest = report.longest.max(results.longest);
+            report.errors.extend(results.errors);
         }
         report.failed = report.errors.len();
         for (key, (sure, maybe)) in keys {
-            let reply = self.client.insist(call("Counter", &key, "total", "")).await;
+            let reply = self.client.invoke_with_retries(call("Counter", &key, "total", "")).await;
             let total: i64 = text(&reply.expect("read")).parse().expect("a number");
             if total < sure || total > sure + maybe {
                 report
@@ -269,16 +275,16 @@ async fn add_forever(
     keys: usize,
     stop: Arc<AtomicBool>,
     served: Arc<[AtomicU64]>,
-) -> Books {
-    let mut books = Books::default();
+) -> CallerResults {
+    let mut results = CallerResults::default();
     let mut turn = number;
     while !stop.load(Ordering::Acquire) {
         let key = format!("k{}", turn % keys);
         turn += 1;
         let begun = Tick::now();
-        let answer = client.insist(call("Counter", &key, "add", "1")).await;
-        books.longest = books.longest.max(since(begun));
-        let book = books.keys.entry(key).or_default();
+        let answer = client.invoke_with_retries(call("Counter", &key, "add", "1")).await;
+        results.longest = results.longest.max(since(begun));
+        let book = results.keys.entry(key).or_default();
         match answer {
             Ok(_) => {
                 book.0 += 1;
@@ -286,11 +292,11 @@ async fn add_forever(
             }
             Err(error) => {
                 book.1 += 1;
-                books.errors.push(error);
+                results.errors.push(error);
             }
         }
     }
-    books
+    results
 }
 
 // === impl Report ===

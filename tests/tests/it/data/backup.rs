@@ -43,7 +43,7 @@ async fn payments_add_up_after_a_backup_under_load_has_passed_through_every_kind
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_a_damaged_backup_nor_half_a_restore_passes_for_whole() {
+async fn damaged_backups_and_partial_restores_are_detected() {
     let (_node, mut operator) = shop("", "").await;
     operator.import(&varied()).await;
     operator.ok("backup --full backup").await;
@@ -83,7 +83,7 @@ async fn neither_a_damaged_backup_nor_half_a_restore_passes_for_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_given_an_empty_store_does_not_begin_its_actors_anew() {
+async fn an_existing_node_does_not_start_on_an_empty_store() {
     let (mut node, operator) = shop("", "").await;
     node.stop().await;
     let mut config = node.config().clone();

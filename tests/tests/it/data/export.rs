@@ -5,7 +5,7 @@ use callboard_tests::local::{ScriptedHost, caller::actor, host::definition};
 use callboard_types::limits;
 
 use super::{KEY, Operator, line, shop, state_of, stores};
-use crate::access::{ADMIN, asking, key_for};
+use crate::access::{ADMIN, key_for, node_with_auth};
 
 /// Returns export lines with every form of state, and more lines than fit in one page or batch.
 pub(super) fn varied() -> String {
@@ -81,7 +81,7 @@ async fn an_export_has_the_actors_that_meet_every_condition() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_export_that_broke_off_goes_on_after_its_last_whole_line() {
+async fn an_interrupted_export_resumes_after_its_last_complete_line() {
     let (node, operator) = shop("", "").await;
     let lines = ["a", "b", "c"].map(|key| line("Cart", key, r#""state":1"#)).concat();
     operator.import(&lines).await;
@@ -102,7 +102,7 @@ async fn an_export_that_broke_off_goes_on_after_its_last_whole_line() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rules_about_single_keys_hold_for_actors_in_bulk() {
-    let node = asking().await;
+    let node = node_with_auth().await;
     let mut host = ScriptedHost::connect_as(node.channel().await, ADMIN).await.expect("welcome");
     let cart = definition("Cart", Durability::Durable, &["add"]);
     host.register("default", vec![cart]).await.expect("registered");

@@ -3,7 +3,7 @@
 use callboard_proto::types::v1::{ChannelSubscription, Deliver, Durability, TimerDefinition};
 use callboard_tests::local::{
     caller::actor,
-    flow::talk,
+    flow::serve_workflows,
     host::{counter, definition},
 };
 use callboard_types::limits;
@@ -84,7 +84,7 @@ async fn an_actor_that_exists_is_overwritten_only_on_request_and_goes_on_from_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_imported_actor_rests_until_it_is_needed_and_then_has_its_init_channels_and_timers() {
+async fn an_imported_actor_stays_inactive_until_used_and_then_runs_init_channels_and_timers() {
     let (node, operator) = shop("", "").await;
     let mut lively = definition("Log", Durability::Durable, &["init", "note", "tick"]);
     lively.timers = vec![TimerDefinition { action: "tick".into(), interval_ms: 10 }];
@@ -93,7 +93,7 @@ async fn an_imported_actor_rests_until_it_is_needed_and_then_has_its_init_channe
         action: "note".into(),
         deliver: Deliver::Every.into(),
     }];
-    talk(node.host(lively).await);
+    serve_workflows(node.host(lively).await);
     let given = line("Log", "a", r#""state":7"#);
     operator.import(&given).await;
     let rests = async || {

@@ -6,20 +6,23 @@ use callboard_statestore_sql::{SqlStore, SqliteOptions};
 use callboard_tests::local::{
     Definition,
     caller::call,
-    flow::{talk, talker},
+    flow::{serve_workflows, workflow_type},
 };
 use callboard_types::{ActorId, Revision};
 
 use super::{line, shop};
-use crate::dead_letters::Letters;
+use crate::dead_letters::DeadLetterClient;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_customer_is_deleted_by_tag_or_prefix_with_history_schedules_letters_and_replies() {
     for whose in ["--tag of=acme", "--prefix acme-"] {
         let (mut node, operator) = shop("", "").await;
-        talk(
-            node.host(Definition { history_revisions: 9, ..talker("Log", Durability::Durable) })
-                .await,
+        serve_workflows(
+            node.host(Definition {
+                history_revisions: 9,
+                ..workflow_type("Log", Durability::Durable)
+            })
+            .await,
         );
         let caller = node.caller().await;
         for name in ["acme", "acme2"] {
@@ -36,7 +39,7 @@ async fn a_customer_is_deleted_by_tag_or_prefix_with_history_schedules_letters_a
         }
         let noted = call("Log", "acme-1", "note", "secret");
         caller.invoke(noted.clone()).await.expect("noted");
-        Letters::at(node.channel().await).until(4).await;
+        DeadLetterClient::at(node.channel().await).until(4).await;
         let everything = async || {
             let mut names = Vec::new();
             for what in ["actors", "schedule", "dead-letters"] {

@@ -136,11 +136,11 @@ pub(super) async fn ask(channel: &Channel, key: &str, action: &str) -> String {
 }
 
 /// Polls until the condition is true. Use it for changes for which the node sends no event.
-pub(super) async fn until(is_so: impl Fn() -> bool) {
+pub(super) async fn until(condition: impl Fn() -> bool) {
     let mut poll = tokio::time::interval(Duration::from_millis(200));
     for _ in 0..300 {
         poll.tick().await;
-        if is_so() {
+        if condition() {
             return;
         }
     }

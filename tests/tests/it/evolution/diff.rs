@@ -6,7 +6,7 @@ use super::carts::{Cart, V1, V2};
 use crate::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn diff_says_before_a_deploy_what_registration_would() {
+async fn diff_predicts_the_result_of_registration() {
     let shell = Shell::start();
     let folders = [V1, Cart { state: "string adds = 1; int32 audits = 2;", ..V2 }].map(|cart| {
         let folder = tempfile::tempdir().expect("a folder");
@@ -16,8 +16,9 @@ async fn diff_says_before_a_deploy_what_registration_would() {
     });
     let [old, new] = folders.each_ref().map(|folder| folder.path().to_str().expect("text"));
     let diff = |arguments: &[&str]| {
-        let (exit, out, said) = shell.run(&[&["-o", "json", "types", "diff"], arguments].concat());
-        (exit, serde_json::from_str::<Value>(&out).expect(&said)["items"].clone())
+        let (exit, out, stderr) =
+            shell.run(&[&["-o", "json", "types", "diff"], arguments].concat());
+        (exit, serde_json::from_str::<Value>(&out).expect(&stderr)["items"].clone())
     };
     assert_eq!(diff(&["registered", new]), (Some(0), json!([])), "a first deploy");
     V1.offer(&shell).await.expect("registered");

@@ -80,7 +80,7 @@ async fn a_rollout_goes_forth_and_back_under_load_without_a_failed_call_or_a_los
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn pins_go_before_weights_and_both_outlive_the_node() {
+async fn pins_take_precedence_over_weights_and_both_survive_a_restart() {
     let mut shell = Shell::start();
     assert_eq!(shell.fails(&["rollout", "set", "Cart", "v2=0"]).1, "UNKNOWN_TYPE");
     V1.offer(&shell).await.expect("registered");

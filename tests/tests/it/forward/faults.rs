@@ -33,7 +33,7 @@ async fn a_call_whose_stream_broke_is_sent_again_and_applied_once() {
 }
 
 #[tokio::test]
-async fn connections_that_keep_breaking_cost_no_call_and_no_count() {
+async fn repeated_disconnects_lose_and_duplicate_no_call() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Durable).await;
     let key = mesh.key_on("Counter", 2, 0);
@@ -104,7 +104,7 @@ async fn a_node_that_hangs_does_not_delay_calls_to_others() {
 }
 
 #[tokio::test]
-async fn moves_cuts_pauses_and_late_news_together_cost_no_call_and_no_count() {
+async fn combined_faults_lose_and_duplicate_no_call() {
     let mesh = Mesh::start(3).await;
     counters(&mesh, 3, Durability::Durable).await;
     let keys: Vec<String> = (1..=3).map(|node| mesh.key_on("Counter", node, 0)).collect();

@@ -23,7 +23,7 @@ async fn topology(host: &mut ScriptedHost, expected: &[u64]) -> Topology {
 }
 
 #[tokio::test]
-async fn hosts_hear_which_nodes_there_are_whenever_that_changes() {
+async fn hosts_receive_the_topology_whenever_it_changes() {
     let mesh = Mesh::start(3).await;
     let mut host = mesh.host_unready(1).await;
     let named: Vec<u64> = host.session.welcome.nodes.iter().map(|node| node.node_id).collect();
@@ -38,7 +38,7 @@ async fn hosts_hear_which_nodes_there_are_whenever_that_changes() {
 }
 
 #[tokio::test]
-async fn the_cluster_hears_whether_the_last_host_comes_back() {
+async fn a_node_reports_whether_its_last_host_will_return() {
     let mesh = Mesh::start(1).await;
     let short = mesh.host(1, definition("Restarted", Durability::Volatile, &["run"])).await;
     mesh.script().hosting(1, "Restarted", Hosting::Some).await;
@@ -46,7 +46,7 @@ async fn the_cluster_hears_whether_the_last_host_comes_back() {
     drop(short);
     mesh.script().hosting(1, "Restarted", Hosting::None).await;
     let mut last = mesh.host(1, definition("Retired", Durability::Volatile, &["run"])).await;
-    last.leave().await;
+    last.drain_permanently().await;
     assert!(matches!(last.next().await, Some(node_frame::Frame::Drained(_))));
     drop(last);
     mesh.script().hosting(1, "Retired", Hosting::NoneForGood).await;

@@ -27,7 +27,7 @@ use super::counters;
 struct ScriptedPeer {
     client: ForwardServiceClient<PeerChannel>,
     calls: mpsc::Sender<ForwardRequest>,
-    ends: Streaming<ForwardResponse>,
+    replies: Streaming<ForwardResponse>,
 }
 
 impl ScriptedPeer {
@@ -40,7 +40,7 @@ impl ScriptedPeer {
         let mut ends = ends.into_inner();
         let first = ends.message().await.expect("goes on").expect("the credits");
         assert!(first.credits > 0 && first.replies.is_empty());
-        Self { client, calls, ends }
+        Self { client, calls, replies: ends }
     }
 
     async fn send(&self, calls: Vec<ForwardedCall>) {
@@ -48,14 +48,14 @@ impl ScriptedPeer {
         self.calls.send(request).await.expect("the stream is open");
     }
 
-    async fn end(&mut self) -> (u64, Outcome) {
-        let message = self.ends.message().await.expect("goes on").expect("an end");
+    async fn next_reply(&mut self) -> (u64, Outcome) {
+        let message = self.replies.message().await.expect("goes on").expect("an end");
         let [reply] = &message.replies[..] else { panic!("expected one end: {message:?}") };
         (reply.forward_id, reply.outcome.clone().expect("an outcome"))
     }
 
     async fn refusal(&mut self) -> CallError {
-        from_status(&self.ends.message().await.expect_err("the stream ends with an error"))
+        from_status(&self.replies.message().await.expect_err("the stream ends with an error"))
     }
 }
 
@@ -74,13 +74,13 @@ fn forwarded(forward_id: u64, key: &str) -> ForwardedCall {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_own_a_shard_says_who_does_and_never_forwards() {
+async fn a_node_redirects_calls_to_shards_that_it_does_not_own() {
     let mesh = Mesh::start(3).await;
     counters(&mesh, 3, Durability::Durable).await;
     let mut peer = ScriptedPeer::open(&mesh, 1, 2).await;
     let elsewhere = mesh.key_on("Counter", 3, 0);
     peer.send(vec![forwarded(41, &elsewhere)]).await;
-    let (id, outcome) = peer.end().await;
+    let (id, outcome) = peer.next_reply().await;
     let Outcome::Redirect(redirect) = outcome else { panic!("expected a redirect: {outcome:?}") };
     assert_eq!((id, redirect.node_id, redirect.epoch), (41, 3, 1));
     let request = ReadStateRequest { actor: Some(actor("Counter", &elsewhere)), view_version: 0 };
@@ -98,15 +98,15 @@ async fn a_call_by_a_view_from_the_future_is_not_run() {
     let mut peer = ScriptedPeer::open(&mesh, 1, 2).await;
     let key = mesh.key_on("Counter", 2, 0);
     peer.send(vec![ForwardedCall { view_version: 1_000_000, ..forwarded(1, &key) }]).await;
-    let (_, outcome) = peer.end().await;
+    let (_, outcome) = peer.next_reply().await;
     let Outcome::Error(error) = outcome else { panic!("expected an error: {outcome:?}") };
     assert_eq!(error.reason, ErrorKind::NotOwner.reason());
     peer.send(vec![forwarded(2, &key)]).await;
-    assert!(matches!(peer.end().await, (2, Outcome::Reply(_))), "the stream goes on");
+    assert!(matches!(peer.next_reply().await, (2, Outcome::Reply(_))), "the stream goes on");
 }
 
 #[tokio::test]
-async fn junk_ends_the_stream_of_the_peer_that_sent_it_and_harms_nobody_else() {
+async fn a_protocol_violation_ends_only_the_offending_peers_stream() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Durable).await;
     let key = mesh.key_on("Counter", 2, 0);
@@ -156,16 +156,16 @@ async fn a_bad_call_of_a_peer_is_refused_by_itself() {
     ];
     for (call, kind) in bad {
         peer.send(vec![call]).await;
-        let (_, outcome) = peer.end().await;
+        let (_, outcome) = peer.next_reply().await;
         let Outcome::Error(error) = outcome else { panic!("expected {kind:?}: {outcome:?}") };
         assert_eq!(error.reason, kind.reason());
     }
     peer.send(vec![forwarded(9, &key)]).await;
-    assert!(matches!(peer.end().await, (9, Outcome::Reply(_))));
+    assert!(matches!(peer.next_reply().await, (9, Outcome::Reply(_))));
 }
 
 #[tokio::test]
-async fn a_peer_has_few_streams_and_its_broken_ones_make_room() {
+async fn streams_per_peer_are_limited_and_closed_streams_free_their_slots() {
     let mesh = Mesh::start(2).await;
     let mut open = Vec::new();
     for _ in 0..limits::FORWARD_STREAMS_MAX {
@@ -184,7 +184,7 @@ async fn a_peer_has_few_streams_and_its_broken_ones_make_room() {
 }
 
 #[tokio::test]
-async fn nobody_forwards_calls_without_a_handshake() {
+async fn forwarding_without_a_handshake_is_rejected() {
     let mesh = Mesh::start(2).await;
     let channel = connect(mesh.peer_address(2)).await;
     let refused = ForwardServiceClient::new(channel).forward(tokio_stream::empty()).await;

@@ -16,8 +16,8 @@ use super::{add, counters, until};
 use crate::shell::Shell;
 
 fn names(shell: &Shell, flags: &[&str]) -> Vec<String> {
-    let (exit, names, said) = shell.run(&[&["actors", "list", "-o", "name"], flags].concat());
-    assert_eq!(exit, Some(0), "{said}");
+    let (exit, names, stderr) = shell.run(&[&["actors", "list", "-o", "name"], flags].concat());
+    assert_eq!(exit, Some(0), "{stderr}");
     names.lines().map(str::to_owned).collect()
 }
 
@@ -126,10 +126,10 @@ async fn a_pool_is_not_taken_for_one_of_its_instances() {
     let job = InvokeRequest { timeout_ms: 300_000, ..call("Pool", "", "work", "1") };
     stream.send(vec![(1, job)]).await;
     host.turn().await;
-    let (exit, _, said) = shell.run(&["actors", "get", "Pool"]);
-    assert!(exit == Some(0) && said.contains("one instance of the pool"), "{said}");
-    let (exit, _, said) = shell.run(&["actors", "cancel", "Pool"]);
-    assert!(exit != Some(0) && said.contains("actors list Pool --busy"), "{said}");
+    let (exit, _, stderr) = shell.run(&["actors", "get", "Pool"]);
+    assert!(exit == Some(0) && stderr.contains("one instance of the pool"), "{stderr}");
+    let (exit, _, stderr) = shell.run(&["actors", "cancel", "Pool"]);
+    assert!(exit != Some(0) && stderr.contains("actors list Pool --busy"), "{stderr}");
     assert_eq!(names(&shell, &["Pool", "--busy"]), ["Pool/0"]);
-    shell.says(&["actors", "cancel", "Pool/0"]);
+    shell.stderr_of(&["actors", "cancel", "Pool/0"]);
 }

@@ -22,8 +22,8 @@ async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it
     let mut trace =
         live.command(&["trace", "Counter", "--count", "3", "--for", "5m", "--record", file]);
     let mut trace = trace.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
-    let mut said = BufReader::new(trace.stderr.take().expect("a pipe")).lines();
-    assert!(said.next().expect("a line").expect("text").starts_with("tracing Counter"));
+    let mut stderr = BufReader::new(trace.stderr.take().expect("a pipe")).lines();
+    assert!(stderr.next().expect("a line").expect("text").starts_with("tracing Counter"));
     for (actor, amount) in [("Counter/old", "2"), ("Counter/new", "7"), ("Counter/old", "1")] {
         live.json(&["invoke", actor, "add", "-d", amount]);
     }
@@ -31,7 +31,11 @@ async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it
     let lines = String::from_utf8_lossy(&shown.stdout).lines().count();
     assert_eq!((shown.status.code(), lines), (Some(0), 3), "values go into the file only");
     assert_eq!(path.metadata().expect("it is there").permissions().mode() & 0o077, 0);
-    assert_eq!(live.fails(&["trace", "Counter", "--record", file]).0, Some(2), "an existing recording is not overwritten");
+    assert_eq!(
+        live.fails(&["trace", "Counter", "--record", file]).0,
+        Some(2),
+        "an existing recording is not overwritten"
+    );
     assert_eq!(live.fails(&["trace", "play", file]), (Some(6), "ACTOR_EXISTS".to_owned()));
     assert_eq!(live.json(&["state", "get", "Counter/old"])["state"], 43);
 
@@ -52,12 +56,12 @@ async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it
         Some(3),
         "it has no types"
     );
-    let same = live.says(&["trace", "--timeout", "1m", "play", file, "--overwrite"]);
+    let same = live.stderr_of(&["trace", "--timeout", "1m", "play", file, "--overwrite"]);
     assert!(same.contains("played: 3; that differ: 0"), "{same}");
 
     std::fs::write(&path, "").expect("saved");
     assert_eq!(dev.run(&["trace", "play", file]).0, Some(2), "an empty recording is an error");
     std::fs::write(&path, &recorded[..recorded.len() - 20]).expect("saved");
-    let (exit, _, said) = dev.run(&["trace", "play", file, "--overwrite"]);
-    assert!(exit == Some(2) && said.contains("line 3: the line is cut off"), "{said}");
+    let (exit, _, stderr) = dev.run(&["trace", "play", file, "--overwrite"]);
+    assert!(exit == Some(2) && stderr.contains("line 3: the line is cut off"), "{stderr}");
 }

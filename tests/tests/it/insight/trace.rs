@@ -78,7 +78,7 @@ async fn a_trace_shows_the_turns_that_it_asks_for_in_order_and_ends_at_its_count
 }
 
 #[tokio::test]
-async fn errors_and_slow_turns_are_told_apart_from_the_rest() {
+async fn a_trace_can_select_errors_or_slow_turns() {
     let node = LocalNode::start().await;
     let (mut host, caller) = (node.host(counters()).await, node.caller().await);
     let errors = TraceTurnsRequest { errors: true, count: 1, ..of_counters() };
@@ -113,7 +113,7 @@ async fn errors_and_slow_turns_are_told_apart_from_the_rest() {
 }
 
 #[tokio::test]
-async fn what_comes_faster_than_the_rate_is_counted() {
+async fn turns_over_the_rate_limit_are_counted_as_dropped() {
     let node = LocalNode::start().await;
     node.host(counters()).await.answer_all(counter);
     let asked = TraceTurnsRequest { rate: 1, count: 1_000, ..of_counters() };
@@ -129,7 +129,7 @@ async fn what_comes_faster_than_the_rate_is_counted() {
 }
 
 #[tokio::test]
-async fn a_node_has_a_limit_of_traces_and_a_reader_that_leaves_makes_room() {
+async fn traces_per_node_are_limited_and_a_closed_trace_frees_its_slot() {
     let node = LocalNode::start().await;
     let _host = node.host(counters()).await;
     let channel = node.channel().await;
@@ -139,7 +139,8 @@ async fn a_node_has_a_limit_of_traces_and_a_reader_that_leaves_makes_room() {
     for _ in 0..limits::TRACES_MAX {
         traces.push(begin(channel.clone(), of_counters()).await.expect("begun"));
     }
-    let refused = begin(channel.clone(), of_counters()).await.expect_err("the trace limit is reached");
+    let refused =
+        begin(channel.clone(), of_counters()).await.expect_err("the trace limit is reached");
     assert_eq!(refused.code(), Code::ResourceExhausted);
     traces.pop();
     until("a trace slot is free", async || begin(channel.clone(), of_counters()).await.ok()).await;

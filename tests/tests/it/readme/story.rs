@@ -33,7 +33,7 @@ pub(super) struct Story {
 impl Story {
     /// Reads the README's steps for a language, including the steps marked `all`.
     pub(super) fn of(language: &'static str) -> Self {
-        Self::told_in("README.md", language)
+        Self::from_page("README.md", language)
     }
 
     /// Like [`Self::of`], but reads only the section "Quickstart".
@@ -44,7 +44,7 @@ impl Story {
     }
 
     /// Reads the steps of the story `name` from the given page.
-    pub(super) fn told_in(page: &'static str, name: &'static str) -> Self {
+    pub(super) fn from_page(page: &'static str, name: &'static str) -> Self {
         Self::parse(page, name, &fs::read_to_string(root().join(page)).expect("the page is there"))
     }
 

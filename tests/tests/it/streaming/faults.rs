@@ -17,7 +17,7 @@ async fn cancelled(host: &mut ScriptedHost, turn: &Turn) {
 }
 
 /// Checks that a retry streams from the start, and is the first turn to commit.
-async fn runs_anew(scene: &Scene, request: &InvokeRequest) {
+async fn assert_retry_starts_over(scene: &Scene, request: &InvokeRequest) {
     let (messages, end) = scene.read(request).await.rest().await;
     assert_eq!(end.expect("committed").revision, 1);
     assert_eq!(messages, ["0", "1"]);
@@ -29,10 +29,11 @@ async fn a_reader_that_goes_away_cancels_the_turn() {
         let (scene, mut host) = Scene::at(gateway).await;
         let (request, reading, turn) = scene.begin(&mut host).await;
         drop(reading);
-        let heard = tokio::time::timeout(Duration::from_secs(60), cancelled(&mut host, &turn));
-        heard.await.expect("before the deadline");
+        let cancellation =
+            tokio::time::timeout(Duration::from_secs(60), cancelled(&mut host, &turn));
+        cancellation.await.expect("before the deadline");
         serve(host);
-        runs_anew(&scene, &request).await;
+        assert_retry_starts_over(&scene, &request).await;
     }
 }
 
@@ -44,7 +45,7 @@ async fn the_death_of_a_host_ends_a_stream_that_has_begun() {
         serve(scene.mesh.host(OWNER, report()).await);
         drop(host);
         assert_eq!(error_of(reading).await, ErrorKind::StreamInterrupted);
-        runs_anew(&scene, &request).await;
+        assert_retry_starts_over(&scene, &request).await;
     }
 }
 
@@ -78,7 +79,7 @@ async fn a_message_over_the_limit_discards_its_turn() {
     host.send(vec![huge, result(turn.turn_id, "", Some("2"))]).await;
     assert_eq!(error_of(reading).await, ErrorKind::PayloadTooLarge);
     serve(host);
-    runs_anew(&scene, &request).await;
+    assert_retry_starts_over(&scene, &request).await;
 }
 
 #[tokio::test]
@@ -99,7 +100,7 @@ async fn a_broken_connection_between_nodes_ends_the_stream_and_its_turn() {
     assert_eq!(error_of(reading).await, ErrorKind::StreamInterrupted);
     cancelled(&mut host, &turn).await;
     serve(host);
-    runs_anew(&scene, &request).await;
+    assert_retry_starts_over(&scene, &request).await;
 }
 
 #[tokio::test]
@@ -109,7 +110,7 @@ async fn a_shard_moves_although_a_stream_goes_on() {
         let (request, reading, _) = scene.begin(&mut host).await;
         scene.mesh.script().begin_move("Report", shard_of(&scene.key, 64), 1);
         assert_eq!(error_of(reading).await, ErrorKind::StreamInterrupted);
-        runs_anew(&scene, &request).await;
+        assert_retry_starts_over(&scene, &request).await;
     });
     futures::future::join_all(moves).await;
 }

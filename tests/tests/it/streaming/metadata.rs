@@ -5,7 +5,7 @@ use callboard_transport::status;
 use super::*;
 
 #[tokio::test]
-async fn metadata_comes_with_replies_and_with_errors_but_not_among_their_facts() {
+async fn reply_metadata_comes_with_replies_and_errors_but_not_in_error_metadata() {
     for gateway in GATEWAYS {
         let scene = Scene::served(gateway).await;
         let reply = scene.caller.invoke(scene.call("tag", 1)).await.expect("answered");
@@ -31,7 +31,7 @@ async fn too_much_metadata_discards_the_turn() {
 }
 
 #[tokio::test]
-async fn the_store_knows_the_metadata_of_a_repeated_call_and_that_it_streamed() {
+async fn a_stored_outcome_keeps_its_metadata_and_whether_it_streamed() {
     let mut node = LocalNode::start().await;
     serve(node.host(report()).await);
     let caller = node.caller().await;

@@ -101,7 +101,7 @@ fn imports_point_inwards() {
 }
 
 #[test]
-fn the_planes_never_meet() {
+fn the_planes_do_not_depend_on_each_other() {
     let crates = dependencies();
     for (plane, other) in [(PLANES[0], PLANES[1]), (PLANES[1], PLANES[0])] {
         let meets = crates[plane].iter().any(|dependency| dependency.name == other);
@@ -110,13 +110,14 @@ fn the_planes_never_meet() {
 }
 
 #[test]
-fn libraries_stay_behind_their_door() {
+fn restricted_libraries_are_used_only_by_their_wrapper_crates() {
     let mut violations = Vec::new();
     for (name, dependencies) in dependencies() {
-        for (library, doors) in QUARANTINED {
+        for (library, allowed_crates) in QUARANTINED {
             let uses = dependencies.iter().any(|item| item.ships && item.name == library);
-            if uses && !doors.contains(&name.as_str()) {
-                violations.push(format!("{name} uses {library}, which only {doors:?} may use"));
+            if uses && !allowed_crates.contains(&name.as_str()) {
+                violations
+                    .push(format!("{name} uses {library}, which only {allowed_crates:?} may use"));
             }
         }
     }

@@ -21,7 +21,7 @@ const COMMENT_COLUMNS_MAX: usize = 125;
 const LANGUAGES: [&str; 6] = ["ts", "py", "java", "sh", "proto", "mjs"];
 
 #[test]
-fn no_file_is_longer_than_a_reader_can_hold() {
+fn no_file_exceeds_the_line_limit() {
     let others = sources().iter().filter(|source| {
         !source.is_generated() && LANGUAGES.iter().any(|language| source.has_extension(language))
     });
@@ -55,7 +55,7 @@ fn comments_fit_the_screen() {
 }
 
 #[test]
-fn every_module_says_what_it_is() {
+fn every_module_has_a_doc_comment() {
     let violations: Vec<_> = rust()
         .filter(|source| !source.text.starts_with("//!"))
         // A unit test file needs no module comment, because the module under test has one.
@@ -70,7 +70,7 @@ fn is_tests(path: &str) -> bool {
 }
 
 #[test]
-fn every_python_module_says_what_it_is() {
+fn every_python_module_has_a_docstring() {
     let violations: Vec<_> = sources()
         .iter()
         .filter(|source| source.has_extension("py") && !source.is_generated())

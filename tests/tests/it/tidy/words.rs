@@ -43,7 +43,7 @@ fn contains_word(line: &str, word: &str) -> bool {
 }
 
 #[test]
-fn no_file_knows_the_machine_it_was_written_on() {
+fn no_file_contains_a_machine_specific_path() {
     let mut violations = Vec::new();
     for source in sources() {
         for (number, line) in source.lines() {

@@ -15,7 +15,7 @@ fn station(key: &str, action: &str) -> String {
 }
 
 #[tokio::test]
-async fn the_last_actor_of_a_pipe_answers_and_a_retry_hears_the_same() {
+async fn the_last_actor_of_a_pipe_replies_and_a_retry_gets_the_same_reply() {
     let mesh = Mesh::start(3).await;
     talkers(&mesh, 3, "Log", Durability::Durable).await;
     let keys: Vec<String> = (1..=3).map(|node| mesh.key_on("Log", node, 0)).collect();
@@ -84,7 +84,8 @@ async fn a_chain_goes_to_its_end_though_its_caller_has_gone() {
     let caller = mesh.caller(1).await;
     // Retry until the first actor has run, because a call that times out before that does not start the chain.
     while noted(&caller, "Log", &first).await.is_empty() {
-        let error = caller.invoke(request.clone()).await.expect_err("the last actor's shard has no owner");
+        let error =
+            caller.invoke(request.clone()).await.expect_err("the last actor's shard has no owner");
         assert!(matches!(error.kind, ErrorKind::DeadlineExceeded | ErrorKind::NotOwner), "{error}");
     }
     mesh.script().give("Log", shard, owner);
@@ -94,7 +95,7 @@ async fn a_chain_goes_to_its_end_though_its_caller_has_gone() {
 }
 
 #[tokio::test]
-async fn an_asynchronous_caller_of_a_chain_is_told_of_the_acceptance_only() {
+async fn an_asynchronous_caller_of_a_chain_gets_only_the_acceptance() {
     let mesh = Mesh::start(2).await;
     talkers(&mesh, 2, "Log", Durability::Durable).await;
     let (first, last) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));

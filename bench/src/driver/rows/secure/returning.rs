@@ -2,9 +2,9 @@
 
 use std::{path::Path, time::Duration};
 
-use super::{Guarded, ratio};
+use super::{SecuredNode, ratio};
 use crate::{
-    driver::{Bench, process::Peer, table::Row},
+    driver::{Bench, process::ChildProcess, table::Row},
     error::Error,
     measure::Event,
 };
@@ -14,13 +14,13 @@ const CLIENTS: &str = "1000";
 /// The call rate of the client that stays connected, per second.
 const OTHERS_PER_SECOND: u64 = 500;
 /// The time limit for all clients to reconnect.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) async fn measure(bench: &Bench, node: &Guarded) -> Result<Vec<Row>, Error> {
+pub(super) async fn measure(bench: &Bench, node: &SecuredNode) -> Result<Vec<Row>, Error> {
     let seconds = bench.scale.seconds.max(5);
     let other = format!(
         "--mode stream --concurrency 64 --rate {OTHERS_PER_SECOND} --warmup 1 --seconds {seconds} {}",
-        node.shows
+        node.credentials
     );
     let alone = node.stage.load(bench, &other).await?.report;
     let returning = async {
@@ -31,9 +31,9 @@ pub(super) async fn measure(bench: &Bench, node: &Guarded) -> Result<Vec<Row>, E
         let exe = bench.exe.display().to_string();
         let mut line = vec!["-n", "19", &exe, "load", "--mode", "returning"];
         line.extend(["--concurrency", CLIENTS, "--server", node.stage.node.address()]);
-        line.extend(node.shows.split_whitespace());
-        let mut clients = Peer::start(Path::new("nice"), &line)?;
-        let done = clients.wait_for(PATIENCE, |event| match event {
+        line.extend(node.credentials.split_whitespace());
+        let mut clients = ChildProcess::start(Path::new("nice"), &line)?;
+        let done = clients.wait_for(TIMEOUT, |event| match event {
             Event::Done(report) => Some(*report),
             _ => None,
         });
@@ -49,8 +49,8 @@ pub(super) async fn measure(bench: &Bench, node: &Guarded) -> Result<Vec<Row>, E
     let (took, felt) = (returned.max_us / 1e6, beside.p99_us / alone.p99_us);
     Ok(vec![
         Row::figure(format!("{CLIENTS} clients return over TLS"), format!("{took:.1} s"))
-            .asks("≤ 10 s", took <= 10.0),
+            .with_target("≤ 10 s", took <= 10.0),
         Row::figure("  p99 of others meanwhile over p99 alone", ratio(felt))
-            .asks("≤ 3 x", felt <= 3.0),
+            .with_target("≤ 3 x", felt <= 3.0),
     ])
 }

@@ -22,13 +22,13 @@ use crate::{
     measure, wire,
 };
 
-const LISTENERS: usize = 10_000;
+const SUBSCRIBERS: usize = 10_000;
 /// The number of subscribers that share one HTTP/2 connection, as they would behind a proxy.
 const SHARING: usize = 100;
 const MESSAGES: usize = 5;
 const PATH: &str = "/v1/channels/news";
 
-type Listener = BoxStream<'static, Result<Vec<u8>, Error>>;
+type Subscriber = BoxStream<'static, Result<Vec<u8>, Error>>;
 
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let mut rows = Vec::new();
@@ -37,15 +37,18 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         let settings = [
             format!("listen.gateway=127.0.0.1:{port}"),
             "listen.admin=127.0.0.1:0".to_owned(),
-            format!("listen.connections_per_ip_max={}", 2 * LISTENERS),
+            format!("listen.connections_per_ip_max={}", 2 * SUBSCRIBERS),
         ];
         let node = Node::serve(&bench.node_bin, &data, port, &settings)?.until_ready(&data).await?;
         let (mut listeners, before) = (Vec::new(), node.resident_bytes()?);
         let mut channel = wire::connect(node.address()).await?;
-        for number in 1..=LISTENERS {
-            let mut listener =
-                if version == 1 { alone(&node).await? } else { sharing(&channel).await? };
-            hear(&mut listener, "subscribed").await?;
+        for number in 1..=SUBSCRIBERS {
+            let mut listener = if version == 1 {
+                subscribe_http1(&node).await?
+            } else {
+                subscribe_http2(&channel).await?
+            };
+            receive_until(&mut listener, "subscribed").await?;
             listeners.push(listener);
             if version == 2 && number % SHARING == 0 {
                 channel = wire::connect(node.address()).await?;
@@ -56,26 +59,28 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             let begun = measure::now();
             Post::json(PATH, &json!({ "text": "curtain up" })).send(&channel).await?;
             for listener in &mut listeners {
-                hear(listener, "curtain up").await?;
+                receive_until(listener, "curtain up").await?;
             }
             took.push((measure::now() - begun).as_secs_f64() * 1e3);
         }
         let (each, last) = (
-            node.resident_bytes()?.saturating_sub(before) as f64 / 1024.0 / LISTENERS as f64,
+            node.resident_bytes()?.saturating_sub(before) as f64 / 1024.0 / SUBSCRIBERS as f64,
             median(took),
         );
         let name = format!("10,000 SSE listeners over HTTP/{version}: each");
-        rows.push(Row::figure(name, format!("{each:.1} KiB")).asks("≤ 10 KiB", each <= 10.0));
+        rows.push(
+            Row::figure(name, format!("{each:.1} KiB")).with_target("≤ 10 KiB", each <= 10.0),
+        );
         rows.push(
             Row::figure("  one message to all", format!("{last:.0} ms"))
-                .asks("≤ 250 ms", last <= 250.0),
+                .with_target("≤ 250 ms", last <= 250.0),
         );
         node.stop().await?;
     }
     Ok(rows)
 }
 
-async fn alone(node: &Node) -> Result<Listener, Error> {
+async fn subscribe_http1(node: &Node) -> Result<Subscriber, Error> {
     let mut socket = TcpStream::connect(node.address()).await?;
     socket.write_all(format!("GET {PATH} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await?;
     let read = futures::stream::try_unfold(socket, |mut socket| async move {
@@ -85,18 +90,18 @@ async fn alone(node: &Node) -> Result<Listener, Error> {
     Ok(read.boxed())
 }
 
-async fn sharing(channel: &Channel) -> Result<Listener, Error> {
+async fn subscribe_http2(channel: &Channel) -> Result<Subscriber, Error> {
     let request = http::Request::get(PATH).body(Body::empty()).expect("a request");
     let body = channel.clone().oneshot(request).await?.into_body();
     Ok(body.into_data_stream().map_ok(Vec::from).err_into().boxed())
 }
 
-async fn hear(listener: &mut Listener, wanted: &str) -> Result<(), Error> {
-    let mut heard = String::new();
-    while !heard.contains(wanted) {
+async fn receive_until(listener: &mut Subscriber, wanted: &str) -> Result<(), Error> {
+    let mut received = String::new();
+    while !received.contains(wanted) {
         let more = listener.try_next().await?;
-        heard += &String::from_utf8_lossy(
-            &more.ok_or_else(|| Error::failed(format!("a stream ended: {heard}")))?,
+        received += &String::from_utf8_lossy(
+            &more.ok_or_else(|| Error::failed(format!("a stream ended: {received}")))?,
         );
     }
     Ok(())

@@ -45,7 +45,7 @@ pub(super) struct HostPort {
 pub(super) struct Session {
     address: SocketAddr,
     from: Streaming<ConnectRequest>,
-    heard: VecDeque<HostFrame>,
+    received: VecDeque<HostFrame>,
     to: mpsc::Sender<Result<ConnectResponse, Status>>,
     credits: usize,
 }
@@ -79,7 +79,7 @@ impl HostPort {
     pub(super) async fn session(&self, system: &str, actor_type: &str) -> Result<Session, Failure> {
         loop {
             let session = self.sessions.lock().await.recv().await;
-            let mut session = session.ok_or_else(|| odd("cannot connect"))?;
+            let mut session = session.ok_or_else(|| misbehaved("cannot connect"))?;
             if session.begin(system, actor_type).await? {
                 return Ok(session);
             }
@@ -96,8 +96,8 @@ impl HostService for Host {
         request: Request<Streaming<ConnectRequest>>,
     ) -> Result<Response<Self::ConnectStream>, Status> {
         let (to, stream) = mpsc::channel(QUEUE);
-        let (address, heard) = (self.address, VecDeque::new());
-        let session = Session { address, from: request.into_inner(), heard, to, credits: 1 };
+        let (address, received) = (self.address, VecDeque::new());
+        let session = Session { address, from: request.into_inner(), received, to, credits: 1 };
         let taken = self.sessions.send(session).await;
         taken.map_err(|_| Status::unavailable("the check is over"))?;
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
@@ -119,7 +119,7 @@ impl Session {
             match frame {
                 FromHost::Hello(hello) => {
                     self.credits = hello.credits as usize;
-                    self.tell(ToHost::Welcome(welcome(self.address))).await?;
+                    self.send_frame(ToHost::Welcome(welcome(self.address))).await?;
                 }
                 FromHost::Register(register) => {
                     let in_system =
@@ -128,7 +128,7 @@ impl Session {
                         && register.types.iter().any(|offered| offered.name == actor_type);
                     let register_id = register.register_id;
                     let registered = Registered { register_id, error: None, view_version: 1 };
-                    self.tell(ToHost::Registered(registered)).await?;
+                    self.send_frame(ToHost::Registered(registered)).await?;
                     if offers {
                         return Ok(true);
                     }
@@ -161,7 +161,7 @@ impl Session {
                 tags: state.tags,
                 turns: vec![turn],
             };
-            self.tell(ToHost::Run(run)).await?;
+            self.send_frame(ToHost::Run(run)).await?;
         }
         Ok(())
     }
@@ -174,18 +174,18 @@ impl Session {
             return match result.outcome {
                 Some(Outcome::Reply(_)) => Ok((at, None)),
                 Some(Outcome::Error(error)) if error.reason == "UNKNOWN_ACTION" => {
-                    Err(odd("does not support state checks; build it with a newer SDK"))
+                    Err(misbehaved("does not support state checks; build it with a newer SDK"))
                 }
                 Some(Outcome::Error(error)) => Ok((at, Some(error))),
-                Some(Outcome::Cancelled(_)) | None => Err(odd("cancelled a turn")),
+                Some(Outcome::Cancelled(_)) | None => Err(misbehaved("cancelled a turn")),
             };
         }
-        Err(odd("disconnected before it had read the states"))
+        Err(misbehaved("disconnected before it had read the states"))
     }
 
     async fn next(&mut self) -> Result<Option<FromHost>, Failure> {
         loop {
-            if let Some(frame) = self.heard.pop_front() {
+            if let Some(frame) = self.received.pop_front() {
                 // Skip unknown frames from newer protocol versions.
                 if frame.frame.is_some() {
                     return Ok(frame.frame);
@@ -193,15 +193,15 @@ impl Session {
                 continue;
             }
             match self.from.message().await {
-                Ok(Some(message)) => self.heard.extend(message.frames),
+                Ok(Some(message)) => self.received.extend(message.frames),
                 Ok(None) | Err(_) => return Ok(None),
             }
         }
     }
 
-    async fn tell(&self, frame: ToHost) -> Result<(), Failure> {
+    async fn send_frame(&self, frame: ToHost) -> Result<(), Failure> {
         let message = ConnectResponse { frames: vec![NodeFrame { frame: Some(frame) }] };
-        self.to.send(Ok(message)).await.map_err(|_| odd("closed its connection"))
+        self.to.send(Ok(message)).await.map_err(|_| misbehaved("closed its connection"))
     }
 }
 
@@ -225,6 +225,6 @@ fn welcome(address: SocketAddr) -> Welcome {
 }
 
 /// Returns the error for a program that does not behave like a host.
-pub(super) fn odd(what: &str) -> Failure {
+pub(super) fn misbehaved(what: &str) -> Failure {
     Failure::new(Exit::Other, "COMMAND", format!("the program {what}"))
 }

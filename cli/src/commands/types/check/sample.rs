@@ -44,7 +44,7 @@ pub(super) async fn keys(
             page_token,
             ..ListActorsRequest::default()
         };
-        let mut page = connection.answer(connection.actors().list_actors(request)).await?;
+        let mut page = connection.call(connection.actors().list_actors(request)).await?;
         // Skip actors that exist only in memory.
         page.actors.retain(|actor| actor.updated_at_ms != 0);
         stored += page.actors.len();
@@ -76,7 +76,7 @@ pub(super) async fn states(
         let actor =
             ActorId { system: system.to_owned(), r#type: actor_type.to_owned(), key: key.clone() };
         let request = GetStateRequest { actor: Some(actor.clone()), ..GetStateRequest::default() };
-        let answer = connection.answer(connection.gateway().get_state(request)).await?;
+        let answer = connection.call(connection.gateway().get_state(request)).await?;
         let (state, tags, revision) = (answer.state, answer.tags, answer.revision);
         Ok::<_, Failure>(answer.exists.then_some(State { actor, state, tags, revision }))
     });

@@ -17,7 +17,7 @@ use prost_reflect::DescriptorPool;
 
 use crate::{
     args::Global,
-    commands::{generate::refused, types::evolution},
+    commands::{generate::to_failure, types::evolution},
     failure::{Exit, Failure},
 };
 
@@ -43,7 +43,7 @@ pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failur
     } else {
         descriptor_set::read(path, &[])
     };
-    let model = model.map_err(|error| refused(&error))?;
+    let model = model.map_err(|error| to_failure(&error))?;
     let mut files: Vec<Vec<u8>> = model.files().iter().map(|it| it.descriptor.clone()).collect();
     // The generator turns Spawn's options into Callboard's, whose files the protos then do not import.
     let protocol = pool(callboard_proto::FILE_DESCRIPTOR_SET)?;
@@ -79,10 +79,10 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
     let mut schemas = Schemas::new();
     for name in other.keys() {
         let request = GetActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
-        let found = match connection.answer(connection.types().get_actor_type(request)).await {
+        let found = match connection.call(connection.types().get_actor_type(request)).await {
             Err(failure) if failure.exit() == Exit::NotFound => {
                 // Report this, because a mistyped system looks the same as a first deployment.
-                global.talk().note(&format!(
+                global.reporter().note(&format!(
                     "system {:?} has no type {name} to compare with",
                     global.system
                 ));

@@ -6,7 +6,7 @@ use callboard_proto::{
     control::v1::{self as pb, ExplainAccessRequest},
     options::v1::Permission as Needed,
 };
-use callboard_transport::door::ROOT;
+use callboard_transport::auth::ROOT;
 use callboard_types::{
     CallError, Caller, ClusterView, ErrorKind, Kind, Permission, Target,
     access::{ApiKey, Claim, Claims, Effect, Principal, Role, Rule},

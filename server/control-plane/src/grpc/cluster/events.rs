@@ -44,9 +44,7 @@ fn changes(before: Option<&NodeView>, after: &NodeView) -> Vec<ClusterEvent> {
     if before.map(|before| before.state) != Some(after.state) {
         let (kind, text) = match after.state {
             NodeState::Up => (Kind::NodeUp, format!("node {id} is up")),
-            NodeState::Draining => {
-                (Kind::NodeDraining, format!("node {id} is draining"))
-            }
+            NodeState::Draining => (Kind::NodeDraining, format!("node {id} is draining")),
             NodeState::Down if before.is_none() => {
                 (Kind::NodeDown, format!("node {id} has not started yet"))
             }
@@ -67,7 +65,9 @@ fn changes(before: Option<&NodeView>, after: &NodeView) -> Vec<ClusterEvent> {
         events.push(event(Kind::NodeMoved, id, text));
     }
     match (before.is_some_and(|before| before.voter), after.voter) {
-        (false, true) => events.push(event(Kind::VoterAdded, id, format!("node {id} became a voter"))),
+        (false, true) => {
+            events.push(event(Kind::VoterAdded, id, format!("node {id} became a voter")))
+        }
         (true, false) => {
             events.push(event(Kind::VoterRemoved, id, format!("node {id} is no longer a voter")));
         }
@@ -93,7 +93,11 @@ fn moves(before: &ClusterView, after: &ClusterView) -> Vec<ClusterEvent> {
     }
     let texts = moved.into_iter().map(|((from, to), count)| {
         let shards = if count == 1 { "shard" } else { "shards" };
-        event(Kind::ShardsMoved, to, format!("{count} {shards} moved from node {from} to node {to}"))
+        event(
+            Kind::ShardsMoved,
+            to,
+            format!("{count} {shards} moved from node {from} to node {to}"),
+        )
     });
     texts.collect()
 }

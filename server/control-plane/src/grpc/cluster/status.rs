@@ -10,7 +10,7 @@ use callboard_types::{ClusterView, NodeId};
 
 /// The shard counts of one node.
 #[derive(Clone, Copy, Default)]
-struct Shards {
+struct ShardCounts {
     owned: u32,
     leaving: u32,
     arriving: u32,
@@ -57,8 +57,8 @@ pub(super) fn of(
     }
 }
 
-fn shards(view: &ClusterView) -> HashMap<NodeId, Shards> {
-    let mut shards: HashMap<NodeId, Shards> = HashMap::new();
+fn shards(view: &ClusterView) -> HashMap<NodeId, ShardCounts> {
+    let mut shards: HashMap<NodeId, ShardCounts> = HashMap::new();
     for owner in view.types.iter().flat_map(|view| view.shards.iter()) {
         let of_owner = shards.entry(owner.node).or_default();
         of_owner.owned += 1;
@@ -132,7 +132,11 @@ mod tests {
         let [first, second] = &status.nodes[..] else { panic!("two nodes: {status:?}") };
         assert_eq!((first.shards_owned, first.shards_leaving, first.shards_arriving), (2, 1, 0));
         assert_eq!((first.state(), first.voter), (NodeState::Draining, true));
-        assert_eq!((first.renewed_ago_ms, first.lease_remaining_ms), (None, None), "no renewal was received");
+        assert_eq!(
+            (first.renewed_ago_ms, first.lease_remaining_ms),
+            (None, None),
+            "no renewal was received"
+        );
         assert_eq!((second.shards_owned, second.shards_arriving), (0, 1));
         assert_eq!((second.renewed_ago_ms, second.lease_remaining_ms), (Some(40), Some(2_160)));
         assert_eq!((second.version.as_str(), second.peer_address.as_str()), ("0.1.0", "n2:7072"));

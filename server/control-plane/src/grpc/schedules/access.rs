@@ -1,7 +1,7 @@
 //! Authorizes requests for schedules, and redacts schedules in responses.
 
 use callboard_proto::control::v1 as pb;
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ClusterView, ErrorKind, Permission, Target};
 
 use super::convert;
@@ -18,20 +18,20 @@ fn target<'a>(own: &'a str, spec: &'a Spec) -> Target<'a> {
 
 /// Checks that the caller has the method's permission for the call that the schedule makes.
 pub(super) fn check(
-    visitor: &Visitor,
+    auth: &AuthContext,
     view: &ClusterView,
     own: &str,
     spec: &Spec,
 ) -> Result<(), CallError> {
     let target = target(own, spec);
-    visitor.check(&target)?;
+    auth.check(&target)?;
     // A schedule uses a name and quota in its own system, and may even create that system.
-    visitor.check_within(own)?;
+    auth.check_within(own)?;
 
     // Otherwise a schedule would let any caller run an internal action.
     let is_internal = view.is_internal(system_of(own, spec), &spec.actor_type, &spec.action);
-    let may = |permission| visitor.may(permission, &target);
-    let manages = visitor.needs == Permission::Schedule;
+    let may = |permission| auth.may(permission, &target);
+    let manages = auth.needs == Permission::Schedule;
     if !manages || !is_internal || may(Permission::Host) || may(Permission::Operate) {
         return Ok(());
     }
@@ -40,7 +40,7 @@ pub(super) fn check(
         spec.action, spec.actor_type
     );
     let error = CallError::new(ErrorKind::PermissionDenied, text).with("action", &spec.action);
-    visitor.audit_refusal(visitor.needs, &target.to_string(), &error);
+    auth.audit_refusal(auth.needs, &target.to_string(), &error);
     Err(error)
 }
 
@@ -59,18 +59,18 @@ pub(super) fn without_target(refusal: CallError, name: &str) -> CallError {
 /// Builds the schedule for the response to a change. A caller without the view permission gets its times and counters.
 /// The argument and metadata are included only if they equal those in the request (`sent`).
 pub(super) fn response(
-    visitor: &Visitor,
+    auth: &AuthContext,
     schedule: &Schedule,
     sent: Option<&Spec>,
 ) -> pb::Schedule {
     let (spec, mut shown) = (schedule.spec(), convert::schedule(schedule));
     let target = target(schedule.system(), &spec);
-    if visitor.may(Permission::View, &target) {
+    if auth.may(Permission::View, &target) {
         return shown;
     }
-    if !visitor.sees(&target) {
+    if !auth.sees(&target) {
         // A retried request returns the schedule that currently has the name, which may belong to another caller.
-        return convert::gone(&shown.system, shown.name, sent.cloned());
+        return convert::from_request(&shown.system, shown.name, sent.cloned());
     }
     if !shown.last_error.is_empty() {
         "the last call failed; reading the error requires the viewer role"

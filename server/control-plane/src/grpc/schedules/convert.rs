@@ -22,17 +22,20 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
     let mut metadata: Vec<(String, String)> = from.metadata.into_iter().collect();
     metadata.sort();
     let millis = |what: &str, value: u64| {
-        u32::try_from(value).map_err(|_| wrong(format!("{what} must be at most one day")))
+        u32::try_from(value)
+            .map_err(|_| invalid_argument(format!("{what} must be at most one day")))
     };
     let overlap = match pb::Overlap::try_from(from.overlap) {
         Ok(pb::Overlap::Unspecified | pb::Overlap::Skip) => Overlap::Skip,
         Ok(pb::Overlap::Queue) => Overlap::Queue,
         Ok(pb::Overlap::Allow) => Overlap::Allow,
-        Err(_) => return Err(wrong(format!("unknown overlap policy {}", from.overlap))),
+        Err(_) => return Err(invalid_argument(format!("unknown overlap policy {}", from.overlap))),
     };
     let by_clock = matches!(from.when, Some(PbWhen::Cron(_) | PbWhen::IntervalMonths(_)));
     if !by_clock && !from.time_zone.is_empty() {
-        return Err(wrong("a time zone applies only to cron and monthly schedules; leave it out".into()));
+        return Err(invalid_argument(
+            "a time zone applies only to cron and monthly schedules; leave it out".into(),
+        ));
     }
     let when = match from.when {
         Some(PbWhen::AtMs(at)) => When::At(Millis(at)),
@@ -43,7 +46,7 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
         None => {
             let text = "a schedule must specify when it fires: set one of at_ms, delay_ms, interval_ms, interval_months \
                  or cron";
-            return Err(wrong(text.into()));
+            return Err(invalid_argument(text.into()));
         }
     };
     Ok(Spec {
@@ -76,7 +79,7 @@ fn argument(from: Option<PbArgument>) -> Result<Argument, CallError> {
         Some(PbArgument::Json(value)) => Argument {
             content_type: "application/json".into(),
             type_url: String::new(),
-            data: Json::from_value(value).map_err(wrong)?.to_string().into_bytes(),
+            data: Json::from_value(value).map_err(invalid_argument)?.to_string().into_bytes(),
         },
     })
 }
@@ -94,10 +97,10 @@ pub(super) fn key(target: Option<&TypeDefinition>, spec: &Spec, name: &str) -> S
 
 /// Converts a stored schedule to its proto form.
 pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
-    let (counters, (last_fired, last_error)) = (from.counters(), from.last());
+    let (counters, (last_fired, last_error)) = (from.counters(), from.last_firing());
     let mut spec = from.spec();
     // For a delayed call, show the due time instead of the delay.
-    if let (true, Some(next)) = (from.is_call(), from.next()) {
+    if let (true, Some(next)) = (from.is_delayed_call(), from.next()) {
         spec.when = When::At(next.due());
     }
     pb::Schedule {
@@ -112,13 +115,13 @@ pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
         failed: counters.failed,
         last_fired_ms: last_fired.map_or(0, |at| at.0),
         last_error: last_error.to_string(),
-        created_ms: from.made().0,
+        created_ms: from.created_at().0,
     }
 }
 
 /// Builds the proto form of a schedule from its request alone, for when the stored schedule is deleted or must not be
 /// shown.
-pub(super) fn gone(system: &str, name: String, spec: Option<Spec>) -> pb::Schedule {
+pub(super) fn from_request(system: &str, name: String, spec: Option<Spec>) -> pb::Schedule {
     let (system, spec) = (system.to_owned(), spec.map(spec_to_proto));
     pb::Schedule { system, name, spec, ..pb::Schedule::default() }
 }
@@ -156,6 +159,6 @@ fn spec_to_proto(from: Spec) -> pb::ScheduleSpec {
     }
 }
 
-fn wrong(text: String) -> CallError {
+fn invalid_argument(text: String) -> CallError {
     CallError::new(ErrorKind::InvalidArgument, text + "; nothing was done")
 }

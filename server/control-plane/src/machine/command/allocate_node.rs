@@ -3,14 +3,14 @@
 use callboard_types::{CallError, ErrorKind, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::machine::{Machine, Member, NODES_MAX, exhausted, member::check_commands};
+use crate::machine::{Machine, Member, NODES_MAX, limit_reached, member::check_commands};
 
 /// Assigns a node id to a joining node. Repeating the command for the same data directory keeps the id that was already
 /// assigned; see [`Machine::node_of_data_dir`]. The node counts as down until it reports that it has started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocateNode {
     /// The id of the node's data directory: a UUID generated when the directory was created.
-    pub folder_id: String,
+    pub data_dir_id: String,
     /// The `host:port` of the node's gateway.
     pub address: String,
     /// The `host:port` at which other nodes reach this node.
@@ -23,7 +23,7 @@ pub struct AllocateNode {
 
 impl AllocateNode {
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
-        if self.folder_id.is_empty() {
+        if self.data_dir_id.is_empty() {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
                 "the join request has no data directory id",
@@ -31,17 +31,17 @@ impl AllocateNode {
         }
         let commands = (self.commands_min, self.commands_max);
         check_commands(commands, machine.cluster_version)?;
-        if let Some(node) = machine.node_of_folder(&self.folder_id) {
+        if let Some(node) = machine.node_of_data_dir(&self.data_dir_id) {
             return Ok(machine.update_joined(node, &self.address, &self.peer_address, commands));
         }
         if machine.members.len() >= NODES_MAX {
-            return Err(exhausted("nodes", NODES_MAX));
+            return Err(limit_reached("nodes", NODES_MAX));
         }
         let member = Member {
             address: self.address.into(),
             peer_address: self.peer_address.into(),
-            folder_id: self.folder_id.into(),
-            life: 0,
+            data_dir_id: self.data_dir_id.into(),
+            incarnation: 0,
             up: false,
             draining: false,
             commands,
@@ -61,7 +61,8 @@ impl Machine {
         peer_address: &str,
         commands: (u32, u32),
     ) -> bool {
-        let Some(member) = self.members.get_mut(&node).filter(|member| member.life == 0) else {
+        let Some(member) = self.members.get_mut(&node).filter(|member| member.incarnation == 0)
+        else {
             return false;
         };
         let before = member.clone();
@@ -82,18 +83,18 @@ mod tests {
     use callboard_types::NodeState;
 
     #[test]
-    fn a_join_that_is_repeated_gets_the_same_number_and_a_removed_number_is_never_given_again() {
+    fn a_repeated_join_gets_the_same_id_and_a_removed_id_is_never_reused() {
         let mut machine = cluster(1);
         assert!(machine.apply(allocate("two")).changed);
         assert!(!machine.apply(allocate("two")).changed, "the same data directory");
         assert!(machine.apply(allocate("three")).changed);
-        assert_eq!(machine.node_of_folder("two"), Some(NodeId(2)));
-        assert_eq!(machine.node_of_folder("three"), Some(NodeId(3)));
+        assert_eq!(machine.node_of_data_dir("two"), Some(NodeId(2)));
+        assert_eq!(machine.node_of_data_dir("three"), Some(NodeId(3)));
         assert_eq!(machine.member(NodeId(3)).expect("in").state(), NodeState::Down);
 
         assert!(machine.apply(Command::RemoveNode(RemoveNode { node: NodeId(3) })).changed);
         assert!(machine.apply(allocate("four")).changed);
-        assert_eq!(machine.node_of_folder("four"), Some(NodeId(4)));
+        assert_eq!(machine.node_of_data_dir("four"), Some(NodeId(4)));
     }
 
     #[test]
@@ -102,7 +103,7 @@ mod tests {
         for (commands_min, commands_max) in [(1, 1), (3, 9), (2, 1)] {
             let before = machine.clone();
             let command = AllocateNode {
-                folder_id: "f".into(),
+                data_dir_id: "f".into(),
                 address: "a:1".into(),
                 peer_address: "a:2".into(),
                 commands_min,

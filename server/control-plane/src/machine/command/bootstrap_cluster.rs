@@ -13,7 +13,7 @@ pub struct BootstrapCluster {
     /// The first node.
     pub node: NodeId,
     /// The id of the node's data directory.
-    pub folder_id: String,
+    pub data_dir_id: String,
     /// The `host:port` of the node's gateway.
     pub address: String,
     /// The `host:port` at which other nodes will reach this node.
@@ -26,7 +26,7 @@ pub struct BootstrapCluster {
 
 impl BootstrapCluster {
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
-        if machine.is_named(&self.cluster_id)? {
+        if machine.has_cluster_id(&self.cluster_id)? {
             return Ok(false);
         }
         let commands = (self.commands_min, self.commands_max);
@@ -36,8 +36,8 @@ impl BootstrapCluster {
         let member = Member {
             address: self.address.into(),
             peer_address: self.peer_address.into(),
-            folder_id: self.folder_id.into(),
-            life: 0,
+            data_dir_id: self.data_dir_id.into(),
+            incarnation: 0,
             up: true,
             draining: false,
             commands,
@@ -50,7 +50,7 @@ impl BootstrapCluster {
 
 impl Machine {
     /// Returns true if the cluster already has this id, and false if it has no id yet. Fails if it has a different id.
-    pub(super) fn is_named(&self, cluster_id: &str) -> Result<bool, CallError> {
+    pub(super) fn has_cluster_id(&self, cluster_id: &str) -> Result<bool, CallError> {
         if self.cluster_id.is_empty() {
             return Ok(false);
         }
@@ -87,7 +87,7 @@ mod tests {
             let command = BootstrapCluster {
                 cluster_id: cluster_id.into(),
                 node: NodeId(1),
-                folder_id: "folder 1".into(),
+                data_dir_id: "folder 1".into(),
                 address: "b:1".into(),
                 peer_address: "b:2".into(),
                 commands_min: 1,

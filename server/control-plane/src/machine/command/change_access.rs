@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn of_changes_that_are_refused_together_none_is_made() {
+    fn a_rejected_change_cancels_the_whole_batch() {
         let mut machine = machine();
         assert_eq!(apply(&mut machine, vec![add("web", 1)]), Ok(true));
         let before = Arc::clone(machine.access());
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_changes_nothing_and_brings_back_no_rule_that_was_taken_since() {
+    fn a_repeated_change_is_a_no_op_and_restores_no_removed_rule() {
         let mut machine = machine();
         let web = rule("key:web", Role::Caller);
         assert_eq!(apply(&mut machine, vec![add("web", 1)]), Ok(true));
@@ -128,7 +128,10 @@ mod tests {
         let revoke = |name: &str| AccessChange::RevokeKey { name: name.into() };
         let again = vec![add("web", 1), AccessChange::RemoveRule(web), revoke("nobody")];
         assert_eq!(apply(&mut machine, again), Ok(false));
-        assert!(Arc::ptr_eq(&before, machine.access()), "cluster views still share the same allocation");
+        assert!(
+            Arc::ptr_eq(&before, machine.access()),
+            "cluster views still share the same allocation"
+        );
         assert_eq!(apply(&mut machine, vec![revoke("web")]), Ok(true));
         assert_eq!(machine.access().keys().count(), 0);
     }

@@ -9,7 +9,7 @@ use callboard_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::machine::{EVOLUTIONS_BYTES_MAX, Machine, exhausted};
+use crate::machine::{EVOLUTIONS_BYTES_MAX, Machine, limit_reached};
 
 /// An operator's change to the compatibility policy or the rollout of one type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,8 +79,13 @@ impl Machine {
         }
         let mut all = BTreeMap::clone(&self.evolutions);
         all.extend(changed.into_iter().map(|(id, evolution)| (id, Arc::new(evolution))));
-        if all.values().map(|evolution| bytes(evolution)).sum::<usize>() > EVOLUTIONS_BYTES_MAX {
-            return Err(exhausted("bytes of schema histories and rollouts", EVOLUTIONS_BYTES_MAX));
+        if all.values().map(|evolution| estimated_bytes(evolution)).sum::<usize>()
+            > EVOLUTIONS_BYTES_MAX
+        {
+            return Err(limit_reached(
+                "bytes of schema histories and rollouts",
+                EVOLUTIONS_BYTES_MAX,
+            ));
         }
         self.evolutions = Arc::new(all);
         Ok(true)
@@ -88,7 +93,7 @@ impl Machine {
 }
 
 /// Estimates the size in a snapshot of the parts of an [`Evolution`] that can be large.
-fn bytes(Evolution { rollout, history, .. }: &Evolution) -> usize {
+fn estimated_bytes(Evolution { rollout, history, .. }: &Evolution) -> usize {
     let interface = &history.interface;
     let actions =
         interface.actions.iter().flat_map(|(name, it)| [name, &it.input_type, &it.output_type]);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use callboard_types::{Amounts, CallError, Quotas, actor_id::check_name};
 use serde::{Deserialize, Serialize};
 
-use crate::machine::{Machine, SYSTEMS_MAX, exhausted};
+use crate::machine::{Machine, SYSTEMS_MAX, limit_reached};
 
 /// Sets or removes the quota of a system.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ impl ChangeQuota {
             return Ok(false);
         }
         if known.is_none() && machine.quotas.len() >= SYSTEMS_MAX {
-            return Err(exhausted("quotas", SYSTEMS_MAX));
+            return Err(limit_reached("quotas", SYSTEMS_MAX));
         }
         let mut quotas = Quotas::clone(&machine.quotas);
         match self.limits {
@@ -42,7 +42,7 @@ mod tests {
     use crate::machine::command::{Command, fixtures::machine};
 
     #[test]
-    fn a_quota_replaces_the_one_before_and_is_shared_while_it_stays() {
+    fn a_quota_replaces_the_previous_one_and_is_shared_while_unchanged() {
         let mut machine = machine();
         let mut change = |system: &str, actors: Option<u64>| {
             let limits = actors.map(|most| Amounts { actors: Some(most), ..Amounts::default() });
@@ -55,7 +55,10 @@ mod tests {
         let (changed, quotas) = change("shop", Some(7));
         assert_eq!((changed, quotas["shop"].actors), (Ok(true), Some(7)));
         let (changed, again) = change("shop", Some(7));
-        assert!(changed == Ok(false) && Arc::ptr_eq(&quotas, &again), "cluster views still share the same allocation");
+        assert!(
+            changed == Ok(false) && Arc::ptr_eq(&quotas, &again),
+            "cluster views still share the same allocation"
+        );
         change("a/b", Some(1)).0.expect_err("a slash in a name");
         let (changed, quotas) = change("shop", None);
         assert_eq!((changed, quotas.len()), (Ok(true), 0));

@@ -3,7 +3,7 @@
 use callboard_types::{CallError, actor_id::check_name};
 use serde::{Deserialize, Serialize};
 
-use crate::machine::{Machine, SYSTEMS_MAX, exhausted};
+use crate::machine::{Machine, SYSTEMS_MAX, limit_reached};
 
 /// Creates a system unless it already exists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ impl CreateSystem {
             return Ok(false);
         }
         if machine.systems.len() >= SYSTEMS_MAX {
-            return Err(exhausted("systems", SYSTEMS_MAX));
+            return Err(limit_reached("systems", SYSTEMS_MAX));
         }
         machine.systems.entry(self.name.into()).or_default();
         Ok(true)

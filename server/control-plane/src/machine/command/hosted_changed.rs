@@ -37,7 +37,7 @@ impl HostedChanged {
             } else {
                 record.eligible.remove(&self.node)
             };
-            changed |= record.settle(&machine.members);
+            changed |= record.reassign_orphans(&machine.members);
         }
         changed
     }
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_of_nobody_go_to_the_first_node_that_is_up() {
+    fn unowned_shards_go_to_the_first_node_that_is_up() {
         let mut machine = cluster(2);
         machine.apply(offer(1, vec![counter(2)]));
         machine.apply(down(&[(1, 1), (2, 2)]));

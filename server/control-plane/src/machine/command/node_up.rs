@@ -12,7 +12,7 @@ pub struct NodeUp {
     /// The node.
     pub node: NodeId,
     /// The node's incarnation. The command has no effect if another incarnation has started or the node is already up.
-    pub life: u64,
+    pub incarnation: u64,
 }
 
 impl NodeUp {
@@ -20,11 +20,11 @@ impl NodeUp {
         let Some(member) = machine.members.get_mut(&self.node) else {
             return false;
         };
-        if member.up || member.life != self.life || self.life == 0 {
+        if member.up || member.incarnation != self.incarnation || self.incarnation == 0 {
             return false;
         }
         member.up = true;
-        machine.settle_all();
+        machine.reassign_all_orphans();
         true
     }
 }

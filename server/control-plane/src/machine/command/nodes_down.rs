@@ -21,10 +21,10 @@ impl NodesDown {
     /// otherwise to any live node. If no node is alive, the shard keeps its owner.
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         let mut down = Vec::new();
-        for (node, life) in self.nodes {
+        for (node, incarnation) in self.nodes {
             if let Some(member) = machine.members.get_mut(&node)
                 && member.up
-                && member.life == life
+                && member.incarnation == incarnation
             {
                 member.up = false;
                 down.push(node);
@@ -38,7 +38,7 @@ impl NodesDown {
                 record.eligible.remove(node);
             }
         }
-        machine.settle_all();
+        machine.reassign_all_orphans();
         true
     }
 }
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_on_its_way_arrives_and_a_move_to_a_node_that_is_down_ends() {
+    fn a_move_from_a_down_node_completes_and_a_move_to_one_is_cancelled() {
         let mut machine = cluster(3);
         machine.apply(offer(1, vec![counter(2)]));
         for node in [2, 3] {
@@ -93,11 +93,11 @@ mod tests {
     }
 
     #[test]
-    fn a_later_life_is_not_down_and_a_node_that_is_heard_again_is_up() {
+    fn down_and_up_apply_only_to_the_current_incarnation() {
         let mut machine = cluster(2);
         assert!(!machine.apply(down(&[(1, 77)])).changed, "a different incarnation");
         assert!(machine.apply(down(&[(1, 1)])).changed);
-        let up = |life| Command::NodeUp(NodeUp { node: NodeId(1), life });
+        let up = |incarnation| Command::NodeUp(NodeUp { node: NodeId(1), incarnation });
         assert!(!machine.apply(up(77)).changed);
         assert!(machine.apply(up(1)).changed);
         assert!(!machine.apply(up(1)).changed);

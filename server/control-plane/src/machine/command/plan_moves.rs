@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::{
     Machine,
-    homes::Homes,
     member::{is_live, takes_shards},
+    reassign::ShardEditor,
 };
 
 /// One planned move of a shard.
@@ -32,23 +32,23 @@ pub struct PlanMoves {
 impl PlanMoves {
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         let moves = self.moves.into_iter().map(|planned| (planned.type_id, planned.shard, planned));
-        machine.edit_shards(moves, |homes, number, planned| begin(homes, number, &planned))
+        machine.edit_shards(moves, |editor, number, planned| begin_move(editor, number, &planned))
     }
 }
 
-fn begin(homes: &mut Homes<'_>, number: usize, planned: &Move) -> bool {
-    let shard = homes.shards[number];
-    if shard.epoch != planned.epoch || !is_live(homes.members, shard.node) {
+fn begin_move(editor: &mut ShardEditor<'_>, number: usize, planned: &Move) -> bool {
+    let shard = editor.shards[number];
+    if shard.epoch != planned.epoch || !is_live(editor.members, shard.node) {
         return false;
     }
     let to = if planned.to == shard.node {
         NodeId::ZERO
-    } else if takes_shards(homes.members, planned.to) {
+    } else if takes_shards(editor.members, planned.to) {
         planned.to
     } else {
         return false;
     };
-    homes.shards[number].moving_to = to;
+    editor.shards[number].moving_to = to;
     shard.moving_to != to
 }
 

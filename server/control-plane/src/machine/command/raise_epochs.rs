@@ -11,7 +11,7 @@ pub const EPOCH_MAX: Epoch = Epoch(1 << 62);
 
 /// A request to raise the epoch of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Raised {
+pub struct EpochRaise {
     /// The type's id.
     pub type_id: u32,
     /// The shard.
@@ -29,7 +29,7 @@ pub struct Raised {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaiseEpochs {
     /// The shards to raise. A shard whose epoch is already high enough is skipped.
-    pub shards: Vec<Raised>,
+    pub shards: Vec<EpochRaise>,
 }
 
 impl RaiseEpochs {
@@ -45,8 +45,8 @@ impl RaiseEpochs {
             ));
         }
         let shards = self.shards.into_iter().map(|one| (one.type_id, one.shard, one.above));
-        Ok(machine.edit_shards(shards, |homes, number, above| {
-            let shard = &mut homes.shards[number];
+        Ok(machine.edit_shards(shards, |editor, number, above| {
+            let shard = &mut editor.shards[number];
             let low = shard.epoch < above;
             if low {
                 shard.epoch = above.next();
@@ -65,12 +65,12 @@ mod tests {
     };
 
     #[test]
-    fn an_epoch_rises_above_what_the_store_knows_and_never_falls() {
+    fn an_epoch_rises_above_the_stored_epoch_and_never_falls() {
         let mut machine = cluster(1);
         machine.apply(offer(1, vec![counter(3)]));
         let type_id = view(&machine, "Counter").id;
         let mut raise = |above: u64| {
-            let shards = vec![Raised { type_id, shard: 1, above: Epoch(above) }];
+            let shards = vec![EpochRaise { type_id, shard: 1, above: Epoch(above) }];
             machine.apply(Command::RaiseEpochs(RaiseEpochs { shards }))
         };
         assert!(raise(40).changed);

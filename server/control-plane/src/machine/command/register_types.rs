@@ -37,17 +37,17 @@ impl RegisterTypes {
     /// Applies the command as command version 1 defines it: shards whose owner has no host of the type move to this
     /// node immediately.
     pub(super) fn run(self, machine: &mut Machine) -> Result<bool, CallError> {
-        self.run_and(machine, |record, _| record.place())
+        self.run_with_placement(machine, |record, _| record.place())
     }
 
     /// Registers the types and calls `place` to assign the shards of each type.
-    pub(super) fn run_and(
+    pub(super) fn run_with_placement(
         self,
         machine: &mut Machine,
         place: impl Fn(&mut TypeRecord, &Members) -> bool,
     ) -> Result<bool, CallError> {
         let types = self.check(machine)?;
-        let descriptors = self.keep_descriptors(machine);
+        let descriptors = self.store_descriptors(machine);
         let mut next_id = machine.next_type_id;
         let system =
             Arc::clone(machine.systems.get_key_value(self.system.as_str()).expect("checked").0);
@@ -69,7 +69,7 @@ impl RegisterTypes {
         Ok(changed)
     }
 
-    fn keep_descriptors(&self, machine: &mut Machine) -> Option<Descriptors> {
+    fn store_descriptors(&self, machine: &mut Machine) -> Option<Descriptors> {
         let set = self.descriptor_set.as_ref()?;
         if let Some((hash, bytes)) = machine.descriptors.get_key_value(set.hash.as_str()) {
             return Some((Arc::clone(hash), Arc::clone(bytes)));

@@ -32,9 +32,9 @@ impl Released {
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         let node = self.node;
         let shards = self.shards.into_iter().map(|one| (one.type_id, one.shard, one.epoch));
-        machine.edit_shards(shards, |homes, number, epoch| {
-            let shard = homes.shards[number];
-            shard.node == node && shard.epoch == epoch && homes.release(number)
+        machine.edit_shards(shards, |editor, number, epoch| {
+            let shard = editor.shards[number];
+            shard.node == node && shard.epoch == epoch && editor.release(number)
         })
     }
 }
@@ -48,7 +48,7 @@ mod tests {
     };
 
     #[test]
-    fn a_released_shard_is_the_new_owners_at_the_next_epoch_and_a_repeated_release_does_nothing() {
+    fn a_release_changes_owner_and_epoch_and_is_idempotent() {
         let mut machine = cluster(2);
         machine.apply(offer(1, vec![counter(2)]));
         machine.apply(moves(&machine, &[(1, 2)]));
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_released_for_a_node_that_is_gone_finds_another_home_at_a_new_epoch() {
+    fn a_shard_released_for_a_down_node_is_reassigned_at_a_new_epoch() {
         let mut machine = cluster(3);
         machine.apply(offer(1, vec![counter(1)]));
         machine.apply(moves(&machine, &[(0, 2)]));
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn shards_that_are_not_there_are_passed_over() {
+    fn unknown_shards_are_skipped() {
         let mut machine = cluster(1);
         machine.apply(offer(1, vec![counter(1)]));
         let nowhere = [(99, 0), (0, 99)];

@@ -40,7 +40,7 @@ impl RemoveNode {
         for record in machine.systems.values_mut().flat_map(BTreeMap::values_mut) {
             record.eligible.remove(&node);
         }
-        machine.settle_all();
+        machine.reassign_all_orphans();
         Ok(true)
     }
 }
@@ -61,7 +61,10 @@ mod tests {
         machine.apply(remove(1)).outcome.expect_err("it owns shards");
         machine.apply(moves(&machine, &[(0, 2)]));
         assert!(machine.apply(remove(2)).changed, "it owns nothing");
-        assert!(!view(&machine, "Counter").shards[0].is_moving(), "the target of the move was removed");
+        assert!(
+            !view(&machine, "Counter").shards[0].is_moving(),
+            "the target of the move was removed"
+        );
         assert!(!machine.apply(remove(2)).changed);
         machine.apply(down(&[(1, 1)]));
         assert!(machine.apply(remove(1)).changed);

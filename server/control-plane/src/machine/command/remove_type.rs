@@ -54,7 +54,7 @@ mod tests {
     };
 
     #[test]
-    fn the_name_of_a_type_that_nobody_offers_is_free_for_any_other() {
+    fn the_name_of_a_removed_type_can_be_reused() {
         let mut machine = cluster(1);
         machine.apply(offer(1, vec![counter(2)]));
         let before = view(&machine, "Counter").id;

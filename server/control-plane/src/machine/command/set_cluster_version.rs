@@ -45,7 +45,7 @@ mod tests {
     };
 
     #[test]
-    fn a_cluster_takes_up_new_commands_once_every_node_knows_them() {
+    fn the_cluster_version_rises_once_every_node_supports_it() {
         let mut machine = machine();
         let set = |version| Command::SetClusterVersion(SetClusterVersion { version });
         assert_eq!(machine.cluster_version(), 1, "the version of the first node");

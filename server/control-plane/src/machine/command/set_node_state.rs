@@ -35,7 +35,7 @@ mod tests {
     use callboard_types::NodeState;
 
     #[test]
-    fn a_draining_node_keeps_what_it_has_and_gets_nothing() {
+    fn a_draining_node_gets_no_new_shards() {
         let mut machine = cluster(3);
         machine.apply(offer(1, vec![counter(2)]));
         machine.apply(hosted_changed(2, true));
@@ -54,11 +54,11 @@ mod tests {
         machine.apply(Command::SetNodeState(SetNodeState { node: NodeId(2), draining: true }));
         machine.apply(down(&[(2, 2)]));
         assert_eq!(state(&machine), NodeState::Down);
-        machine.apply(Command::NodeUp(NodeUp { node: NodeId(2), life: 2 }));
+        machine.apply(Command::NodeUp(NodeUp { node: NodeId(2), incarnation: 2 }));
         assert_eq!(state(&machine), NodeState::Draining);
         machine.apply(start(2, 2, 9));
         assert_eq!(state(&machine), NodeState::Up);
-        let nobody = SetNodeState { node: NodeId(9), draining: true };
-        machine.apply(Command::SetNodeState(nobody)).outcome.expect_err("no such node");
+        let unknown_node = SetNodeState { node: NodeId(9), draining: true };
+        machine.apply(Command::SetNodeState(unknown_node)).outcome.expect_err("no such node");
     }
 }

@@ -9,9 +9,11 @@ use callboard_types::{
 use super::*;
 use crate::{
     machine::schedules::{
-        Argument, Change, Next, Overlap, Spec, When,
-        change::{Create, Ended, Missed, Named, Resume, Triggered, Update},
-        requests::For,
+        Argument, Change, NextTime, Overlap, Spec, When,
+        change::{
+            Completion, Create, ManualTrigger, MissedOccurrences, Resume, ScheduleName, Update,
+        },
+        requests::Idempotent,
     },
     raft::types::Proposal,
 };
@@ -22,7 +24,7 @@ use crate::{
 fn the_encoding_of_commands_between_nodes_is_frozen() {
     let node = NodeId(3);
     let (address, peer_address) = ("a".to_owned(), "b".to_owned());
-    let (folder_id, cluster_id) = ("f".to_owned(), "c".to_owned());
+    let (data_dir_id, cluster_id) = ("f".to_owned(), "c".to_owned());
     let (commands_min, commands_max) = (1, 2);
     let [a, b, c, f] = [97, 98, 99, 102];
     let written: [(Command, &[u8]); 13] = [
@@ -30,7 +32,7 @@ fn the_encoding_of_commands_between_nodes_is_frozen() {
             Command::BootstrapCluster(BootstrapCluster {
                 cluster_id,
                 node,
-                folder_id: folder_id.clone(),
+                data_dir_id: data_dir_id.clone(),
                 address: address.clone(),
                 peer_address: peer_address.clone(),
                 commands_min,
@@ -40,7 +42,7 @@ fn the_encoding_of_commands_between_nodes_is_frozen() {
         ),
         (
             Command::AllocateNode(AllocateNode {
-                folder_id,
+                data_dir_id,
                 address: address.clone(),
                 peer_address: peer_address.clone(),
                 commands_min,
@@ -51,8 +53,8 @@ fn the_encoding_of_commands_between_nodes_is_frozen() {
         (
             Command::NodeStarted(NodeStarted {
                 node,
-                life: 5,
-                previous_life: 4,
+                incarnation: 5,
+                previous_incarnation: 4,
                 address,
                 peer_address,
                 commands_min,
@@ -61,7 +63,7 @@ fn the_encoding_of_commands_between_nodes_is_frozen() {
             &[8, 3, 5, 4, 1, a, 1, b, 1, 2],
         ),
         (Command::NodesDown(NodesDown { nodes: vec![(node, 5)] }), &[9, 1, 3, 5]),
-        (Command::NodeUp(NodeUp { node, life: 5 }), &[10, 3, 5]),
+        (Command::NodeUp(NodeUp { node, incarnation: 5 }), &[10, 3, 5]),
         (Command::SetNodeState(SetNodeState { node, draining: true }), &[11, 3, 1]),
         (Command::RemoveNode(RemoveNode { node }), &[12, 3]),
         (
@@ -95,7 +97,7 @@ fn the_encoding_of_commands_between_nodes_is_frozen() {
         ),
         (
             Command::RaiseEpochs(RaiseEpochs {
-                shards: vec![Raised { type_id: 7, shard: 8, above: Epoch(9) }],
+                shards: vec![EpochRaise { type_id: 7, shard: 8, above: Epoch(9) }],
             }),
             &[17, 1, 7, 8, 9],
         ),
@@ -179,8 +181,8 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
     // Signed numbers are zigzag-encoded, so positive values appear doubled.
     let call = [0, 1, a, 1, b, 1, c, 1, a, 1, b, 2, 7, 8, 1, 1, a, 1, b];
     let rest = [3, 1, 4, 1, 10, 0, 1, 6];
-    let next = Some(Next { nominal: Millis(9), jitter_ms: 2 });
-    let of = || Named { system: "a".into(), name: "b".into() };
+    let next = Some(NextTime { nominal: Millis(9), jitter_ms: 2 });
+    let of = || ScheduleName { system: "a".into(), name: "b".into() };
     let create = |when| {
         let (system, name) = ("a".to_owned(), "b".to_owned());
         let (paused, once, limit) = (true, false, 5);
@@ -189,9 +191,10 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
     let made =
         |when: &[u8]| [&[0, 1, a, 1, b][..], &call, when, &rest, &[1, 18, 2, 1, 0, 5]].concat();
     let cron = When::Cron { line: "a".into(), zone: "b".into() };
-    let update = Update { of: of(), spec: spec(When::After(8)), first: None, if_generation: 7 };
-    let resume = Resume { of: of(), generation: 2, number: 3, next, missed: 4 };
-    let ended = Ended {
+    let update =
+        Update { schedule: of(), spec: spec(When::After(8)), first: None, if_generation: 7 };
+    let resume = Resume { schedule: of(), generation: 2, number: 3, next, missed: 4 };
+    let ended = Completion {
         schedule: 1,
         generation: 2,
         number: 3,
@@ -200,7 +203,7 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
         next: None,
         missed: 5,
     };
-    let missed = Missed { schedule: 1, generation: 2, number: 3, missed: 4, next: None };
+    let missed = MissedOccurrences { schedule: 1, generation: 2, number: 3, missed: 4, next: None };
     let written: [(Change, Vec<u8>); 10] = [
         (create(When::At(Millis(9))), made(&[0, 18])),
         (create(When::Every(9)), made(&[2, 9])),
@@ -208,10 +211,13 @@ fn the_encoding_of_changes_of_schedules_is_frozen() {
         (Change::Update(update), [&[1, 1, a, 1, b][..], &call, &[1, 8], &rest, &[0, 7]].concat()),
         (Change::Pause(of()), vec![2, 1, a, 1, b]),
         (Change::Resume(resume), vec![3, 1, a, 1, b, 2, 3, 1, 18, 2, 4]),
-        (Change::Trigger(Triggered { of: of(), request: 300 }), vec![4, 1, a, 1, b, 172, 2]),
+        (
+            Change::Trigger(ManualTrigger { schedule: of(), request: 300 }),
+            vec![4, 1, a, 1, b, 172, 2],
+        ),
         (Change::Delete(of()), vec![5, 1, a, 1, b]),
-        (Change::Ended(ended), vec![6, 1, 2, 3, 8, 1, a, 0, 5]),
-        (Change::Missed(missed), vec![7, 1, 2, 3, 4, 0]),
+        (Change::Completion(ended), vec![6, 1, 2, 3, 8, 1, a, 0, 5]),
+        (Change::MissedOccurrences(missed), vec![7, 1, 2, 3, 4, 0]),
     ];
     for (change, body) in written {
         let command = ChangeSchedules { id: 5, now: Millis(6), changes: vec![change] };
@@ -253,13 +259,17 @@ fn the_encoding_of_requests_about_schedules_is_frozen() {
         once: false,
         limit: 5,
     };
-    let of = Named { system: "a".into(), name: "b".into() };
+    let of = ScheduleName { system: "a".into(), name: "b".into() };
     let call = [0, 1, a, 1, b, 1, c, 0, 0, 0, 0, 1, 8, 0, 0, 4, 0, 0, 0];
     let made = |variant| [&[variant, 172, 2, 1, a, 1, b][..], &call, &[0, 0, 0, 5]].concat();
     let written: [(Change, Vec<u8>, u32); 3] = [
-        (Change::CreateFor(For { request: 300, change: create.clone() }), made(8), 4),
-        (Change::DeleteFor(For { request: 300, change: of }), vec![9, 172, 2, 1, a, 1, b], 4),
-        (Change::SetFor(For { request: 300, change: create }), made(11), 6),
+        (Change::CreateFor(Idempotent { request: 300, change: create.clone() }), made(8), 4),
+        (
+            Change::DeleteFor(Idempotent { request: 300, change: of }),
+            vec![9, 172, 2, 1, a, 1, b],
+            4,
+        ),
+        (Change::SetFor(Idempotent { request: 300, change: create }), made(11), 6),
     ];
     for (change, body, version) in written {
         let command = ChangeSchedules { id: 5, now: Millis(6), changes: vec![change] };
@@ -274,8 +284,8 @@ fn the_encoding_of_requests_about_schedules_is_frozen() {
 fn the_encoding_of_renewals_and_of_removed_types_is_frozen() {
     let [a, b, c] = [97, 98, 99];
     let spec = plain_spec(When::After(8), 4);
-    let of = Named { system: "a".into(), name: "b".into() };
-    let update = Update { of, spec, first: None, if_generation: 7 };
+    let of = ScheduleName { system: "a".into(), name: "b".into() };
+    let update = Update { schedule: of, spec, first: None, if_generation: 7 };
     let changes = vec![Change::Renew(update)];
     let renewal = Command::ChangeSchedules(ChangeSchedules { id: 5, now: Millis(6), changes });
     let call = [0, 1, a, 1, b, 1, c, 0, 0, 0, 0, 1, 8, 0, 0, 4, 0, 0, 0];
@@ -293,8 +303,8 @@ fn the_encoding_of_renewals_and_of_removed_types_is_frozen() {
 fn the_encoding_of_schedules_by_the_calendar_is_frozen() {
     let [a, b, c] = [97, 98, 99];
     let spec = plain_spec(When::Months { count: 2, zone: "a".into() }, 0);
-    let of = Named { system: "a".into(), name: "b".into() };
-    let update = Update { of, spec, first: None, if_generation: 7 };
+    let of = ScheduleName { system: "a".into(), name: "b".into() };
+    let update = Update { schedule: of, spec, first: None, if_generation: 7 };
     let changes = vec![Change::Update(update)];
     let command = Command::ChangeSchedules(ChangeSchedules { id: 5, now: Millis(6), changes });
     assert_eq!(command.needs_version(), 8);
@@ -316,7 +326,7 @@ fn the_encoding_of_delayed_calls_is_frozen() {
         once: true,
         limit: 5,
     };
-    let ended = Ended {
+    let ended = Completion {
         schedule: 1,
         generation: 2,
         number: 3,
@@ -329,8 +339,8 @@ fn the_encoding_of_delayed_calls_is_frozen() {
     let made = [&[12, 1, a, 1, b][..], &call, &[0, 0, 1, 5]].concat();
     let written = [
         (Change::Later(create), made, 7),
-        (Change::LaterEnded(ended.clone()), vec![13, 1, 2, 3, 8, 1, a, 0, 5], 7),
-        (Change::LaterEndedByValue(ended), vec![14, 1, 2, 3, 8, 1, a, 0, 5], 12),
+        (Change::LaterCompletion(ended.clone()), vec![13, 1, 2, 3, 8, 1, a, 0, 5], 7),
+        (Change::LaterCompletionByValue(ended), vec![14, 1, 2, 3, 8, 1, a, 0, 5], 12),
     ];
     for (change, body, version) in written {
         let command = ChangeSchedules { id: 5, now: Millis(6), changes: vec![change] };

@@ -37,7 +37,8 @@ impl TypesEvolved {
                     continue;
                 }
                 if history.revision != before.history.revision + 1 {
-                    let text = format!("another host registered type {name} at the same time; try again");
+                    let text =
+                        format!("another host registered type {name} at the same time; try again");
                     return Err(CallError::new(ErrorKind::DescriptorChanged, text));
                 }
                 let (policy, rollout) = (before.policy, before.rollout.clone());
@@ -71,12 +72,15 @@ mod tests {
     }
 
     #[test]
-    fn of_two_nodes_that_built_on_one_revision_the_second_must_look_again() {
+    fn a_second_registration_based_on_the_same_revision_is_rejected() {
         let mut machine = cluster(1);
         assert!(machine.apply(evolved(1, 7)).changed);
         let before = machine.clone();
         assert_eq!(machine.apply(evolved(1, 7)).outcome, Ok(()), "a repetition");
-        let error = machine.apply(evolved(1, 8)).outcome.expect_err("it would overwrite the first registration");
+        let error = machine
+            .apply(evolved(1, 8))
+            .outcome
+            .expect_err("it would overwrite the first registration");
         assert_eq!((error.kind, &machine), (ErrorKind::DescriptorChanged, &before));
         assert!(machine.apply(evolved(2, 8)).changed);
         let remove =

@@ -16,7 +16,7 @@ impl TypesOffered {
         if machine.member(self.0.node).is_none() {
             return Err(no_such_node(self.0.node));
         }
-        self.0.run_and(machine, TypeRecord::settle)
+        self.0.run_with_placement(machine, TypeRecord::reassign_orphans)
     }
 }
 

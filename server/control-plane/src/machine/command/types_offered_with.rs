@@ -95,15 +95,18 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_with_a_node_that_knows_no_settings_is_not_asked_for_them() {
+    fn settings_are_not_admitted_until_every_node_supports_them() {
         let older = cluster(2);
         assert!(older.admits(&offer(1, vec![counter(1)])));
         assert!(!older.admits(&offer_with(1, vec![counter(1)])));
-        assert!(cluster(1).admits(&offer_with(1, vec![counter(1)])), "no other node has to support it");
+        assert!(
+            cluster(1).admits(&offer_with(1, vec![counter(1)])),
+            "no other node has to support it"
+        );
     }
 
     #[test]
-    fn settings_that_are_wrong_too_large_or_of_nobody_are_refused() {
+    fn invalid_or_missing_settings_are_rejected() {
         let mut machine = cluster(1);
         let subscription = |channel: String| Subscription {
             channel,
@@ -117,7 +120,10 @@ mod tests {
             unreachable!()
         };
         odd.settings.clear();
-        machine.apply(Command::TypesOfferedWith(odd)).outcome.expect_err("each type needs settings");
+        machine
+            .apply(Command::TypesOfferedWith(odd))
+            .outcome
+            .expect_err("each type needs settings");
         assert_eq!(machine.types().count(), 0);
     }
 }

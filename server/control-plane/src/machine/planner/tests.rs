@@ -106,31 +106,32 @@ fn count<'a>(
 
 /// Asserts that each type is balanced to within one shard across its eligible nodes, and that no shard remains on a
 /// node that it must leave.
-fn assert_types_are_level(machine: &Machine) {
+fn assert_types_are_balanced(machine: &Machine) {
     let planner = Planner::new(machine, 0);
     for type_spread in &planner.types {
         let homes: Vec<NodeId> =
-            type_spread.homes.iter().map(|node| planner.nodes[*node].id).collect();
+            type_spread.eligible.iter().map(|node| planner.nodes[*node].id).collect();
         let owners = || type_spread.view.shards.iter().map(|shard| shard.node);
         if !homes.is_empty() {
             assert!(spread(&count(&homes, owners())) <= 1);
         }
         let mut places = (0..planner.nodes.len()).filter(|node| type_spread.settled[*node] > 0);
         let stuck = places.any(|node| planner.must_leave(type_spread, node));
-        assert!(!stuck || planner.takers().next().is_none());
+        assert!(!stuck || planner.available_nodes().next().is_none());
     }
 }
 
-fn assert_nodes_are_level(machine: &Machine) {
+fn assert_nodes_are_balanced(machine: &Machine) {
     let planner = Planner::new(machine, 0);
-    let takers: Vec<NodeId> = planner.takers().map(|node| planner.nodes[node].id).collect();
+    let takers: Vec<NodeId> =
+        planner.available_nodes().map(|node| planner.nodes[node].id).collect();
     let owners = shards(machine).into_iter().map(|(_, owner)| owner.node);
     assert!(spread(&count(&takers, owners)) <= 1);
 }
 
 /// Returns a balanced cluster of `nodes` nodes. `types` gives each type's shard count, and every node has a host of
 /// every type.
-fn level_cluster(nodes: u64, types: &[u32]) -> Machine {
+fn balanced_cluster(nodes: u64, types: &[u32]) -> Machine {
     let mut machine = cluster(nodes);
     for (number, shards) in types.iter().enumerate() {
         let name = format!("T{number}");
@@ -151,7 +152,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn whatever_hosts_come_and_nodes_drain_plans_come_to_an_end_with_every_type_level(
+    fn planning_converges_and_balances_every_type(
         nodes in 1_u64..7,
         types in shard_counts(),
         bits in vec((1_u64..7, 0_usize..12, any::<bool>()), 0..60),
@@ -173,21 +174,21 @@ proptest! {
             drain(&mut machine, node);
         }
         converge(&mut machine, budget);
-        assert_types_are_level(&machine);
+        assert_types_are_balanced(&machine);
         if let Some(node) = dead {
             machine.apply(down(&[(node, node)]));
             converge(&mut machine, budget);
-            assert_types_are_level(&machine);
+            assert_types_are_balanced(&machine);
         }
     }
 
     #[test]
-    fn with_hosts_everywhere_the_nodes_are_level_too_and_a_new_node_takes_only_its_share(
+    fn nodes_are_balanced_and_a_new_node_takes_only_its_share(
         nodes in 1_u64..7, types in shard_counts(), budget in 1_usize..40,
     ) {
-        let mut machine = level_cluster(nodes, &types);
-        assert_types_are_level(&machine);
-        assert_nodes_are_level(&machine);
+        let mut machine = balanced_cluster(nodes, &types);
+        assert_types_are_balanced(&machine);
+        assert_nodes_are_balanced(&machine);
 
         machine.apply(allocate("another"));
         let newest = nodes + 1;
@@ -196,8 +197,8 @@ proptest! {
             host(&mut machine, newest, &format!("T{number}"), true);
         }
         let moves = converge(&mut machine, budget);
-        assert_types_are_level(&machine);
-        assert_nodes_are_level(&machine);
+        assert_types_are_balanced(&machine);
+        assert_nodes_are_balanced(&machine);
         let total: usize = types.iter().map(|shards| *shards as usize).sum();
         let share = total / usize::try_from(newest).expect("few");
         // Balancing the types determines the new node's share of each type. Balancing the nodes may need a few more
@@ -210,26 +211,26 @@ proptest! {
         nodes in 2_u64..7, types in shard_counts(), gone in 1_u64..7, budget in 1_usize..40,
     ) {
         let gone = 1 + gone % nodes;
-        let mut machine = level_cluster(nodes, &types);
+        let mut machine = balanced_cluster(nodes, &types);
         let owned = machine.shards_of(NodeId(gone));
         drain(&mut machine, gone);
         let moves = converge(&mut machine, budget);
         prop_assert_eq!(machine.shards_of(NodeId(gone)), 0);
-        assert_types_are_level(&machine);
-        assert_nodes_are_level(&machine);
+        assert_types_are_balanced(&machine);
+        assert_nodes_are_balanced(&machine);
         prop_assert!(moves.len() <= owned + types.len(), "{} for {owned}", moves.len());
     }
 }
 
 #[test]
 fn types_with_one_shard_spread_over_the_nodes() {
-    let machine = level_cluster(3, &[1; 9]);
+    let machine = balanced_cluster(3, &[1; 9]);
     let owned: Vec<usize> = (1..=3).map(|node| machine.shards_of(NodeId(node))).collect();
     assert_eq!(owned, [3, 3, 3]);
 }
 
 #[test]
-fn a_node_without_hosts_gives_nothing_away_if_nobody_else_has_any() {
+fn shards_stay_if_no_node_has_a_host() {
     let mut machine = cluster(2);
     add_type(&mut machine, "T0", 4, 1);
     host(&mut machine, 1, "T0", false);

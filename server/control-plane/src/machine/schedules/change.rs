@@ -7,11 +7,12 @@ use callboard_types::{CallError, ErrorKind, Millis};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Next, Schedule, Schedules, Spec, When, call_hash,
+    NextTime, Schedule, Schedules, Spec, When, call_hash,
     later::LATER_VERSION,
-    record::{More, TRIGGERS_MAX, Trigger},
-    requests::{For, REQUESTS_VERSION, SETTING_VERSION},
-    shot_hash, unknown,
+    one_shot_hash,
+    record::{Details, TRIGGERS_MAX, Trigger},
+    requests::{Idempotent, REQUESTS_VERSION, SETTING_VERSION},
+    unknown_schedule,
 };
 use crate::machine::command::ANNOTATIONS_VERSION;
 use crate::machine::schedules::SCHEDULES_BYTES_MAX;
@@ -23,7 +24,7 @@ const CHANGE_BYTES: usize = 512;
 /// The approximate size of the largest schedule, in bytes. The reply to a change contains the whole schedule, whose
 /// size is unknown when the batch is built. A small underestimate is harmless, because a batch uses only a quarter of
 /// the message size limit.
-const ANSWER_BYTES: usize = 28 * 1024;
+const REPLY_BYTES: usize = 28 * 1024;
 
 /// The result of a change: the schedule after the change, or `None` if it was removed or the proposer does not need it.
 pub type ChangeResult = Result<Option<Arc<Schedule>>, CallError>;
@@ -36,23 +37,23 @@ pub enum Change {
     /// Replaces a schedule's spec.
     Update(Update),
     /// Pauses a schedule.
-    Pause(Named),
+    Pause(ScheduleName),
     /// Resumes a paused schedule.
     Resume(Resume),
     /// Fires a schedule once, in addition to its regular times.
-    Trigger(Triggered),
+    Trigger(ManualTrigger),
     /// Deletes a schedule.
-    Delete(Named),
+    Delete(ScheduleName),
     /// Records that a firing has completed.
-    Ended(Ended),
+    Completion(Completion),
     /// Records occurrences that were too late to fire.
-    Missed(Missed),
+    MissedOccurrences(MissedOccurrences),
 
     // The following variants need command version 4.
     /// Creates a schedule, at most once per request id.
-    CreateFor(For<Create>),
+    CreateFor(Idempotent<Create>),
     /// Deletes a schedule, at most once per request id.
-    DeleteFor(For<Named>),
+    DeleteFor(Idempotent<ScheduleName>),
 
     // The following variants need command version 5.
     /// Replaces a schedule's spec and restarts its timing from now, even if the spec is unchanged.
@@ -61,17 +62,17 @@ pub enum Change {
     // The following variants need command version 6.
     /// Creates a schedule, or replaces the schedule with this name and restarts its timing from now. Applied at most
     /// once per request id.
-    SetFor(For<Create>),
+    SetFor(Idempotent<Create>),
 
     // The following variants need command version 7.
     /// Creates a delayed call, at most once per request id.
     Later(Create),
     /// Records that a delayed call has completed. A hash of its action and argument is kept to detect retries.
-    LaterEnded(Ended),
+    LaterCompletion(Completion),
 
     // The following variants need command version 12.
     /// Like `LaterCompletion`, but hashes a JSON argument by its value instead of its bytes.
-    LaterEndedByValue(Ended),
+    LaterCompletionByValue(Completion),
 }
 
 /// The parameters of a new schedule.
@@ -84,7 +85,7 @@ pub struct Create {
     /// The schedule's target and timing.
     pub spec: Spec,
     /// The first occurrence, or `None` if there is none.
-    pub first: Option<Next>,
+    pub first: Option<NextTime>,
     /// True to create the schedule paused.
     pub paused: bool,
     /// True for a delayed call. Its name is derived from its request id, so that the call runs only once within the
@@ -98,18 +99,18 @@ pub struct Create {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Update {
     /// The schedule to update.
-    pub of: Named,
+    pub schedule: ScheduleName,
     /// The new spec.
     pub spec: Spec,
     /// The first occurrence of the new spec.
-    pub first: Option<Next>,
+    pub first: Option<NextTime>,
     /// The generation that the schedule must have for the update to apply, or 0 for any generation.
     pub if_generation: u64,
 }
 
 /// Identifies a schedule by system and name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Named {
+pub struct ScheduleName {
     /// The schedule's system.
     pub system: String,
     /// The schedule's name.
@@ -120,29 +121,29 @@ pub struct Named {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
     /// The schedule to resume.
-    pub of: Named,
+    pub schedule: ScheduleName,
     /// The generation from which the proposer computed `next`.
     pub generation: u64,
     /// The number of the occurrence from which the proposer computed `next`, or 0 if there was none.
     pub number: u64,
     /// The next occurrence.
-    pub next: Option<Next>,
+    pub next: Option<NextTime>,
     /// The number of occurrences that were missed during the pause.
     pub missed: u64,
 }
 
 /// A manually triggered firing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Triggered {
+pub struct ManualTrigger {
     /// The schedule to fire.
-    pub of: Named,
+    pub schedule: ScheduleName,
     /// A hash of the trigger's request id.
     pub request: u128,
 }
 
 /// The completion of a firing. It has no effect unless the occurrence is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ended {
+pub struct Completion {
     /// The schedule's number.
     pub schedule: u64,
     /// The generation that fired.
@@ -154,14 +155,14 @@ pub struct Ended {
     /// The call's error message, or an empty string if the call succeeded.
     pub error: String,
     /// The next occurrence. It is ignored if this firing was triggered manually.
-    pub next: Option<Next>,
+    pub next: Option<NextTime>,
     /// The number of occurrences that were missed because of this firing.
     pub missed: u64,
 }
 
 /// Occurrences that did not fire in time. The change has no effect unless the first of them is pending.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Missed {
+pub struct MissedOccurrences {
     /// The schedule's number.
     pub schedule: u64,
     /// The generation.
@@ -171,7 +172,7 @@ pub struct Missed {
     /// The count of missed occurrences.
     pub missed: u64,
     /// The next occurrence.
-    pub next: Option<Next>,
+    pub next: Option<NextTime>,
 }
 
 impl Change {
@@ -183,7 +184,7 @@ impl Change {
             Self::Renew(update) => update.run(all, now, true),
             Self::Pause(of) => of.edit(all, |schedule| {
                 if schedule.paused_at().is_none() {
-                    schedule.more().paused_at = Some(now);
+                    schedule.details().paused_at = Some(now);
                 }
                 Ok(())
             }),
@@ -193,20 +194,20 @@ impl Change {
                 of.delete(all);
                 Ok(None)
             }
-            Self::Ended(ended) => {
+            Self::Completion(ended) => {
                 ended.run(all, now, |call| call_hash(&call.system, &call.name));
                 Ok(None)
             }
             Self::Later(create) => create.run_later(all, now),
-            Self::LaterEnded(ended) => {
+            Self::LaterCompletion(ended) => {
                 ended.run(all, now, Schedule::later_hash);
                 Ok(None)
             }
-            Self::LaterEndedByValue(ended) => {
+            Self::LaterCompletionByValue(ended) => {
                 ended.run(all, now, Schedule::later_hash_by_value);
                 Ok(None)
             }
-            Self::Missed(missed) => {
+            Self::MissedOccurrences(missed) => {
                 missed.run(all);
                 Ok(None)
             }
@@ -227,8 +228,8 @@ impl Change {
             Self::CreateFor(_) | Self::DeleteFor(_) => REQUESTS_VERSION,
             Self::Renew(_) => RENEWAL_VERSION,
             Self::SetFor(_) => SETTING_VERSION,
-            Self::Later(_) | Self::LaterEnded(_) => LATER_VERSION,
-            Self::LaterEndedByValue(_) => ANNOTATIONS_VERSION,
+            Self::Later(_) | Self::LaterCompletion(_) => LATER_VERSION,
+            Self::LaterCompletionByValue(_) => ANNOTATIONS_VERSION,
             _ => 3,
         })
     }
@@ -238,8 +239,8 @@ impl Change {
         match self {
             Self::Create(Create { spec, .. })
             | Self::Later(Create { spec, .. })
-            | Self::CreateFor(For { change: Create { spec, .. }, .. })
-            | Self::SetFor(For { change: Create { spec, .. }, .. })
+            | Self::CreateFor(Idempotent { change: Create { spec, .. }, .. })
+            | Self::SetFor(Idempotent { change: Create { spec, .. }, .. })
             | Self::Update(Update { spec, .. })
             | Self::Renew(Update { spec, .. }) => Some(spec),
             _ => None,
@@ -251,26 +252,31 @@ impl Change {
         match self {
             Self::Create(create)
             | Self::Later(create)
-            | Self::CreateFor(For { change: create, .. })
-            | Self::SetFor(For { change: create, .. }) => Some(&create.system),
+            | Self::CreateFor(Idempotent { change: create, .. })
+            | Self::SetFor(Idempotent { change: create, .. }) => Some(&create.system),
             _ => None,
         }
     }
 
     /// Returns the system and name of the affected schedule. They are used to build the result of a retried batch.
-    pub(super) fn named(&self) -> Option<(&str, &str)> {
+    pub(super) fn schedule_name(&self) -> Option<(&str, &str)> {
         let of = match self {
             Self::Create(create)
             | Self::Later(create)
-            | Self::CreateFor(For { change: create, .. })
-            | Self::SetFor(For { change: create, .. }) => {
+            | Self::CreateFor(Idempotent { change: create, .. })
+            | Self::SetFor(Idempotent { change: create, .. }) => {
                 return Some((&create.system, &create.name));
             }
-            Self::Update(update) | Self::Renew(update) => &update.of,
-            Self::Pause(of) | Self::Delete(of) | Self::DeleteFor(For { change: of, .. }) => of,
-            Self::Resume(resume) => &resume.of,
-            Self::Trigger(trigger) => &trigger.of,
-            Self::Ended(_) | Self::LaterEnded(_) | Self::LaterEndedByValue(_) | Self::Missed(_) => {
+            Self::Update(update) | Self::Renew(update) => &update.schedule,
+            Self::Pause(of) | Self::Delete(of) | Self::DeleteFor(Idempotent { change: of, .. }) => {
+                of
+            }
+            Self::Resume(resume) => &resume.schedule,
+            Self::Trigger(trigger) => &trigger.schedule,
+            Self::Completion(_)
+            | Self::LaterCompletion(_)
+            | Self::LaterCompletionByValue(_)
+            | Self::MissedOccurrences(_) => {
                 return None;
             }
         };
@@ -280,18 +286,18 @@ impl Change {
     /// Estimates the size in bytes of the change in a command plus its reply, which contains the resulting schedule.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let names = self.named().map_or(0, |(system, name)| system.len() + name.len());
+        let names = self.schedule_name().map_or(0, |(system, name)| system.len() + name.len());
         CHANGE_BYTES
             + 2 * names
             + match self {
-                Self::Pause(_) | Self::Resume(_) | Self::Trigger(_) => ANSWER_BYTES,
-                Self::Ended(ended) | Self::LaterEnded(ended) => ended.error.len(),
+                Self::Pause(_) | Self::Resume(_) | Self::Trigger(_) => REPLY_BYTES,
+                Self::Completion(ended) | Self::LaterCompletion(ended) => ended.error.len(),
                 _ => self.spec().map_or(0, |spec| 2 * spec.bytes()),
             }
     }
 }
 
-impl Named {
+impl ScheduleName {
     /// Applies `edit` to the schedule and returns the resulting schedule.
     pub(super) fn edit(
         &self,
@@ -299,15 +305,15 @@ impl Named {
         edit: impl FnOnce(&mut Schedule) -> Result<(), CallError>,
     ) -> ChangeResult {
         let before = all.get(&self.system, &self.name).cloned();
-        let before = before.ok_or_else(|| unknown(&self.system, &self.name))?;
+        let before = before.ok_or_else(|| unknown_schedule(&self.system, &self.name))?;
         let mut after = Schedule::clone(&before);
         edit(&mut after)?;
         Ok(Some(if after == *before { before } else { all.put(Some(&before), after) }))
     }
 
     pub(super) fn delete(&self, all: &mut Schedules) {
-        if let Some(gone) = all.get(&self.system, &self.name).cloned() {
-            all.remove(&gone);
+        if let Some(removed) = all.get(&self.system, &self.name).cloned() {
+            all.remove(&removed);
         }
     }
 }
@@ -319,13 +325,13 @@ impl Create {
             if spec == self.spec || self.once && known.once && spec.is_same_call(&self.spec) {
                 return Ok(Some(Arc::clone(known)));
             }
-            return Err(taken(&self.name));
+            return Err(name_conflict(&self.name));
         }
-        if self.once && all.gone.contains(call_hash(&self.system, &self.name)) {
+        if self.once && all.removed.contains(call_hash(&self.system, &self.name)) {
             return Ok(None);
         }
         let encoded = self.spec.encode();
-        let fired = all.gone.contains(shot_hash(&self.system, &self.name, &encoded));
+        let fired = all.removed.contains(one_shot_hash(&self.system, &self.name, &encoded));
         if !fired && all.count(&self.system) as u64 >= self.limit {
             return Err(over_quota(&self.system, self.limit));
         }
@@ -342,19 +348,19 @@ impl Create {
             next: None,
             one_shot: self.spec.is_one_shot(),
             once: self.once,
-            more: None,
+            details: None,
         };
         if fired {
             // This is a retry after a lost reply, and the schedule has already fired.
-            schedule.more().fired = 1;
+            schedule.details().fired = 1;
             return Ok(Some(Arc::new(schedule)));
         }
         schedule.set_next(self.first);
         if self.paused {
-            schedule.more().paused_at = Some(now);
+            schedule.details().paused_at = Some(now);
         }
         if all.bytes + schedule.bytes() > SCHEDULES_BYTES_MAX {
-            return Err(no_room());
+            return Err(size_limit_exceeded());
         }
         all.last_number += 1;
         Ok(Some(all.put(None, schedule)))
@@ -362,15 +368,15 @@ impl Create {
 }
 
 impl Update {
-    pub(super) fn run(self, all: &mut Schedules, now: Millis, anew: bool) -> ChangeResult {
-        let Self { of, spec, first, if_generation } = self;
+    pub(super) fn run(self, all: &mut Schedules, now: Millis, restart: bool) -> ChangeResult {
+        let Self { schedule: of, spec, first, if_generation } = self;
         let total = all.bytes;
         of.edit(all, |schedule| {
             let encoded = spec.encode();
             // If the schedule is exactly one generation past `if_generation` and has this spec, this is a retry after a
             // lost reply.
             let repeated = if_generation != 0 && schedule.generation == if_generation + 1;
-            if *schedule.spec == *encoded && (!anew || repeated) {
+            if *schedule.spec == *encoded && (!restart || repeated) {
                 return Ok(());
             }
             if if_generation != 0 && if_generation != schedule.generation {
@@ -383,8 +389,8 @@ impl Update {
                 let error = CallError::new(ErrorKind::ScheduleConflict, text);
                 return Err(error.with("generation", schedule.generation));
             }
-            let (before, made) = (schedule.bytes(), schedule.made());
-            schedule.more().made = Some(made);
+            let (before, made) = (schedule.bytes(), schedule.created_at());
+            schedule.details().created_at = Some(made);
             schedule.since = now;
             schedule.generation += 1;
             schedule.one_shot = spec.is_one_shot();
@@ -393,7 +399,7 @@ impl Update {
             schedule.set_next(first);
             let after = schedule.bytes();
             if after > before && total - before + after > SCHEDULES_BYTES_MAX {
-                return Err(no_room());
+                return Err(size_limit_exceeded());
             }
             Ok(())
         })
@@ -402,19 +408,19 @@ impl Update {
 
 impl Resume {
     fn run(self, all: &mut Schedules) -> ChangeResult {
-        let Self { of, generation, number, next, missed } = self;
+        let Self { schedule: of, generation, number, next, missed } = self;
         of.edit(all, |schedule| {
             let Some(paused_at) = schedule.paused_at() else {
                 return Ok(());
             };
             let pending = schedule.next.map_or(0, |next| next.number);
             if (schedule.generation, pending) != (generation, number) {
-                return Err(raced());
+                return Err(concurrent_change());
             }
-            schedule.more().paused_at = None;
+            schedule.details().paused_at = None;
             // Keep an occurrence that was already due when the pause began: it will fire, or is firing now.
             if schedule.next.is_some_and(|next| next.due() > paused_at) && missed > 0 {
-                schedule.more().missed += missed;
+                schedule.details().missed += missed;
                 schedule.set_next(next);
             }
             Ok(())
@@ -422,14 +428,14 @@ impl Resume {
     }
 }
 
-impl Triggered {
+impl ManualTrigger {
     fn run(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         let request = self.request;
-        self.of.edit(all, |schedule| {
-            if schedule.more.as_ref().is_some_and(|more| more.triggered.contains(&request)) {
+        self.schedule.edit(all, |schedule| {
+            if schedule.details.as_ref().is_some_and(|more| more.triggered.contains(&request)) {
                 return Ok(());
             }
-            if schedule.more().triggers.len() >= TRIGGERS_MAX {
+            if schedule.details().triggers.len() >= TRIGGERS_MAX {
                 let text = format!(
                     "the schedule already has {TRIGGERS_MAX} unfinished triggers; nothing was done. Try \
                          again when they have completed"
@@ -443,13 +449,13 @@ impl Triggered {
                 generation: schedule.generation,
                 due: now,
             };
-            schedule.more().triggers.push(trigger);
+            schedule.details().triggers.push(trigger);
             Ok(())
         })
     }
 }
 
-impl Ended {
+impl Completion {
     /// Records the completion. `called` computes the hash under which a completed delayed call is remembered.
     fn run(self, all: &mut Schedules, now: Millis, called: impl Fn(&Schedule) -> u128) {
         let Some(before) = all.by_number.get(&self.schedule).cloned() else {
@@ -461,20 +467,20 @@ impl Ended {
         if own {
             after.next = None;
         } else if let Some(at) = after.trigger(self.generation, self.number) {
-            after.more().triggers.remove(at);
+            after.details().triggers.remove(at);
         } else {
             return;
         }
         if after.is_spent() {
             all.remove(&before);
             if after.once {
-                all.gone.insert(now, called(&before));
+                all.removed.insert(now, called(&before));
             } else if matches!(before.spec().when, When::At(_)) {
-                all.gone.insert(now, shot_hash(&before.system, &before.name, &before.spec));
+                all.removed.insert(now, one_shot_hash(&before.system, &before.name, &before.spec));
             }
             return;
         }
-        let more: &mut More = after.more();
+        let more: &mut Details = after.details();
         more.fired += 1;
         more.failed += u64::from(!self.error.is_empty());
         more.last_fired = Some(self.fired_at);
@@ -482,7 +488,7 @@ impl Ended {
         let fired = more.fired;
         let is_last = after.spec().max_firings.is_some_and(|most| fired >= most);
         if own {
-            after.more().missed += self.missed;
+            after.details().missed += self.missed;
             after.set_next(self.next.filter(|_| !is_last));
         } else if is_last {
             after.next = None;
@@ -491,7 +497,7 @@ impl Ended {
     }
 }
 
-impl Missed {
+impl MissedOccurrences {
     fn run(self, all: &mut Schedules) {
         let Some(before) = all.by_number.get(&self.schedule).cloned() else {
             return;
@@ -501,7 +507,7 @@ impl Missed {
             return;
         }
         let mut after = Schedule::clone(&before);
-        after.more().missed += self.missed;
+        after.details().missed += self.missed;
         after.set_next(self.next);
         all.put(Some(&before), after);
     }
@@ -510,12 +516,12 @@ impl Missed {
 impl Schedule {
     /// Returns true if this is a one-shot schedule with no pending occurrence or trigger left.
     fn is_spent(&self) -> bool {
-        let triggers = self.more.as_ref().map_or(0, |more| more.triggers.len());
+        let triggers = self.details.as_ref().map_or(0, |more| more.triggers.len());
         self.one_shot && self.next.is_none() && triggers == 0
     }
 }
 
-fn taken(name: &str) -> CallError {
+fn name_conflict(name: &str) -> CallError {
     let text = format!(
         "schedule \"{}\" already exists with a different definition; update it, or choose another name",
         name.escape_debug()
@@ -524,7 +530,7 @@ fn taken(name: &str) -> CallError {
 }
 
 /// Returns the error for reaching the total size limit of the cluster's schedules.
-fn no_room() -> CallError {
+fn size_limit_exceeded() -> CallError {
     let text = format!(
         "the cluster's schedules have reached the size limit of {SCHEDULES_BYTES_MAX} bytes; nothing was \
              done. Delete some schedules, or make their arguments smaller"
@@ -543,7 +549,7 @@ pub(crate) fn over_quota(system: &str, limit: u64) -> CallError {
 }
 
 /// Returns the error for a change whose times were computed from an outdated version of the schedule.
-fn raced() -> CallError {
+fn concurrent_change() -> CallError {
     let text = "the schedule was changed concurrently; nothing was done. Try again";
     CallError::new(ErrorKind::ScheduleConflict, text).with(RACED, "true")
 }

@@ -26,7 +26,7 @@ impl DueOccurrence {
 
     /// Builds the full [`Occurrence`], with the target and the argument that are needed to fire it.
     #[must_use]
-    pub fn spell(&self) -> Occurrence {
+    pub fn to_occurrence(&self) -> Occurrence {
         let (schedule, due) = (&self.schedule, self.due);
         let spec = schedule.spec();
         let last = spec.is_one_shot();

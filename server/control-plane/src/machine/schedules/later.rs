@@ -3,7 +3,7 @@
 //! A delayed call is a schedule whose name is derived from the request id. After the call has run, only a hash remains.
 //! Its upper half identifies the name, and its lower half identifies the action and argument.
 
-use callboard_types::{CallError, LATER_ENTRY, Millis, json_hash};
+use callboard_types::{CallError, DELAYED_CALL_ID_ENTRY, Millis, json_hash};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::{
@@ -22,7 +22,7 @@ impl Create {
         let known = all.get(&self.system, &self.name).cloned();
         let before = match &known {
             Some(known) => Some(known.later_hash()),
-            None => all.gone.starting_with(upper(asked)),
+            None => all.removed.starting_with(upper(asked)),
         };
         match before {
             Some(before) if before == asked => Ok(known),
@@ -49,7 +49,7 @@ impl Schedule {
 
 /// Returns the request id that the caller gave to a delayed call.
 fn request_id(spec: &Spec) -> &str {
-    let own = spec.metadata.iter().find(|(name, _)| name == LATER_ENTRY);
+    let own = spec.metadata.iter().find(|(name, _)| name == DELAYED_CALL_ID_ENTRY);
     own.map_or("", |(_, id)| id)
 }
 

@@ -10,10 +10,10 @@ use super::spec::Spec;
 /// The maximum number of waiting or running triggers per schedule.
 pub const TRIGGERS_MAX: usize = 16;
 /// The number of trigger request ids that a schedule keeps for deduplication.
-const TRIGGERS_KNOWN: usize = 64;
+const RECENT_TRIGGERS_MAX: usize = 64;
 
 /// The approximate size of [`Details`] excluding its lists and error message, in bytes.
-const MORE_BYTES: usize = 160;
+const DETAILS_BYTES: usize = 160;
 /// The size of one pending trigger, in bytes.
 const TRIGGER_BYTES: usize = 24;
 
@@ -31,18 +31,18 @@ pub struct Schedule {
     /// The highest occurrence number assigned so far.
     pub(super) last_number: u64,
     /// The next regular (not manually triggered) occurrence.
-    pub(super) next: Option<Pending>,
+    pub(super) next: Option<PendingOccurrence>,
     /// True if the schedule is removed after it fires.
     pub(super) one_shot: bool,
     /// True if the schedule represents a delayed call, which is remembered for a while after its removal.
     pub(super) once: bool,
     /// Fields that most schedules do not need. They are boxed to keep the record small.
-    pub(super) more: Option<Box<More>>,
+    pub(super) details: Option<Box<Details>>,
 }
 
 /// An occurrence that has not completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pending {
+pub struct PendingOccurrence {
     /// The occurrence's number.
     pub number: u64,
     /// The scheduled time, before jitter.
@@ -53,7 +53,7 @@ pub struct Pending {
 
 /// The time of a schedule's next occurrence, as computed by the proposer of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Next {
+pub struct NextTime {
     /// The scheduled time, before jitter.
     pub nominal: Millis,
     /// The delay added to `nominal`, in milliseconds.
@@ -71,8 +71,8 @@ pub(super) struct Trigger {
 /// The fields that a schedule needs only after it has fired, missed an occurrence, or been updated, paused or
 /// triggered.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct More {
-    pub(super) made: Option<Millis>,
+pub(super) struct Details {
+    pub(super) created_at: Option<Millis>,
     pub(super) paused_at: Option<Millis>,
     pub(super) fired: u64,
     pub(super) missed: u64,
@@ -107,7 +107,7 @@ pub struct Due {
     pub triggered: bool,
 }
 
-impl Pending {
+impl PendingOccurrence {
     /// Returns the due time, including jitter.
     #[must_use]
     pub fn due(&self) -> Millis {
@@ -154,52 +154,52 @@ impl Schedule {
 
     /// Returns the time of the latest update or firing.
     #[must_use]
-    pub fn seen(&self) -> Millis {
-        let fired = self.more.as_ref().and_then(|more| more.last_fired);
+    pub fn last_activity(&self) -> Millis {
+        let fired = self.details.as_ref().and_then(|details| details.last_fired);
         fired.unwrap_or_default().max(self.since)
     }
 
     /// Returns the time at which the schedule was created.
     #[must_use]
-    pub fn made(&self) -> Millis {
-        self.more.as_ref().and_then(|more| more.made).unwrap_or(self.since)
+    pub fn created_at(&self) -> Millis {
+        self.details.as_ref().and_then(|details| details.created_at).unwrap_or(self.since)
     }
 
     /// Returns the next regular occurrence, or `None` if the schedule has ended.
     #[must_use]
-    pub fn next(&self) -> Option<Pending> {
+    pub fn next(&self) -> Option<PendingOccurrence> {
         self.next
     }
 
     /// Returns the time at which the schedule was paused, or `None` if it is not paused.
     #[must_use]
     pub fn paused_at(&self) -> Option<Millis> {
-        self.more.as_ref().and_then(|more| more.paused_at)
+        self.details.as_ref().and_then(|details| details.paused_at)
     }
 
     /// Returns true if the schedule represents a delayed call.
     #[must_use]
-    pub fn is_call(&self) -> bool {
+    pub fn is_delayed_call(&self) -> bool {
         self.once
     }
 
     /// Returns the schedule's firing statistics.
     #[must_use]
     pub fn counters(&self) -> Counters {
-        self.more.as_ref().map_or_else(Counters::default, |more| Counters {
-            fired: more.fired,
-            missed: more.missed,
-            failed: more.failed,
+        self.details.as_ref().map_or_else(Counters::default, |details| Counters {
+            fired: details.fired,
+            missed: details.missed,
+            failed: details.failed,
         })
     }
 
     /// Returns the time of the latest firing and its error message, which is empty if it succeeded.
     #[must_use]
-    pub fn last(&self) -> (Option<Millis>, Arc<str>) {
-        let more = self.more.as_ref();
-        more.map_or_else(
+    pub fn last_firing(&self) -> (Option<Millis>, Arc<str>) {
+        let details = self.details.as_ref();
+        details.map_or_else(
             || (None, "".into()),
-            |more| (more.last_fired, Arc::clone(&more.last_error)),
+            |details| (details.last_fired, Arc::clone(&details.last_error)),
         )
     }
 
@@ -214,7 +214,7 @@ impl Schedule {
             generation: self.generation,
             triggered: false,
         });
-        let triggers = self.more.iter().flat_map(|more| &more.triggers);
+        let triggers = self.details.iter().flat_map(|details| &details.triggers);
         own.into_iter().chain(triggers.map(|trigger| Due {
             due: trigger.due,
             number: trigger.number,
@@ -231,30 +231,30 @@ impl Schedule {
     }
 
     pub(super) fn trigger(&self, generation: u64, number: u64) -> Option<usize> {
-        let mut triggers = self.more.as_ref()?.triggers.iter();
+        let mut triggers = self.details.as_ref()?.triggers.iter();
         triggers.position(|one| one.number == number && one.generation == generation)
     }
 
-    pub(super) fn more(&mut self) -> &mut More {
-        self.more.get_or_insert_default()
+    pub(super) fn details(&mut self) -> &mut Details {
+        self.details.get_or_insert_default()
     }
 
     /// Sets the next regular occurrence and assigns it a new number.
-    pub(super) fn set_next(&mut self, next: Option<Next>) {
+    pub(super) fn set_next(&mut self, next: Option<NextTime>) {
         self.next = next.map(|next| {
             self.last_number += 1;
-            let Next { nominal, jitter_ms } = next;
-            Pending { number: self.last_number, nominal, jitter_ms }
+            let NextTime { nominal, jitter_ms } = next;
+            PendingOccurrence { number: self.last_number, nominal, jitter_ms }
         });
     }
 
     /// Records a trigger's request id. Returns false if the id is already recorded.
     pub(super) fn remember_trigger(&mut self, request: u128) -> bool {
-        let known = &mut self.more().triggered;
+        let known = &mut self.details().triggered;
         if known.contains(&request) {
             return false;
         }
-        if known.len() >= TRIGGERS_KNOWN {
+        if known.len() >= RECENT_TRIGGERS_MAX {
             known.remove(0);
         }
         known.push(request);
@@ -262,11 +262,11 @@ impl Schedule {
     }
 }
 
-impl More {
+impl Details {
     /// Estimates the memory use in bytes. It uses constants instead of the sizes of structs, because the result must be
     /// the same on every node.
     pub(super) fn bytes(&self) -> usize {
-        MORE_BYTES
+        DETAILS_BYTES
             + self.last_error.len()
             + self.triggers.len() * TRIGGER_BYTES
             + self.triggered.len() * size_of::<u128>()

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::{
     Schedules,
-    change::{ChangeResult, Create, Named, Update},
+    change::{ChangeResult, Create, ScheduleName, Update},
 };
 
 /// The command version that adds request ids to schedule changes.
@@ -19,7 +19,7 @@ pub(crate) const SETTING_VERSION: u32 = 6;
 
 /// A change that is applied at most once per request id. This type is encoded in commands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct For<T> {
+pub struct Idempotent<T> {
     /// A hash of the request id.
     pub request: u128,
     /// The change.
@@ -27,28 +27,28 @@ pub struct For<T> {
 }
 
 /// Tags that distinguish create requests from delete requests. They are part of hashes that are stored in snapshots.
-const MADE: u8 = 1;
+const CREATED: u8 = 1;
 const DELETED: u8 = 2;
 
 impl Schedules {
     /// Returns true if the request created a schedule, whether or not the schedule still exists.
     #[must_use]
-    pub fn was_made(&self, system: &str, name: &str, request: u128) -> bool {
-        self.requests.contains(hash(MADE, system, name, request))
+    pub fn was_created(&self, system: &str, name: &str, request: u128) -> bool {
+        self.requests.contains(hash(CREATED, system, name, request))
     }
 }
 
-impl For<Create> {
+impl Idempotent<Create> {
     /// Creates the schedule. If `replace` is true, an existing schedule with the same name is replaced. A retry changes
     /// nothing and returns the schedule that currently has the name, if there is one.
     pub(super) fn run(self, all: &mut Schedules, now: Millis, replace: bool) -> ChangeResult {
         let Self { request, change } = self;
-        let hash = hash(MADE, &change.system, &change.name, request);
+        let hash = hash(CREATED, &change.system, &change.name, request);
         if all.requests.contains(hash) {
             return Ok(all.get(&change.system, &change.name).cloned());
         }
         if change.first.is_none() {
-            return Err(no_time());
+            return Err(never_fires());
         }
         let replaces = replace && all.get(&change.system, &change.name).is_some();
         let made = if replaces { change.replace(all, now)? } else { change.run(all, now)? };
@@ -62,18 +62,18 @@ impl Create {
     /// would be.
     fn replace(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         let Self { system, name, spec, first, paused, .. } = self;
-        let of = Named { system, name };
-        Update { of: of.clone(), spec, first, if_generation: 0 }.run(all, now, true)?;
+        let of = ScheduleName { system, name };
+        Update { schedule: of.clone(), spec, first, if_generation: 0 }.run(all, now, true)?;
         of.edit(all, |schedule| {
             if schedule.paused_at().is_some() != paused {
-                schedule.more().paused_at = paused.then_some(now);
+                schedule.details().paused_at = paused.then_some(now);
             }
             Ok(())
         })
     }
 }
 
-impl For<Named> {
+impl Idempotent<ScheduleName> {
     pub(super) fn run(self, all: &mut Schedules, now: Millis) {
         let Self { request, change } = self;
         let hash = hash(DELETED, &change.system, &change.name, request);
@@ -91,7 +91,7 @@ fn hash(what: u8, system: &str, name: &str, request: u128) -> u128 {
 
 /// Returns the error for a schedule that would never fire. The proposer still submits such a schedule, to find out
 /// whether the request is a retry.
-pub fn no_time() -> CallError {
+pub fn never_fires() -> CallError {
     let text = "the schedule would never fire; nothing was done";
     CallError::new(ErrorKind::InvalidArgument, text)
 }

@@ -42,7 +42,7 @@ pub const UNTIL_NEXT: u64 = 0;
 
 /// The minimum window for [`UNTIL_NEXT`], in milliseconds. With an interval of a few seconds, several late occurrences
 /// can therefore still fire.
-const WINDOW_LEAST_MS: u64 = 60_000;
+const WINDOW_MIN_MS: u64 = 60_000;
 
 /// The argument of a scheduled call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,7 +127,7 @@ impl Spec {
     }
 
     fn window_ms(&self) -> u64 {
-        if self.window_ms == UNTIL_NEXT { WINDOW_LEAST_MS } else { self.window_ms }
+        if self.window_ms == UNTIL_NEXT { WINDOW_MIN_MS } else { self.window_ms }
     }
 
     /// Returns true if the schedule fires only once.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use callboard_types::Millis;
 use serde::{Deserialize, Serialize};
 
-use super::{Memory, Schedule, Schedules};
+use super::{DedupState, Schedule, Schedules};
 
 /// The schedule data from which all indices can be rebuilt.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,7 +13,7 @@ pub struct StoredSchedules {
     last_number: u64,
     /// The schedules. They are shared with the state machine, so taking a snapshot does not copy them.
     schedules: Vec<Arc<Schedule>>,
-    memory: Memory,
+    dedup: DedupState,
 }
 
 impl Schedules {
@@ -31,23 +31,23 @@ impl Schedules {
 impl From<&Schedules> for StoredSchedules {
     fn from(all: &Schedules) -> Self {
         let batches = all.batches.iter().cloned().collect();
-        let gone = all.gone.iter().collect();
+        let gone = all.removed.iter().collect();
         Self {
             last_number: all.last_number,
             schedules: all.by_number.values().cloned().collect(),
-            memory: Memory { batches, gone },
+            dedup: DedupState { batches, removed: gone },
         }
     }
 }
 
 impl From<StoredSchedules> for Schedules {
     fn from(stored: StoredSchedules) -> Self {
-        let Memory { batches, gone } = stored.memory;
+        let DedupState { batches, removed: gone } = stored.dedup;
         let mut all = Self {
             last_number: stored.last_number,
             refusals: batches.iter().map(|(_, refusals)| refusals.len()).sum(),
             batches: batches.into_iter().collect(),
-            gone: gone.into_iter().collect(),
+            removed: gone.into_iter().collect(),
             ..Self::default()
         };
         let mut system: Arc<str> = "".into();

@@ -4,9 +4,11 @@ use callboard_types::{CallError, DueCursor, ErrorKind, Millis, limits};
 use proptest::prelude::*;
 
 use super::{
-    change::{Create, Ended, Missed, Named, RACED, Resume, Triggered, Update},
-    remembered::{REMEMBERED_MAX, REMEMBERED_MIN},
-    requests::For,
+    change::{
+        Completion, Create, ManualTrigger, MissedOccurrences, RACED, Resume, ScheduleName, Update,
+    },
+    dedup::{DEDUP_ENTRIES_MAX, DEDUP_ENTRIES_MIN},
+    requests::Idempotent,
     *,
 };
 use crate::machine::{
@@ -36,8 +38,8 @@ fn spec(when: When) -> Spec {
     }
 }
 
-fn at(nominal: i64) -> Option<Next> {
-    Some(Next { nominal: Millis(nominal), jitter_ms: 0 })
+fn at(nominal: i64) -> Option<NextTime> {
+    Some(NextTime { nominal: Millis(nominal), jitter_ms: 0 })
 }
 
 fn create(name: &str, first: i64) -> Create {
@@ -56,8 +58,8 @@ fn once(name: &str, due: i64) -> Create {
     Create { spec: spec(When::At(Millis(due))), once: true, ..create(name, due) }
 }
 
-fn of(name: &str) -> Named {
-    Named { system: "default".into(), name: name.into() }
+fn schedule_name(name: &str) -> ScheduleName {
+    ScheduleName { system: "default".into(), name: name.into() }
 }
 
 /// A state machine to which tests apply batches of one change each.
@@ -73,10 +75,10 @@ impl Cluster {
 
     fn change(&mut self, now: i64, change: Change) -> ChangeResult {
         self.batch += 1;
-        self.again(self.batch, now, vec![change]).remove(0)
+        self.apply_batch(self.batch, now, vec![change]).remove(0)
     }
 
-    fn again(&mut self, id: u128, now: i64, changes: Vec<Change>) -> Vec<ChangeResult> {
+    fn apply_batch(&mut self, id: u128, now: i64, changes: Vec<Change>) -> Vec<ChangeResult> {
         let command = ChangeSchedules { id, now: Millis(now), changes };
         self.machine.apply(Command::ChangeSchedules(command)).results
     }
@@ -92,18 +94,18 @@ impl Cluster {
     }
 
     /// Fills the dedup sets with the minimum number of entries that they always keep, so that older entries can expire.
-    fn crowd(&mut self, now: i64) {
-        for other in 0..REMEMBERED_MIN as u128 {
-            self.machine.schedules.gone.insert(Millis(now), other);
+    fn fill_dedup_sets(&mut self, now: i64) {
+        for other in 0..DEDUP_ENTRIES_MIN as u128 {
+            self.machine.schedules.removed.insert(Millis(now), other);
             self.machine.schedules.requests.insert(Millis(now), other);
         }
     }
 
-    fn end(&mut self, now: i64, of: (u64, u64, u64), next: Option<Next>, missed: u64) {
+    fn end(&mut self, now: i64, of: (u64, u64, u64), next: Option<NextTime>, missed: u64) {
         let (schedule, generation, number) = of;
         let (fired_at, error) = (Millis(now), String::new());
-        let ended = Ended { schedule, generation, number, fired_at, error, next, missed };
-        self.change(now, Change::Ended(ended)).expect("never refused");
+        let ended = Completion { schedule, generation, number, fired_at, error, next, missed };
+        self.change(now, Change::Completion(ended)).expect("never refused");
     }
 }
 
@@ -112,10 +114,10 @@ fn refusal(result: ChangeResult) -> CallError {
 }
 
 #[test]
-fn a_schedule_is_made_once_and_another_one_under_its_name_is_refused() {
+fn creation_is_idempotent_and_a_conflicting_spec_is_rejected() {
     let mut cluster = Cluster::new();
     let made = cluster.change(5, Change::Create(create("a", 100))).expect("made").expect("there");
-    assert_eq!((made.number(), made.generation(), made.made()), (1, 1, Millis(5)));
+    assert_eq!((made.number(), made.generation(), made.created_at()), (1, 1, Millis(5)));
     let again = cluster.change(9, Change::Create(create("a", 900))).expect("the same");
     assert_eq!(again, Some(made), "the schedule is unchanged");
     let other = Create { spec: spec(When::Every(2_000)), ..create("a", 100) };
@@ -135,11 +137,15 @@ fn a_firing_ends_once_and_the_next_takes_its_place() {
     cluster.end(160, (1, 1, 1), at(5_000), 7);
     cluster.end(160, (1, 2, 2), at(5_000), 7);
     cluster.end(160, (9, 1, 1), at(5_000), 7);
-    assert_eq!(cluster.due(9_999), [(1_100, 1, 2)], "repeated completions and other generations have no effect");
+    assert_eq!(
+        cluster.due(9_999),
+        [(1_100, 1, 2)],
+        "repeated completions and other generations have no effect"
+    );
     let known = cluster.get("a").expect("there");
     assert_eq!(known.counters(), Counters { fired: 1, missed: 0, failed: 0 });
-    assert_eq!(known.last(), (Some(Millis(150)), "".into()));
-    let failed = Ended {
+    assert_eq!(known.last_firing(), (Some(Millis(150)), "".into()));
+    let failed = Completion {
         schedule: 1,
         generation: 1,
         number: 2,
@@ -148,14 +154,14 @@ fn a_firing_ends_once_and_the_next_takes_its_place() {
         next: None,
         missed: 3,
     };
-    cluster.change(1_200, Change::Ended(failed)).expect("taken");
+    cluster.change(1_200, Change::Completion(failed)).expect("taken");
     let known = cluster.get("a").expect("an ended schedule is kept");
     assert_eq!(known.counters(), Counters { fired: 2, missed: 3, failed: 1 });
-    assert_eq!((known.next(), &*known.last().1), (None, "NO_HOST: none"));
+    assert_eq!((known.next(), &*known.last_firing().1), (None, "NO_HOST: none"));
 }
 
 #[test]
-fn a_delayed_call_goes_when_it_is_made_and_is_known_for_the_outcome_window() {
+fn a_delayed_call_is_removed_after_it_runs_and_deduplicated_for_the_outcome_window() {
     let mut cluster = Cluster::new();
     cluster.change(0, Change::Create(once("call", 100))).expect("made");
     let later = cluster.change(0, Change::Create(once("call", 200))).expect("the same call");
@@ -165,63 +171,67 @@ fn a_delayed_call_goes_when_it_is_made_and_is_known_for_the_outcome_window() {
     assert_eq!(refusal(cluster.change(0, Change::Create(other))).kind, ErrorKind::ScheduleConflict);
     cluster.end(100, (1, 1, 1), None, 0);
     assert!(cluster.machine.schedules().is_empty());
-    assert_eq!(cluster.change(101, Change::Create(once("call", 300))), Ok(None), "the call has already run");
+    assert_eq!(
+        cluster.change(101, Change::Create(once("call", 300))),
+        Ok(None),
+        "the call has already run"
+    );
     assert!(cluster.machine.schedules().is_empty());
     // One clock that is ahead does not evict the entry. Many newer entries do.
     let later = limits::OUTCOME_WINDOW_MS + 200;
     cluster.change(later, Change::Create(once("other", later))).expect("made");
     cluster.end(later, (2, 1, 1), None, 0);
     assert_eq!(cluster.change(later, Change::Create(once("call", later))), Ok(None), "known");
-    cluster.crowd(later);
+    cluster.fill_dedup_sets(later);
     cluster.change(later, Change::Create(once("call", later))).expect("made");
     assert_eq!(cluster.machine.schedules().len(), 1);
 }
 
 #[test]
-fn a_batch_that_is_proposed_again_is_answered_and_not_applied() {
+fn a_retried_batch_returns_results_without_being_applied_again() {
     let mut cluster = Cluster::new();
     let named = Create { spec: spec(When::At(Millis(100))), ..create("named", 100) };
     let full = Create { limit: 1, ..create("full", 100) };
     let batch = vec![Change::Create(named), Change::Create(full)];
-    let first = cluster.again(77, 0, batch.clone());
+    let first = cluster.apply_batch(77, 0, batch.clone());
     assert_eq!(first[1].as_ref().expect_err("full").kind, ErrorKind::QuotaExceeded);
     cluster.end(100, (1, 1, 1), None, 0);
-    let second = cluster.again(77, 200, batch);
+    let second = cluster.apply_batch(77, 200, batch);
     assert_eq!(second[0], Ok(None), "it has fired and is not created again");
     assert_eq!(second[1], first[1]);
     assert!(cluster.machine.schedules().is_empty());
 }
 
 #[test]
-fn refusals_are_remembered_up_to_a_bound_and_the_newest_batch_in_any_case() {
+fn stored_rejections_are_bounded_but_the_newest_batch_is_always_kept() {
     let mut cluster = Cluster::new();
-    let refused = |count| vec![Change::Pause(of("nobody")); count];
-    cluster.again(1, 0, refused(1));
-    let first = cluster.again(2, 0, refused(REFUSALS_KNOWN - 1));
+    let refused = |count| vec![Change::Pause(schedule_name("nobody")); count];
+    cluster.apply_batch(1, 0, refused(1));
+    let first = cluster.apply_batch(2, 0, refused(RECENT_REFUSALS_MAX - 1));
     let known = |cluster: &Cluster| {
         let all = cluster.machine.schedules();
         (all.batches.iter().map(|(id, _)| *id).collect::<Vec<_>>(), all.refusals)
     };
-    assert_eq!(known(&cluster), (vec![1, 2], REFUSALS_KNOWN));
-    assert_eq!(cluster.again(2, 9, refused(REFUSALS_KNOWN - 1)), first);
-    cluster.again(3, 0, refused(1));
-    assert_eq!(known(&cluster), (vec![2, 3], REFUSALS_KNOWN));
-    cluster.again(4, 0, refused(REFUSALS_KNOWN + 1));
-    assert_eq!(known(&cluster), (vec![4], REFUSALS_KNOWN + 1));
+    assert_eq!(known(&cluster), (vec![1, 2], RECENT_REFUSALS_MAX));
+    assert_eq!(cluster.apply_batch(2, 9, refused(RECENT_REFUSALS_MAX - 1)), first);
+    cluster.apply_batch(3, 0, refused(1));
+    assert_eq!(known(&cluster), (vec![2, 3], RECENT_REFUSALS_MAX));
+    cluster.apply_batch(4, 0, refused(RECENT_REFUSALS_MAX + 1));
+    assert_eq!(known(&cluster), (vec![4], RECENT_REFUSALS_MAX + 1));
     let back = Machine::from(Stored::from(&cluster.machine));
     assert_eq!(back, cluster.machine, "a snapshot restores the same count");
 }
 
 #[test]
-fn an_answer_counts_among_the_bytes_of_a_change() {
+fn the_size_estimate_of_a_change_includes_its_reply() {
     let mut large = create(&"n".repeat(100), 100);
     large.spec.argument.data = vec![7; 16 * 1024];
     large.spec.metadata = vec![("m".repeat(4_096), "v".repeat(4_096))];
     large.spec.key = "k".repeat(limits::KEY_BYTES_MAX);
     let mut cluster = Cluster::new();
-    let named = of(&large.name);
+    let named = schedule_name(&large.name);
     let pause = Change::Pause(named.clone());
-    let trigger = Change::Trigger(Triggered { of: named, request: 1 });
+    let trigger = Change::Trigger(ManualTrigger { schedule: named, request: 1 });
     for change in [Change::Create(large), pause, trigger] {
         let (asked, bytes) = (postcard::to_stdvec(&change).expect("encodes"), change.bytes());
         let answer = postcard::to_stdvec(&cluster.change(0, change)).expect("encodes");
@@ -240,7 +250,7 @@ fn an_update_raises_the_generation_and_keeps_the_counters() {
     cluster.change(0, Change::Create(create("a", 100))).expect("made");
     cluster.end(100, (1, 1, 1), at(1_100), 0);
     let update = |if_generation, every| Update {
-        of: of("a"),
+        schedule: schedule_name("a"),
         spec: spec(When::Every(every)),
         first: at(5_000),
         if_generation,
@@ -250,21 +260,26 @@ fn an_update_raises_the_generation_and_keeps_the_counters() {
     let updated = cluster.change(200, Change::Update(update(1, 5_000))).expect("updated");
     let updated = updated.expect("there");
     assert_eq!((updated.generation(), updated.counters().fired), (2, 1));
-    assert_eq!((updated.made(), updated.since()), (Millis(0), Millis(200)));
-    let again = cluster.change(900, Change::Update(update(1, 5_000))).expect("the update is a retry");
+    assert_eq!((updated.created_at(), updated.since()), (Millis(0), Millis(200)));
+    let again =
+        cluster.change(900, Change::Update(update(1, 5_000))).expect("the update is a retry");
     assert_eq!(again, Some(updated));
     cluster.end(1_200, (1, 1, 2), at(9_000), 0);
-    assert_eq!(cluster.due(9_999), [(5_000, 1, 3)], "the completion of the old generation is ignored");
+    assert_eq!(
+        cluster.due(9_999),
+        [(5_000, 1, 3)],
+        "the completion of the old generation is ignored"
+    );
 }
 
 #[test]
-fn a_pause_holds_back_what_was_not_due_and_what_passes_meanwhile_is_missed() {
+fn occurrences_that_become_due_during_a_pause_are_missed() {
     let mut cluster = Cluster::new();
     cluster.change(0, Change::Create(create("a", 100))).expect("made");
-    cluster.change(50, Change::Pause(of("a"))).expect("paused");
+    cluster.change(50, Change::Pause(schedule_name("a"))).expect("paused");
     assert_eq!(cluster.due(9_999), []);
     let resume = |number, next, missed| {
-        Change::Resume(Resume { of: of("a"), generation: 1, number, next, missed })
+        Change::Resume(Resume { schedule: schedule_name("a"), generation: 1, number, next, missed })
     };
     let raced = refusal(cluster.change(3_500, resume(7, at(4_100), 4)));
     assert!(raced.metadata.contains_key(RACED));
@@ -272,7 +287,7 @@ fn a_pause_holds_back_what_was_not_due_and_what_passes_meanwhile_is_missed() {
     assert_eq!(cluster.due(9_999), [(4_100, 1, 2)]);
     assert_eq!(cluster.get("a").expect("there").counters().missed, 4);
     // An occurrence that was due when the pause began is unaffected.
-    cluster.change(4_200, Change::Pause(of("a"))).expect("paused");
+    cluster.change(4_200, Change::Pause(schedule_name("a"))).expect("paused");
     assert_eq!(cluster.due(9_999), [(4_100, 1, 2)]);
     cluster.change(6_000, resume(2, at(6_100), 2)).expect("resumed");
     assert_eq!(cluster.due(9_999), [(4_100, 1, 2)]);
@@ -286,7 +301,8 @@ fn a_trigger_fires_a_paused_schedule_once_per_request_id() {
     let mut cluster = Cluster::new();
     let paused = Create { paused: true, ..create("a", 100) };
     cluster.change(0, Change::Create(paused)).expect("made");
-    let trigger = |request| Change::Trigger(Triggered { of: of("a"), request });
+    let trigger =
+        |request| Change::Trigger(ManualTrigger { schedule: schedule_name("a"), request });
     for _ in 0..3 {
         cluster.change(500, trigger(1)).expect("triggered");
     }
@@ -323,7 +339,7 @@ fn a_schedule_ends_after_its_last_firing() {
 }
 
 #[test]
-fn a_system_has_as_many_schedules_as_it_may_and_others_are_not_in_its_way() {
+fn the_schedule_limit_applies_to_each_system_separately() {
     let mut cluster = Cluster::new();
     let system = crate::machine::command::CreateSystem { name: "shop".into() };
     cluster.machine.apply(Command::CreateSystem(system));
@@ -336,7 +352,7 @@ fn a_system_has_as_many_schedules_as_it_may_and_others_are_not_in_its_way() {
     cluster.change(0, Change::Create(few("a"))).expect("the schedule already exists");
     let shop = Create { system: "shop".into(), ..few("c") };
     cluster.change(0, Change::Create(shop)).expect("another system");
-    cluster.change(0, Change::Delete(of("a"))).expect("deleted");
+    cluster.change(0, Change::Delete(schedule_name("a"))).expect("deleted");
     cluster.change(0, Change::Create(few("c"))).expect("the system is below its limit again");
 }
 
@@ -356,13 +372,18 @@ fn bytes_of_all_schedules_are_bounded() {
     let grow = |more: usize| {
         let mut spec = spec(When::Every(1_000));
         spec.argument.data = vec![1; 8 * 1024 * 1024 + more];
-        Change::Update(Update { of: of("s1"), spec, first: at(5_000), if_generation: 0 })
+        Change::Update(Update {
+            schedule: schedule_name("s1"),
+            spec,
+            first: at(5_000),
+            if_generation: 0,
+        })
     };
     let before = cluster.get("s1");
     let error = refusal(cluster.change(0, grow(8 * 1024 * 1024)));
     assert_eq!((error.kind, cluster.get("s1")), (ErrorKind::QuotaExceeded, before));
     cluster.change(0, grow(1)).expect("a small increase fits");
-    cluster.change(0, Change::Delete(of("s0"))).expect("deleted");
+    cluster.change(0, Change::Delete(schedule_name("s0"))).expect("deleted");
     cluster.change(0, large(fit)).expect("fits again");
 }
 
@@ -393,32 +414,32 @@ fn changes() -> impl Strategy<Value = Vec<(i64, Change)>> {
             Change::Create(if single { once(name, first) } else { create(name, first) })
         }),
         1 => (name(), 1_000_u64..1_003, next()).prop_map(|(name, every, first)| {
-            Change::Update(Update { of: of(name), spec: spec(When::Every(every)), first, if_generation: 0 })
+            Change::Update(Update { schedule: schedule_name(name), spec: spec(When::Every(every)), first, if_generation: 0 })
         }),
-        1 => name().prop_map(|name| Change::Pause(of(name))),
+        1 => name().prop_map(|name| Change::Pause(schedule_name(name))),
         1 => (name(), 1_u64..3, 1_u64..6, next(), 0_u64..3).prop_map(
             |(name, generation, number, next, missed)| {
-                Change::Resume(Resume { of: of(name), generation, number, next, missed })
+                Change::Resume(Resume { schedule: schedule_name(name), generation, number, next, missed })
             }
         ),
         1 => (name(), 0_u128..8)
-            .prop_map(|(name, request)| Change::Trigger(Triggered { of: of(name), request })),
-        1 => name().prop_map(|name| Change::Delete(of(name))),
+            .prop_map(|(name, request)| Change::Trigger(ManualTrigger { schedule: schedule_name(name), request })),
+        1 => name().prop_map(|name| Change::Delete(schedule_name(name))),
         2 => (name(), 0_i64..5_000, 0_u128..4).prop_map(|(name, first, request)| {
-            Change::CreateFor(For { request, change: create(name, first) })
+            Change::CreateFor(Idempotent { request, change: create(name, first) })
         }),
         1 => (name(), 0_u128..4)
-            .prop_map(|(name, request)| Change::DeleteFor(For { request, change: of(name) })),
+            .prop_map(|(name, request)| Change::DeleteFor(Idempotent { request, change: schedule_name(name) })),
         8 => (1_u64..5, 1_u64..3, 1_u64..8, next(), 0_u64..3, any::<bool>()).prop_map(
             |(schedule, generation, number, next, missed, failed)| {
                 let error = if failed { "X: y".to_owned() } else { String::new() };
                 let fired_at = Millis(0);
-                Change::Ended(Ended { schedule, generation, number, fired_at, error, next, missed })
+                Change::Completion(Completion { schedule, generation, number, fired_at, error, next, missed })
             }
         ),
         2 => (1_u64..5, 1_u64..3, 1_u64..8, next(), 1_u64..3).prop_map(
             |(schedule, generation, number, next, missed)| {
-                Change::Missed(Missed { schedule, generation, number, missed, next })
+                Change::MissedOccurrences(MissedOccurrences { schedule, generation, number, missed, next })
             }
         ),
     ];
@@ -429,12 +450,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn whatever_happens_every_occurrence_ends_once_and_the_indices_fit(changes in changes()) {
+    fn every_occurrence_completes_once_and_the_indices_stay_consistent(changes in changes()) {
         let mut cluster = Cluster::new();
         let mut fired: BTreeMap<(u64, u64), u32> = BTreeMap::new();
         for (now, change) in changes {
             let before = cluster.machine.schedules().clone();
-            if let Change::Ended(ended) = &change {
+            if let Change::Completion(ended) = &change {
                 let pending = before
                     .by_number(ended.schedule)
                     .is_some_and(|known| known.has_pending(ended.generation, ended.number));
@@ -465,12 +486,15 @@ proptest! {
 }
 
 #[test]
-fn a_single_time_that_has_fired_is_not_made_again_by_an_attempt_whose_answer_was_lost() {
+fn a_retry_does_not_recreate_a_one_shot_schedule_that_has_fired() {
     let mut cluster = Cluster::new();
     let once = |at| Create { spec: spec(When::At(Millis(at))), ..create("a", at) };
     cluster.change(0, Change::Create(once(100))).expect("made");
     cluster.end(150, (1, 1, 1), None, 0);
-    let again = cluster.change(160, Change::Create(once(100))).expect("made").expect("the fired schedule is returned");
+    let again = cluster
+        .change(160, Change::Create(once(100)))
+        .expect("made")
+        .expect("the fired schedule is returned");
     assert_eq!((again.next(), again.counters().fired), (None, 1));
     assert!(cluster.get("a").is_none() && cluster.due(9_999).is_empty());
     // A different time makes it a different schedule.
@@ -480,7 +504,7 @@ fn a_single_time_that_has_fired_is_not_made_again_by_an_attempt_whose_answer_was
     let late = 210 + callboard_types::limits::OUTCOME_WINDOW_MS + 1;
     cluster.change(late, Change::Create(once(300))).expect("made");
     cluster.end(late + 1, (3, 1, 1), None, 0);
-    cluster.crowd(late + 1);
+    cluster.fill_dedup_sets(late + 1);
     cluster.change(late + 2, Change::Create(once(100))).expect("made");
     assert_eq!(cluster.due(200), [(100, 4, 1)], "the dedup entry has expired");
 }

@@ -11,7 +11,7 @@ use crate::machine::{
 
 fn allocate(folder_id: &str) -> Command {
     Command::AllocateNode(AllocateNode {
-        folder_id: folder_id.into(),
+        data_dir_id: folder_id.into(),
         address: "c:1".into(),
         peer_address: "c:2".into(),
         commands_min: 1,
@@ -30,7 +30,7 @@ fn a_snapshot_restores_the_same_state() {
         Command::BootstrapCluster(BootstrapCluster {
             cluster_id: "c".into(),
             node: NodeId(1),
-            folder_id: "e".into(),
+            data_dir_id: "e".into(),
             address: "a:1".into(),
             peer_address: "a:2".into(),
             commands_min: 1,
@@ -39,8 +39,8 @@ fn a_snapshot_restores_the_same_state() {
         allocate("f"),
         Command::NodeStarted(NodeStarted {
             node: NodeId(2),
-            life: 5,
-            previous_life: 0,
+            incarnation: 5,
+            previous_incarnation: 0,
             address: "b:1".into(),
             peer_address: "b:2".into(),
             commands_min: 1,

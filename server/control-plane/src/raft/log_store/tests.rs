@@ -192,7 +192,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
-    fn what_was_confirmed_is_there_after_a_power_cut_at_any_step(
+    fn acknowledged_writes_survive_a_power_cut_at_any_step(
         steps in proptest::collection::vec(step(), 1..25), kept: u64,
     ) {
         run(async {

@@ -17,7 +17,7 @@ use crate::{
 const WRITES_MAX: usize = 256;
 
 /// The recipient of a write's result.
-enum Waiting {
+enum Waiter {
     Callback(IOFlushed<TypeConfig>),
     Done(oneshot::Sender<io::Result<()>>),
 }
@@ -36,7 +36,7 @@ pub(super) fn run(shared: &Arc<Shared>, mut writes: mpsc::Receiver<Write>) {
             }
         }
         for waiting in waiting {
-            waiting.tell(written.as_ref());
+            waiting.notify(written.as_ref());
         }
         if let Err(error) = written {
             tracing::error!(%error, "failed to write the control plane's log; the node must stop");
@@ -48,17 +48,17 @@ pub(super) fn run(shared: &Arc<Shared>, mut writes: mpsc::Receiver<Write>) {
 fn write(
     shared: &Shared,
     batch: impl Iterator<Item = Write>,
-    waiting: &mut Vec<Waiting>,
+    waiting: &mut Vec<Waiter>,
     flushed: &mut Vec<u64>,
 ) -> io::Result<()> {
     let started = callboard_types::Tick::now();
     let mut transaction = shared.database.begin_write().map_err(io::Error::other)?;
-    let mut must_last = false;
+    let mut needs_sync = false;
     let mut first_error = None;
     for write in batch {
         // The committed index only saves work after a restart, so losing its latest value is harmless.
         if !matches!(write, Write::Committed { .. }) {
-            must_last = true;
+            needs_sync = true;
         }
         // Drain the rest of the batch after an error, so that every waiter is notified.
         if let Err(error) = put(&transaction, write, waiting, flushed) {
@@ -68,10 +68,10 @@ fn write(
     if let Some(error) = first_error {
         return Err(io::Error::other(error));
     }
-    let durability = if must_last { Durability::Immediate } else { Durability::None };
+    let durability = if needs_sync { Durability::Immediate } else { Durability::None };
     transaction.set_durability(durability).map_err(io::Error::other)?;
     transaction.commit().map_err(io::Error::other)?;
-    if must_last {
+    if needs_sync {
         let micros = callboard_types::Tick::now().micros_since(started);
         metrics::log_committed(micros);
     }
@@ -81,12 +81,12 @@ fn write(
 fn put(
     transaction: &WriteTransaction,
     write: Write,
-    waiting: &mut Vec<Waiting>,
+    waiting: &mut Vec<Waiter>,
     flushed: &mut Vec<u64>,
 ) -> Result<(), redb::Error> {
     match write {
         Write::Append { entries, callback } => {
-            waiting.push(Waiting::Callback(callback));
+            waiting.push(Waiter::Callback(callback));
             let mut log = transaction.open_table(LOG)?;
             for (index, bytes) in entries {
                 log.insert(index, &*bytes)?;
@@ -94,20 +94,20 @@ fn put(
             }
         }
         Write::Vote { vote, done } => {
-            waiting.push(Waiting::Done(done));
+            waiting.push(Waiter::Done(done));
             transaction.open_table(META)?.insert(VOTE, codec::seal(&vote).as_slice())?;
         }
         Write::Committed { committed, done } => {
-            waiting.push(Waiting::Done(done));
+            waiting.push(Waiter::Done(done));
             let bytes = codec::seal(&committed);
             transaction.open_table(META)?.insert(COMMITTED, bytes.as_slice())?;
         }
         Write::Truncate { from, done } => {
-            waiting.push(Waiting::Done(done));
+            waiting.push(Waiter::Done(done));
             transaction.open_table(LOG)?.retain_in(from.., |_, _| false)?;
         }
         Write::Purge { upto, done } => {
-            waiting.push(Waiting::Done(done));
+            waiting.push(Waiter::Done(done));
             transaction.open_table(META)?.insert(PURGED, codec::seal(&upto).as_slice())?;
             transaction.open_table(LOG)?.retain_in(..=upto.index, |_, _| false)?;
         }
@@ -115,8 +115,8 @@ fn put(
     Ok(())
 }
 
-impl Waiting {
-    fn tell(self, written: Result<&(), &io::Error>) {
+impl Waiter {
+    fn notify(self, written: Result<&(), &io::Error>) {
         let result =
             written.copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
         match self {

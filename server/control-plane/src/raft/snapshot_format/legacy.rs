@@ -17,8 +17,17 @@ use crate::{
 /// Encodes the state in format 4 or 7, if the cluster version requires it and the format can hold the whole state.
 pub(super) fn encode(state: &StoredState) -> Option<Vec<u8>> {
     // No `..` here: a new field must be empty for these formats to apply.
-    let Stored { core, settings, schedules, requests, keys, rules, quotas, evolutions, annotations } =
-        &state.machine;
+    let Stored {
+        core,
+        settings,
+        schedules,
+        requests,
+        keys,
+        rules,
+        quotas,
+        evolutions,
+        annotations,
+    } = &state.machine;
     let fits_7 = annotations.is_empty() && !rules.iter().any(Rule::is_extended);
     if core.cluster_version >= ANNOTATIONS_VERSION || !fits_7 {
         return None;

@@ -1,15 +1,15 @@
 use callboard_types::{Epoch, NodeId, ShardOwner, TypeDefinition};
 
 use super::*;
-use crate::raft::{codec, snapshot_format::decode as read};
 use crate::machine::{
     command::{ChangeSchedules, RegisterTypes, TypesOfferedWith},
     schedules::{
-        Argument, Change, Next, Overlap, Spec, When,
-        change::{Create, Ended, Named, Triggered},
-        requests::For,
+        Argument, Change, NextTime, Overlap, Spec, When,
+        change::{Completion, Create, ManualTrigger, ScheduleName},
+        requests::Idempotent,
     },
 };
+use crate::raft::{codec, snapshot_format::decode as read};
 
 mod frozen;
 
@@ -44,8 +44,8 @@ async fn a_snapshot_that_is_built_late_does_not_replace_a_newer_one_from_the_lea
         let log_id = LogId::new(crate::raft::types::LeaderId { term: 1, node_id: 1 }, index);
         State::rebuilt(plain(), Membership::default(), log_id)
     };
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = folder.path().join("snapshot.redb");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = directory.path().join("snapshot.redb");
     let snapshots = SnapshotStore::open(&path, callboard_types::NoCipher::shared()).expect("open");
     let state = Arc::new(RwLock::new(state_at(10)));
     let mut machine = StateMachine::new(

@@ -26,7 +26,7 @@ const NICKNAMES: [&str; 6] = ["@yearly", "@annually", "@monthly", "@weekly", "@d
 pub(super) struct Line {
     cron: Cron,
     /// True if the minute or hour field has a wildcard or a step.
-    strides: bool,
+    has_wildcard_or_step: bool,
 }
 
 /// Parses a cron line: five or six fields, or a nickname such as `@daily`.
@@ -49,7 +49,10 @@ pub(super) fn parse(line: &str) -> Result<Line, CallError> {
         CallError::new(ErrorKind::InvalidArgument, text)
     })?;
     let mut times = line.split_whitespace().skip(fields.saturating_sub(5)).take(2);
-    Ok(Line { cron, strides: !nickname && times.any(|field| field.contains(['*', '?', '/'])) })
+    Ok(Line {
+        cron,
+        has_wildcard_or_step: !nickname && times.any(|field| field.contains(['*', '?', '/'])),
+    })
 }
 
 fn shown(text: &str) -> String {
@@ -59,18 +62,18 @@ fn shown(text: &str) -> String {
 /// Returns the first instant after `after` at which the zone's local time matches the line.
 pub(super) fn next_match(line: &Line, zone: &Zone, after: Millis) -> Option<Millis> {
     let after = DateTime::from_timestamp_millis(after.0)?;
-    let wall = zone.shown_at(after.naive_utc());
+    let wall = zone.local_time(after.naive_utc());
     let found = match zone.instants(wall) {
         MappedLocalTime::Ambiguous(first, second) if first == after => {
             // The clock is about to be set back. Matches before that change come first.
-            let (found, at) = walk(line, zone, wall, after, Pass::First)?;
+            let (found, at) = find_match(line, zone, wall, after, Pass::First)?;
             match zone.instants(at) {
                 MappedLocalTime::Ambiguous(..) => (found, at),
-                _ => walk(line, zone, wall - (second - first).abs(), after, Pass::Second)?,
+                _ => find_match(line, zone, wall - (second - first).abs(), after, Pass::Second)?,
             }
         }
-        MappedLocalTime::Ambiguous(..) => walk(line, zone, wall, after, Pass::Second)?,
-        _ => walk(line, zone, wall, after, Pass::First)?,
+        MappedLocalTime::Ambiguous(..) => find_match(line, zone, wall, after, Pass::Second)?,
+        _ => find_match(line, zone, wall, after, Pass::First)?,
     };
     Some(Millis(found.0.timestamp_millis()))
 }
@@ -84,7 +87,7 @@ enum Pass {
 
 /// Searches forward from the local time `wall` for the first match after `after`. Returns the instant of the match and
 /// its local time.
-fn walk(
+fn find_match(
     line: &Line,
     zone: &Zone,
     mut wall: NaiveDateTime,
@@ -100,8 +103,10 @@ fn walk(
             MappedLocalTime::Ambiguous(first, _) if pass == Pass::First => Some(first),
             MappedLocalTime::Ambiguous(first, second) => {
                 let by = second - first;
-                let goes_on = line.strides || matches(line, wall + by) || matches(line, wall - by);
-                goes_on.then_some(second)
+                let continues = line.has_wildcard_or_step
+                    || matches(line, wall + by)
+                    || matches(line, wall - by);
+                continues.then_some(second)
             }
             MappedLocalTime::None => {
                 let (end, by) = end_of_gap(zone, wall)?;
@@ -120,7 +125,7 @@ fn matches(line: &Line, wall: NaiveDateTime) -> bool {
 
 /// Returns the first instant after the gap that skips the local time `wall`, and the length of that gap.
 pub(super) fn end_of_gap(zone: &Zone, wall: NaiveDateTime) -> Option<(DateTime<Utc>, TimeDelta)> {
-    let shown = |instant: NaiveDateTime| zone.shown_at(instant);
+    let shown = |instant: NaiveDateTime| zone.local_time(instant);
     // Binary search in seconds since `low`. The local time is before the gap at `before`, and after it at `past`.
     let low = wall.checked_sub_signed(CLOCK_CHANGE_MAX)?;
     let (mut before, mut past) = (0, 2 * CLOCK_CHANGE_MAX.num_seconds());

@@ -8,7 +8,7 @@ use super::cron::end_of_gap;
 use crate::schedules::zones::Zone;
 
 /// The maximum delay between computing a schedule's first time and committing the schedule, in milliseconds.
-const AGREED_WITHIN_MS: i64 = 60_000;
+const COMMIT_DELAY_MAX_MS: i64 = 60_000;
 
 /// The calculator for the times of a schedule that repeats by calendar months.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl Months {
     /// Creates a calculator that counts months from `start`. If `at_start` is true, `start` is itself the first
     /// occurrence. Returns `None` if `start` is outside the supported date range.
     pub(super) fn new(start: Millis, at_start: bool, every: u32, zone: Zone) -> Option<Self> {
-        let start = zone.shown_at(DateTime::from_timestamp_millis(start.0)?.naive_utc());
+        let start = zone.local_time(DateTime::from_timestamp_millis(start.0)?.naive_utc());
         Some(Self { start, every: every.max(1), first: u32::from(!at_start), zone })
     }
 
@@ -48,14 +48,14 @@ impl Months {
         let Some(before) = self.number_before(known) else { return };
         let off = (before..before + 3)
             .filter_map(|number| Some(known.0 - self.at(number)?.0))
-            .find(|off| off.abs() <= AGREED_WITHIN_MS);
+            .find(|off| off.abs() <= COMMIT_DELAY_MAX_MS);
         self.start += TimeDelta::milliseconds(off.unwrap_or(0));
     }
 
     /// Returns the index of an occurrence that is not later than `time`, or the index of the first occurrence if there
     /// is none.
     fn number_before(&self, time: Millis) -> Option<u32> {
-        let shown = self.zone.shown_at(DateTime::from_timestamp_millis(time.0)?.naive_utc());
+        let shown = self.zone.local_time(DateTime::from_timestamp_millis(time.0)?.naive_utc());
         let months = |of: NaiveDateTime| i64::from(of.year()) * 12 + i64::from(of.month0());
         // Subtract one month, because the day of the month may not have been reached yet.
         let passed = (months(shown) - months(self.start) - 1) / i64::from(self.every);

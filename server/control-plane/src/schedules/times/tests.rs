@@ -10,7 +10,7 @@ use crate::machine::{
     command::{ChangeSchedules, CreateSystem},
     schedules::{
         Argument, Change,
-        change::{Create, Ended, Missed},
+        change::{Completion, Create, MissedOccurrences},
     },
 };
 
@@ -50,22 +50,22 @@ fn next(line: &str, zone: &str, after: &str, count: usize) -> Vec<String> {
 }
 
 /// A state machine with one schedule.
-struct Kept {
+struct Fixture {
     machine: Machine,
     batch: u128,
 }
 
-impl Kept {
+impl Fixture {
     /// Creates a schedule that was requested at `asked` and committed at `committed`.
-    fn new(spec: Spec, asked: Millis, agreed: Millis) -> Self {
+    fn new(spec: Spec, asked: Millis, committed: Millis) -> Self {
         let mut machine = Machine::default();
         machine.apply(Command::CreateSystem(CreateSystem { name: DEFAULT_SYSTEM.into() }));
         let first = Times::of("", "", &spec, asked).expect("fine").first(asked);
         let (system, name) = (DEFAULT_SYSTEM.into(), "a".into());
         let create = Create { system, name, spec, first, paused: false, once: false, limit: 1 };
-        let mut kept = Self { machine, batch: 0 };
-        kept.change(agreed, Change::Create(create));
-        kept
+        let mut fixture = Self { machine, batch: 0 };
+        fixture.change(committed, Change::Create(create));
+        fixture
     }
 
     fn change(&mut self, now: Millis, change: Change) {
@@ -80,10 +80,10 @@ impl Kept {
     }
 
     /// Records that the pending occurrence fired on time.
-    fn end(&mut self, next: Option<Next>) {
+    fn end(&mut self, next: Option<NextTime>) {
         let schedule = self.schedule();
         let pending = schedule.next().expect("a next occurrence");
-        let ended = Ended {
+        let ended = Completion {
             schedule: schedule.number(),
             generation: schedule.generation(),
             number: pending.number,
@@ -92,7 +92,7 @@ impl Kept {
             next,
             missed: 0,
         };
-        self.change(pending.nominal, Change::Ended(ended));
+        self.change(pending.nominal, Change::Completion(ended));
     }
 }
 
@@ -142,7 +142,7 @@ fn a_time_that_a_change_of_clocks_repeats_fires_the_first_time_only() {
 }
 
 #[test]
-fn a_line_that_goes_on_hour_by_hour_does_so_whatever_the_clocks_do() {
+fn an_hourly_line_keeps_its_interval_across_clock_changes() {
     // Each line must fire every 15 minutes across both clock changes of a year.
     let lines = ["*/15 * * * *", "0,15,30,45 * * * *", "*/15 1-6 * * *", "0 */15 * * * *"];
     for (line, start) in lines
@@ -166,7 +166,7 @@ fn a_line_that_goes_on_hour_by_hour_does_so_whatever_the_clocks_do() {
 }
 
 #[test]
-fn wildcards_and_steps_go_on_through_the_hour_that_is_repeated() {
+fn wildcards_and_steps_keep_firing_during_the_repeated_hour() {
     assert_eq!(
         next("*/30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 5),
         [
@@ -224,22 +224,25 @@ fn months_keep_their_day_and_hour_and_the_31st_is_the_last_day_of_shorter_ones()
 #[test]
 fn months_are_counted_from_the_start_and_not_from_one_another() {
     // The schedule is committed just after its first time was computed, with midnight in between.
-    let (asked, agreed) = (utc("2027-01-31T23:59:59Z"), utc("2027-02-01T00:00:01Z"));
-    let mut kept = Kept::new(monthly(1, ""), asked, agreed);
+    let (asked, committed) = (utc("2027-01-31T23:59:59Z"), utc("2027-02-01T00:00:01Z"));
+    let mut fixture = Fixture::new(monthly(1, ""), asked, committed);
     for expected in ["2027-02-28T23:59:59Z", "2027-03-31T23:59:59Z", "2027-04-30T23:59:59Z"] {
-        let next = kept.schedule().next().expect("a next occurrence");
+        let next = fixture.schedule().next().expect("a next occurrence");
         assert_eq!(next.nominal, utc(expected));
-        kept.end(after_end(&kept.schedule(), next.number, next.nominal.plus(20)).next);
+        fixture.end(after_end(&fixture.schedule(), next.number, next.nominal.plus(20)).next);
     }
 }
 
 #[test]
-fn the_latest_occurrence_is_made_up_for_until_the_next_one_is_due() {
+fn the_latest_missed_occurrence_fires_until_the_next_one_is_due() {
     let statement = Spec { window_ms: UNTIL_NEXT, ..monthly(1, "") };
     let since = utc("2027-01-31T08:00:00Z");
-    let made = Kept::new(statement.clone(), since, since).schedule();
-    assert!(!is_followed(&made, utc("2027-03-31T07:59:00Z")), "a month late is still within the window");
-    assert!(is_followed(&made, utc("2027-03-31T08:00:00Z")));
+    let made = Fixture::new(statement.clone(), since, since).schedule();
+    assert!(
+        !is_following_due(&made, utc("2027-03-31T07:59:00Z")),
+        "a month late is still within the window"
+    );
+    assert!(is_following_due(&made, utc("2027-03-31T08:00:00Z")));
     let times = Times::of("", "", &statement, since).expect("fine");
     let step =
         times.after_miss(&statement, utc("2027-02-28T08:00:00Z"), utc("2027-06-02T00:00:00Z"));
@@ -253,22 +256,22 @@ fn the_latest_occurrence_is_made_up_for_until_the_next_one_is_due() {
 }
 
 #[test]
-fn times_are_computed_anew_when_a_government_changes_its_clocks() {
+fn times_are_recomputed_when_time_zone_rules_change() {
     let now = utc("2027-01-10T12:00:00Z");
     let daily = cron("0 9 * * *", "America/Vancouver");
-    let mut kept = Kept::new(daily, now, now);
-    assert_eq!(after_new_rules(&kept.schedule(), now), None);
-    let next = kept.schedule().next().expect("a next occurrence");
-    let off = Some(Next { nominal: next.nominal.plus(3_600_000), jitter_ms: 0 });
+    let mut fixture = Fixture::new(daily, now, now);
+    assert_eq!(after_new_rules(&fixture.schedule(), now), None);
+    let next = fixture.schedule().next().expect("a next occurrence");
+    let off = Some(NextTime { nominal: next.nominal.plus(3_600_000), jitter_ms: 0 });
     let (generation, number) = (1, next.number);
-    let wrong = Missed { schedule: 1, generation, number, missed: 0, next: off };
-    kept.change(now, Change::Missed(wrong));
-    let corrected = after_new_rules(&kept.schedule(), now).expect("an hour off");
+    let wrong = MissedOccurrences { schedule: 1, generation, number, missed: 0, next: off };
+    fixture.change(now, Change::MissedOccurrences(wrong));
+    let corrected = after_new_rules(&fixture.schedule(), now).expect("an hour off");
     assert_eq!(corrected.nominal, next.nominal);
     // The schedule fired an hour late, and its next time is also wrong by an hour.
     let day = 86_400_000;
-    kept.end(off.map(|off| Next { nominal: off.nominal.plus(day), ..off }));
-    let corrected = after_new_rules(&kept.schedule(), now).expect("an hour off");
+    fixture.end(off.map(|off| NextTime { nominal: off.nominal.plus(day), ..off }));
+    let corrected = after_new_rules(&fixture.schedule(), now).expect("an hour off");
     assert_eq!(corrected.nominal, next.nominal.plus(day), "a fired occurrence is not repeated");
 }
 
@@ -281,7 +284,7 @@ fn a_day_that_an_island_skipped_has_no_times() {
 }
 
 #[test]
-fn lines_nicknames_and_seconds_mean_what_they_say() {
+fn cron_lines_nicknames_and_seconds_are_parsed() {
     assert_eq!(next("@daily", "", "2026-01-01T00:00:00Z", 1), ["2026-01-02T00:00:00Z"]);
     assert_eq!(next("*/10 * * * * *", "", "2026-01-01T00:00:00Z", 1), ["2026-01-01T00:00:10Z"]);
     assert_eq!(next("0 9 * * MON-FRI", "UTC", "2026-01-02T10:00:00Z", 1), ["2026-01-05T09:00:00Z"]);
@@ -315,11 +318,11 @@ fn intervals_are_counted_from_their_start() {
 }
 
 #[test]
-fn what_came_due_meanwhile_is_missed_queued_or_allowed() {
+fn overdue_occurrences_are_missed_queued_or_allowed() {
     let times = Times::of("", "", &spec(When::Every(1_000)), Millis(0)).expect("fine");
     let end = |overlap, now| times.after_end(overlap, Millis(1_000), Millis(now));
     let step = |nominal, missed| Step {
-        next: Some(Next { nominal: Millis(nominal), jitter_ms: 0 }),
+        next: Some(NextTime { nominal: Millis(nominal), jitter_ms: 0 }),
         missed,
     };
     assert_eq!(end(Overlap::Skip, 1_500), step(2_000, 0));
@@ -334,7 +337,11 @@ fn what_came_due_meanwhile_is_missed_queued_or_allowed() {
         times.after_miss(&spec, Millis(1_000), Millis(now))
     };
     assert_eq!(late(Overlap::Queue, 2_500, 9_700), step(9_000, 8), "only the latest fires");
-    assert_eq!(late(Overlap::Allow, 2_500, 9_700), step(8_000, 7), "all occurrences in the window fire");
+    assert_eq!(
+        late(Overlap::Allow, 2_500, 9_700),
+        step(8_000, 7),
+        "all occurrences in the window fire"
+    );
     assert_eq!(late(Overlap::Skip, 100, 9_700), step(10_000, 9), "no overdue occurrence fires");
     assert_eq!(times.after_pause(Millis(1_000), Millis(3_500)), step(4_000, 3));
     assert_eq!(times.after_pause(Millis(1_000), Millis(500)), step(1_000, 0));
@@ -357,11 +364,11 @@ proptest! {
         let jittery = Spec { jitter_ms, ..spec(When::Every(1_000)) };
         let times = Times::of("s", &name, &jittery, Millis(0)).expect("fine");
         let again = Times::of("s", &name, &jittery, Millis(77)).expect("fine");
-        let put_off = times.put_off(Millis(nominal));
+        let put_off = times.with_jitter(Millis(nominal));
         prop_assert!(put_off.jitter_ms <= jitter_ms);
-        prop_assert_eq!(put_off, again.put_off(Millis(nominal)));
+        prop_assert_eq!(put_off, again.with_jitter(Millis(nominal)));
         let drawn: std::collections::BTreeSet<u32> =
-            (0..64).map(|at| times.put_off(Millis(nominal + at)).jitter_ms * 4 / (jitter_ms + 1)).collect();
+            (0..64).map(|at| times.with_jitter(Millis(nominal + at)).jitter_ms * 4 / (jitter_ms + 1)).collect();
         prop_assert!(drawn.len() >= 2 || jitter_ms < 4);
     }
 
@@ -377,7 +384,7 @@ proptest! {
         let step = times.after_end(overlap, nominal, now);
         let mut walked = Vec::new();
         let mut at = nominal;
-        while let Some(next) = times.after(at).map(|next| times.put_off(next)) {
+        while let Some(next) = times.after(at).map(|next| times.with_jitter(next)) {
             if due(next) > now { walked.push(next); break; }
             at = next.nominal;
             walked.push(next);
@@ -406,14 +413,14 @@ proptest! {
 }
 
 #[test]
-fn what_was_agreed_on_later_than_its_times_were_computed_still_fires_each_of_them_once() {
+fn a_schedule_committed_after_its_times_were_computed_fires_each_time_once() {
     let schedule = |when| {
         let mut machine = Machine::default();
         let create = Create {
             system: DEFAULT_SYSTEM.into(),
             name: "a".into(),
             spec: spec(when),
-            first: Some(Next { nominal: Millis(1_000), jitter_ms: 0 }),
+            first: Some(NextTime { nominal: Millis(1_000), jitter_ms: 0 }),
             paused: false,
             once: false,
             limit: 1,
@@ -425,7 +432,7 @@ fn what_was_agreed_on_later_than_its_times_were_computed_still_fires_each_of_the
         made.expect("made").expect("there")
     };
     let every = schedule(When::Every(1_000));
-    let next = Next { nominal: Millis(2_000), jitter_ms: 0 };
+    let next = NextTime { nominal: Millis(2_000), jitter_ms: 0 };
     let step = Step { next: Some(next), missed: 0 };
     assert_eq!(after_end(&every, 1, Millis(1_010)), step);
     assert_eq!(after_end(&every, 1, Millis(1_001)), step);

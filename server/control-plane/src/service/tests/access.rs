@@ -9,28 +9,32 @@ use callboard_proto::{
     options::v1::Permission,
 };
 use callboard_transport::{
-    door::{Visitor, secret::hash_of},
+    auth::{AuthContext, api_key::hash_of},
     status::from_status,
 };
 use callboard_types::{CallError, Caller, ErrorKind, TypeDefinition};
 use tonic::{Request, Response, Status};
 
-use super::fixture::{Node, calm, cluster};
+use super::fixture::{Node, cluster, long_timeouts};
 use crate::grpc::{access::AccessControl, trusted};
 
 fn service(node: &Node) -> AccessControl {
     AccessControl::new(node.handle.clone())
 }
 
-fn ended<T>(answer: Result<Response<T>, Status>) -> Result<T, CallError> {
+fn into_result<T>(answer: Result<Response<T>, Status>) -> Result<T, CallError> {
     answer.map(Response::into_inner).map_err(|status| from_status(&status))
 }
 
 /// Builds a request that is authenticated as `caller`.
-fn by<T>(node: &Node, caller: &Caller, message: T) -> Request<T> {
+fn request_from<T>(node: &Node, caller: &Caller, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs, node.handle.access_rules().clone());
-    request.extensions_mut().insert(visitor);
+    let auth = AuthContext::new(
+        caller.clone(),
+        AuthContext::TRUSTED.needs,
+        node.handle.access_rules().clone(),
+    );
+    request.extensions_mut().insert(auth);
     request
 }
 
@@ -41,22 +45,22 @@ fn on_bank(role: Role) -> Rule {
 
 fn create(node: &Node, name: &str, rules: Vec<Rule>) -> Result<CreateApiKeyResponse, CallError> {
     let request = CreateApiKeyRequest { name: name.into(), lasts_ms: 60_000, rules };
-    ended(node.run(service(node).create_api_key(trusted(request))))
+    into_result(node.run(service(node).create_api_key(trusted(request))))
 }
 
 fn revoke(node: &Node, name: &str) -> Result<(), CallError> {
     let request = trusted(RevokeApiKeyRequest { name: name.into() });
-    ended(node.run(service(node).revoke_api_key(request))).map(drop)
+    into_result(node.run(service(node).revoke_api_key(request))).map(drop)
 }
 
 fn names(node: &Node) -> Vec<String> {
     let answer = node.run(service(node).list_api_keys(trusted(ListApiKeysRequest {})));
-    ended(answer).expect("answered").keys.into_iter().map(|key| key.name).collect()
+    into_result(answer).expect("answered").keys.into_iter().map(|key| key.name).collect()
 }
 
 fn rules(node: &Node) -> Vec<Rule> {
     let answer = node.run(service(node).list_rules(trusted(ListRulesRequest {})));
-    ended(answer).expect("answered").rules
+    into_result(answer).expect("answered").rules
 }
 
 /// Asks the node whether `key:web` may call the action `withdraw` of an actor.
@@ -70,15 +74,19 @@ fn may_call(node: &Node, actor_type: &str, key: &str) -> ExplainAccessResponse {
         action: "withdraw".into(),
         ..ExplainAccessRequest::default()
     };
-    ended(node.run(service(node).explain_access(trusted(request)))).expect("answered")
+    into_result(node.run(service(node).explain_access(trusted(request)))).expect("answered")
 }
 
 fn holder(node: &Node, secret: &str) -> Option<String> {
-    node.handle.access_rules().get().holder(&hash_of(secret)).map(|holder| holder.name.clone())
+    node.handle
+        .access_rules()
+        .get()
+        .principal_for_key(&hash_of(secret))
+        .map(|holder| holder.name.clone())
 }
 
 #[test]
-fn a_key_made_at_one_node_is_known_at_all_and_ends_at_all_wherever_it_is_revoked() {
+fn a_key_created_or_revoked_on_one_node_takes_effect_on_all() {
     let mut nodes = cluster(3, |_| {});
     let made = create(&nodes[1], "web", vec![on_bank(Role::Caller)]).expect("made");
     for node in &nodes {
@@ -101,8 +109,8 @@ fn a_key_made_at_one_node_is_known_at_all_and_ends_at_all_wherever_it_is_revoked
 }
 
 #[test]
-fn whoever_ends_what_another_node_made_a_moment_ago_finds_it_and_a_slip_of_the_pen_is_told() {
-    let nodes = cluster(3, calm);
+fn a_key_just_created_on_another_node_can_be_revoked_and_an_unknown_key_is_an_error() {
+    let nodes = cluster(3, long_timeouts);
     for round in 0..20 {
         let name = format!("k{round}");
         create(&nodes[round % 3], &name, vec![]).expect("made");
@@ -121,7 +129,7 @@ fn keys_and_rules_outlive_a_restart_from_the_log_and_from_a_snapshot() {
     let add = |rule| trusted(AddRuleRequest { rule: Some(rule) });
     let deny = Rule { deny: true, who: "*".into(), key: "vip-*".into(), ..on_bank(Role::Caller) };
     for _ in 0..2 {
-        ended(node.run(service(&node).add_rule(add(deny.clone())))).expect("added");
+        into_result(node.run(service(&node).add_rule(add(deny.clone())))).expect("added");
     }
     for with_snapshot in [false, true] {
         if with_snapshot {
@@ -136,14 +144,14 @@ fn keys_and_rules_outlive_a_restart_from_the_log_and_from_a_snapshot() {
         assert_eq!((refusal.allowed, rule.deny, rule.key.as_str()), (false, true, "vip-*"));
     }
     let remove = || trusted(RemoveRuleRequest { rule: Some(deny.clone()) });
-    ended(node.run(service(&node).remove_rule(remove()))).expect("removed");
+    into_result(node.run(service(&node).remove_rule(remove()))).expect("removed");
     assert!(may_call(&node, "Bank", "vip-1").allowed);
-    let error = ended(node.run(service(&node).remove_rule(remove()))).expect_err("gone");
+    let error = into_result(node.run(service(&node).remove_rule(remove()))).expect_err("gone");
     assert_eq!(error.kind, ErrorKind::UnknownAccess);
 }
 
 #[test]
-fn what_cannot_be_a_key_or_a_rule_is_refused_and_nothing_of_it_is_kept() {
+fn invalid_keys_and_rules_are_rejected_and_not_stored() {
     let node = Node::bootstrap(|_| {});
     let others = Rule { who: "key:job".into(), ..on_bank(Role::Caller) };
     let requests = [
@@ -158,11 +166,11 @@ fn what_cannot_be_a_key_or_a_rule_is_refused_and_nothing_of_it_is_kept() {
     for (name, lasts_ms, rules) in requests {
         let request = CreateApiKeyRequest { name: name.into(), lasts_ms, rules };
         let made = node.run(service(&node).create_api_key(trusted(request.clone())));
-        let Err(error) = ended(made) else { panic!("made: {request:?}") };
+        let Err(error) = into_result(made) else { panic!("made: {request:?}") };
         assert!(!error.message.contains("cb_"), "{error}");
     }
     let none = node.run(service(&node).add_rule(trusted(AddRuleRequest { rule: None })));
-    ended(none).expect_err("no rule");
+    into_result(none).expect_err("no rule");
     assert_eq!((names(&node), rules(&node)), (vec![], vec![]));
 }
 
@@ -182,26 +190,34 @@ fn the_only_actor_of_a_type_is_meant_by_its_type_alone() {
         permission: Permission::Admin.into(),
         ..ExplainAccessRequest::default()
     };
-    let answer = ended(node.run(service(&node).explain_access(trusted(question))));
-    assert!(answer.expect("answered").allowed, "the admin key from the settings has every permission");
+    let answer = into_result(node.run(service(&node).explain_access(trusted(question))));
+    assert!(
+        answer.expect("answered").allowed,
+        "the admin key from the settings has every permission"
+    );
 }
 
 #[test]
-fn callers_are_told_what_the_node_takes_them_for() {
+fn get_identity_returns_the_callers_principal() {
     let node = Node::bootstrap(|_| {});
     let ask = |caller: &Caller| {
-        let request = by(&node, caller, GetIdentityRequest {});
-        ended(node.run(service(&node).get_identity(request))).expect("answered").principal
+        let request = request_from(&node, caller, GetIdentityRequest {});
+        into_result(node.run(service(&node).get_identity(request))).expect("answered").principal
     };
     assert_eq!(ask(&Caller::Trusted), "");
     assert_eq!(ask(&Caller::anonymous()), "anonymous");
 }
 
 #[test]
-fn an_admin_of_one_system_gives_nobody_anything() {
+fn an_admin_of_one_system_cannot_manage_access() {
     let node = Node::bootstrap(|_| {});
     let made = create(&node, "web", vec![on_bank(Role::Admin)]).expect("made");
-    let holder = node.handle.access_rules().get().holder(&hash_of(&made.secret)).expect("it has the key");
+    let holder = node
+        .handle
+        .access_rules()
+        .get()
+        .principal_for_key(&hash_of(&made.secret))
+        .expect("it has the key");
     let caller = Caller::Known(holder);
     let denied = |answer: Result<(), Status>| {
         let error = from_status(&answer.expect_err("refused"));
@@ -211,16 +227,28 @@ fn an_admin_of_one_system_gives_nobody_anything() {
     let (name, access) = ("job".to_owned(), service(&node));
     node.run(async {
         let key = CreateApiKeyRequest { name: name.clone(), ..CreateApiKeyRequest::default() };
-        denied(access.create_api_key(by(&node, &caller, key)).await.map(drop));
+        denied(access.create_api_key(request_from(&node, &caller, key)).await.map(drop));
         let key = RevokeApiKeyRequest { name };
-        denied(access.revoke_api_key(by(&node, &caller, key)).await.map(drop));
-        denied(access.list_api_keys(by(&node, &caller, ListApiKeysRequest {})).await.map(drop));
-        denied(access.list_rules(by(&node, &caller, ListRulesRequest {})).await.map(drop));
+        denied(access.revoke_api_key(request_from(&node, &caller, key)).await.map(drop));
+        denied(
+            access
+                .list_api_keys(request_from(&node, &caller, ListApiKeysRequest {}))
+                .await
+                .map(drop),
+        );
+        denied(
+            access.list_rules(request_from(&node, &caller, ListRulesRequest {})).await.map(drop),
+        );
         let added = AddRuleRequest { rule: rule.clone() };
-        denied(access.add_rule(by(&node, &caller, added)).await.map(drop));
-        denied(access.remove_rule(by(&node, &caller, RemoveRuleRequest { rule })).await.map(drop));
+        denied(access.add_rule(request_from(&node, &caller, added)).await.map(drop));
+        denied(
+            access
+                .remove_rule(request_from(&node, &caller, RemoveRuleRequest { rule }))
+                .await
+                .map(drop),
+        );
         let question = ExplainAccessRequest::default();
-        denied(access.explain_access(by(&node, &caller, question)).await.map(drop));
+        denied(access.explain_access(request_from(&node, &caller, question)).await.map(drop));
     });
     assert_eq!((names(&node), rules(&node).len()), (vec!["web".to_owned()], 1));
 }

@@ -3,7 +3,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bytes::Bytes;
 use callboard_types::NodeId;
 
-use super::fixture::{Node, PATIENCE, calm, cluster, counter};
+use super::fixture::{Node, TIMEOUT, cluster, counter, long_timeouts};
 
 /// Returns the nodes that own Counter's shards, according to the node's cluster view.
 fn owners(node: &Node) -> BTreeSet<u64> {
@@ -23,7 +23,7 @@ fn has_system(node: &Node, name: &str) {
 }
 
 #[test]
-fn three_nodes_agree_survive_their_leader_and_take_it_back() {
+fn three_nodes_replicate_survive_a_leader_failure_and_let_it_rejoin() {
     let mut nodes = cluster(3, |_| {});
 
     // A host registers at a follower. The follower forwards the command to the leader, and returns once its own view
@@ -34,10 +34,16 @@ fn three_nodes_agree_survive_their_leader_and_take_it_back() {
         assert_eq!(owners(node), BTreeSet::from([3]), "the node with the host owns the shards");
     }
     let version = nodes[2].handle.view().borrow().version;
-    assert_eq!(nodes[0].handle.view().borrow().version, version, "view versions are the same on every node");
+    assert_eq!(
+        nodes[0].handle.view().borrow().version,
+        version,
+        "view versions are the same on every node"
+    );
 
     nodes[1].stop();
-    nodes[0].run(nodes[0].handle.create_system("while-away")).expect("committed by two of three nodes");
+    nodes[0]
+        .run(nodes[0].handle.create_system("while-away"))
+        .expect("committed by two of three nodes");
     nodes[1].restart();
     has_system(&nodes[1], "while-away");
 
@@ -65,7 +71,7 @@ fn a_node_that_was_away_for_longer_than_the_log_comes_back_by_snapshot() {
         {
             created.expect("created");
         }
-        let purged = handle.proposer.raft.wait(Some(PATIENCE));
+        let purged = handle.proposer.raft.wait(Some(TIMEOUT));
         let purged = purged.metrics(|m| m.purged.is_some_and(|id| id.index > 100), "cut");
         purged.await.expect("the log is purged");
     });
@@ -117,7 +123,7 @@ fn a_dead_peer_costs_a_few_attempts_a_second_and_no_spin() {
 #[test]
 fn shards_spread_by_planned_moves_and_follow_the_hosts_after_the_grace_period() {
     let nodes = cluster(3, |options| {
-        calm(options);
+        long_timeouts(options);
         options.host_grace = Duration::from_millis(300);
     });
     let hosted = |node: &Node, hosted| {
@@ -153,13 +159,13 @@ fn shards_spread_by_planned_moves_and_follow_the_hosts_after_the_grace_period() 
 }
 
 #[test]
-fn what_is_agreed_is_in_every_view_without_waiting_for_a_timer() {
+fn a_commit_reaches_every_view_without_waiting_for_a_timer() {
     // No timer fires before the test gives up, so a commit that waits for the next heartbeat or renewal never arrives.
     let nodes = cluster(3, |options| {
-        options.heartbeat = 10 * PATIENCE;
-        options.renewal = 10 * PATIENCE;
-        options.election = (30 * PATIENCE, 40 * PATIENCE);
-        options.lease = 100 * PATIENCE;
+        options.heartbeat = 10 * TIMEOUT;
+        options.renewal = 10 * TIMEOUT;
+        options.election = (30 * TIMEOUT, 40 * TIMEOUT);
+        options.lease = 100 * TIMEOUT;
     });
     for (number, asked) in nodes.iter().cycle().take(12).enumerate() {
         let name = format!("system-{number}");

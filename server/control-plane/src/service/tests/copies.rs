@@ -4,10 +4,10 @@ use std::{fs, path::PathBuf};
 
 use callboard_types::NodeState;
 
-use super::fixture::{Node, PATIENCE, calm, cluster};
-use crate::{Error, FirstStart, Options, Seeds, peers::Claim};
+use super::fixture::{Node, TIMEOUT, cluster, long_timeouts};
+use crate::{Error, FirstStart, Options, Seeds, peers::AddressClaim};
 
-fn among(seeds: &[&Node]) -> impl Fn(&mut Options) + use<> {
+fn join_through(seeds: &[&Node]) -> impl Fn(&mut Options) + use<> {
     let seeds = Seeds::fixed(seeds.iter().map(|node| node.options.peer_address.clone()));
     move |options| options.first_start = FirstStart::Join { seeds: seeds.clone() }
 }
@@ -18,7 +18,7 @@ fn refusal(started: Result<Node, Error>) -> String {
     text
 }
 
-fn all_go_on(nodes: &[Node], name: &str) {
+fn assert_all_commit(nodes: &[Node], name: &str) {
     for node in nodes {
         node.until_lease(true);
         node.run(node.handle.create_system(name)).expect("committed");
@@ -31,7 +31,7 @@ fn record_of(node: &Node) -> PathBuf {
 }
 
 #[test]
-fn an_old_copy_of_a_folder_is_refused_and_disturbs_nobody() {
+fn a_stale_copy_of_a_data_directory_is_rejected_without_disruption() {
     let mut nodes = cluster(3, |_| {});
     nodes[2].stop();
     let copied = nodes[2].copied();
@@ -40,7 +40,7 @@ fn an_old_copy_of_a_folder_is_refused_and_disturbs_nobody() {
     nodes[2].run(nodes[2].handle.create_system("later")).expect("committed");
     nodes[2].view("it", |view| view.has_system("later"));
 
-    refusal(Node::on_copy(copied, among(&[&nodes[0]])));
+    refusal(Node::on_copy(copied, join_through(&[&nodes[0]])));
     for node in &nodes {
         node.run(node.handle.create_system("undisturbed")).expect("committed");
         node.until_lease(true);
@@ -56,7 +56,7 @@ fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
     // Move the node and make it the leader, so that the copy's greetings reach only followers. Only the leader has a
     // record of how much of the log each node acknowledged.
     nodes[2].relocate();
-    let seeds = among(&[&nodes[0]]);
+    let seeds = join_through(&[&nodes[0]]);
     seeds(&mut nodes[2].options);
     nodes[2].restart();
     nodes[2].until_lease(true);
@@ -73,14 +73,14 @@ fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
     // would receive nothing.
     for node in &nodes[..2] {
         node.run(node.handle.transfer_leader(node.id())).expect("it leads");
-        all_go_on(&nodes, &format!("led-by-{}", node.id()));
+        assert_all_commit(&nodes, &format!("led-by-{}", node.id()));
     }
 }
 
 #[test]
 fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() {
     // Only one leader is given the copy's address, so it must stay the leader.
-    let mut nodes = cluster(3, calm);
+    let mut nodes = cluster(3, long_timeouts);
     nodes[2].stop();
     let copied = nodes[2].copied();
     for node in &mut nodes[..2] {
@@ -89,19 +89,19 @@ fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() 
     for node in &mut nodes {
         node.relocate();
     }
-    let all = among(&nodes.iter().collect::<Vec<_>>());
+    let all = join_through(&nodes.iter().collect::<Vec<_>>());
     for node in &mut nodes {
         all(&mut node.options);
         node.restart();
     }
-    all_go_on(&nodes, "elsewhere");
-    let life_of = |node: &Node| {
+    assert_all_commit(&nodes, "elsewhere");
+    let incarnation_of = |node: &Node| {
         let state = node.handle.proposer.replicated.read();
-        state.machine.member(nodes[2].id()).expect("a member").life()
+        state.machine.member(nodes[2].id()).expect("a member").incarnation()
     };
     // The last node may have restarted after the others saw "elsewhere". A later command brings its restart to all.
-    all_go_on(&nodes, "later");
-    let life = life_of(&nodes[2]);
+    assert_all_commit(&nodes, "later");
+    let incarnation = incarnation_of(&nodes[2]);
 
     // The copy reaches no peer, so it cannot detect that it is stale. A leader is then made to mistake it for the node.
     let copy = Node::on_copy(copied, |_| {}).expect("it waits for others");
@@ -110,20 +110,28 @@ fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() 
         nodes[0].run(nodes[0].handle.transfer_leader(nodes[0].id())).expect("it leads");
         &nodes[0]
     });
-    let claim = Claim { address: copy.options.peer_address.clone(), lives: vec![], since: life };
-    leader.handle.proposer.peers.moved(copy.id().0, claim);
+    let claim = AddressClaim {
+        address: copy.options.peer_address.clone(),
+        incarnations: vec![],
+        since: incarnation,
+    };
+    leader.handle.proposer.peers.record_claim(copy.id().0, claim);
 
-    let fatal = copy.run(async { tokio::time::timeout(PATIENCE, copy.handle.fatal()).await });
+    let fatal = copy.run(async { tokio::time::timeout(TIMEOUT, copy.handle.fatal()).await });
     let text = fatal.expect("reported").to_string();
     assert!(text.contains("an old copy"), "{text}");
     // A peer's greeting can end the copy before it has applied the log.
     leader.run(leader.handle.create_system("last")).expect("committed");
     copy.view("the whole log", |view| view.has_system("last"));
-    assert_eq!([life_of(&copy), life_of(leader)], [life; 2], "the copy did not replace the node");
+    assert_eq!(
+        [incarnation_of(&copy), incarnation_of(leader)],
+        [incarnation; 2],
+        "the copy did not replace the node"
+    );
 }
 
 #[test]
-fn processes_that_ended_before_the_cluster_heard_of_them_leave_the_node_as_it_was() {
+fn processes_that_exit_before_their_start_is_committed_do_not_affect_the_node() {
     let mut nodes = cluster(3, |_| {});
     nodes.iter_mut().for_each(Node::kill);
     for _ in 0..3 {
@@ -131,24 +139,24 @@ fn processes_that_ended_before_the_cluster_heard_of_them_leave_the_node_as_it_wa
         nodes[2].kill();
     }
     nodes.iter_mut().for_each(Node::restart);
-    all_go_on(&nodes, "again");
+    assert_all_commit(&nodes, "again");
     // Record an incarnation that was never committed. The node's next process must accept it as one of its own.
     nodes[2].stop();
     let record = fs::read_to_string(record_of(&nodes[2])).expect("there");
     fs::write(record_of(&nodes[2]), record.replace("]}", ",7]}")).expect("written");
     nodes[2].restart();
-    all_go_on(&nodes, "and-again");
+    assert_all_commit(&nodes, "and-again");
 }
 
 #[test]
-fn a_folder_of_an_older_version_gets_its_record_with_the_next_life() {
+fn a_directory_of_an_older_version_gets_its_record_with_the_next_incarnation() {
     let mut nodes = cluster(3, |_| {});
     nodes.iter_mut().for_each(Node::stop);
     for node in &nodes {
         fs::remove_file(record_of(node)).expect("there");
     }
     nodes.iter_mut().for_each(Node::restart);
-    all_go_on(&nodes, "newer");
+    assert_all_commit(&nodes, "newer");
     for node in &nodes {
         assert!(record_of(node).exists(), "its incarnation is committed");
     }
@@ -156,7 +164,7 @@ fn a_folder_of_an_older_version_gets_its_record_with_the_next_life() {
     let copied = nodes[2].copied();
     nodes[2].restart();
     nodes[2].until_lease(true);
-    let text = refusal(Node::on_copy(copied, among(&[&nodes[0]])));
+    let text = refusal(Node::on_copy(copied, join_through(&[&nodes[0]])));
     assert!(text.contains("another process was started as node 3"), "{text}");
     nodes[0].view("it is up", |view| {
         view.node_of(nodes[2].id()).is_some_and(|node| node.state == NodeState::Up)

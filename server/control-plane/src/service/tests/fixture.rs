@@ -24,7 +24,7 @@ use super::lossy::Lossy;
 use crate::{ControlPlane, Error, FirstStart, Handle, Options, Seeds};
 
 /// The timeout for test waits. It is longer than any election on a busy machine.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Prints a measurement, which is visible with `--nocapture`.
 #[expect(clippy::print_stdout, reason = "prints measurements for the person who runs the test")]
@@ -47,7 +47,7 @@ pub(super) struct Node {
     pub(super) peer_address: SocketAddr,
     pub(super) handle: Handle,
     running: Option<(Runtime, ControlPlane)>,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Node {
@@ -63,29 +63,36 @@ impl Node {
     }
 
     fn new(first_start: FirstStart, change: impl FnOnce(&mut Options)) -> Self {
-        let (options, peer_address, folder) = prepare(first_start, change);
+        let (options, peer_address, directory) = prepare(first_start, change);
         let (runtime, plane, handle) = launch(&options, peer_address);
-        Self { options, peer_address, handle, running: Some((runtime, plane)), _folder: folder }
+        Self {
+            options,
+            peer_address,
+            handle,
+            running: Some((runtime, plane)),
+            _directory: directory,
+        }
     }
 
     /// Starts a node on a copy of a data directory.
     pub(super) fn on_copy(
-        folder: TempDir,
+        directory: TempDir,
         change: impl FnOnce(&mut Options),
     ) -> Result<Self, Error> {
-        let (options, peer_address, folder) = in_folder(folder, FirstStart::Bootstrap, change);
+        let (options, peer_address, directory) =
+            in_directory(directory, FirstStart::Bootstrap, change);
         let (runtime, started) = try_launch(&options, peer_address);
         let (plane, handle) = started?;
         let running = Some((runtime, plane));
-        Ok(Self { options, peer_address, handle, running, _folder: folder })
+        Ok(Self { options, peer_address, handle, running, _directory: directory })
     }
 
     /// Copies the node's data directory. The node must be stopped.
     pub(super) fn copied(&self) -> TempDir {
         assert!(self.running.is_none(), "stop it first");
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        copy(&self.options.data_dir, folder.path());
-        folder
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        copy(&self.options.data_dir, directory.path());
+        directory
     }
 
     pub(super) fn id(&self) -> NodeId {
@@ -102,7 +109,7 @@ impl Node {
         let mut view = self.handle.view();
         let mut fits = fits;
         let waiting = async { view.wait_for(|view| fits(view)).await.expect("alive").clone() };
-        let patient = async { tokio::time::timeout(PATIENCE, waiting).await };
+        let patient = async { tokio::time::timeout(TIMEOUT, waiting).await };
         let Ok(found) = self.run(patient) else {
             panic!(
                 "node {} never saw: {what}; it has {:?}",
@@ -118,18 +125,18 @@ impl Node {
         let lease = self.handle.lease();
         self.run(async {
             let waiting = async {
-                while lease.holds_at(Tick::now()) != holds {
+                while lease.is_valid_at(Tick::now()) != holds {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
             };
-            tokio::time::timeout(PATIENCE, waiting).await.expect("the lease changes");
+            tokio::time::timeout(TIMEOUT, waiting).await.expect("the lease changes");
         });
     }
 
     /// Simulates a crash: aborts every task of the node without notifying its peers.
     pub(super) fn kill(&mut self) {
         if let Some((runtime, plane)) = self.running.take() {
-            runtime.shutdown_timeout(PATIENCE);
+            runtime.shutdown_timeout(TIMEOUT);
             drop(plane);
         }
     }
@@ -138,7 +145,7 @@ impl Node {
     pub(super) fn stop(&mut self) {
         let (runtime, plane) = self.running.take().expect("the node runs");
         runtime.block_on(plane.shutdown());
-        runtime.shutdown_timeout(PATIENCE);
+        runtime.shutdown_timeout(TIMEOUT);
     }
 
     pub(super) fn restart(&mut self) {
@@ -182,13 +189,13 @@ pub(super) fn cluster(count: u64, change: impl Fn(&mut Options)) -> Vec<Node> {
 }
 
 /// Sets long timeouts, so that a stalled machine causes no election and no lease expiry. For tests that kill no node.
-pub(super) fn calm(options: &mut Options) {
+pub(super) fn long_timeouts(options: &mut Options) {
     options.election = (Duration::from_secs(4), Duration::from_secs(6));
     options.lease = Duration::from_secs(20);
 }
 
 /// Waits for a leader, and returns its index in `nodes`.
-pub(super) fn leading(nodes: &[Node]) -> usize {
+pub(super) fn leader_index(nodes: &[Node]) -> usize {
     let view = nodes[0].view("a leader", |view| view.leader.is_some());
     nodes.iter().position(|node| Some(node.id()) == view.leader).expect("it is one of them")
 }
@@ -198,20 +205,20 @@ pub(super) fn prepare(
     first_start: FirstStart,
     change: impl FnOnce(&mut Options),
 ) -> (Options, SocketAddr, TempDir) {
-    in_folder(tempfile::tempdir().expect("a temporary directory"), first_start, change)
+    in_directory(tempfile::tempdir().expect("a temporary directory"), first_start, change)
 }
 
-fn in_folder(
-    folder: TempDir,
+fn in_directory(
+    directory: TempDir,
     first_start: FirstStart,
     change: impl FnOnce(&mut Options),
 ) -> (Options, SocketAddr, TempDir) {
     let peer_address = free_address();
-    let mut options = Options::new(folder.path(), format!("gateway-of-{peer_address}"));
+    let mut options = Options::new(directory.path(), format!("gateway-of-{peer_address}"));
     options.first_start = first_start;
     options.peer_address = peer_address.to_string();
     change(&mut options);
-    (options, peer_address, folder)
+    (options, peer_address, directory)
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -243,14 +250,14 @@ fn free_address() -> SocketAddr {
 }
 
 /// Concurrently starts nodes that form a cluster together.
-pub(super) fn together(prepared: Vec<(Options, SocketAddr, TempDir)>) -> Vec<Node> {
+pub(super) fn start_together(prepared: Vec<(Options, SocketAddr, TempDir)>) -> Vec<Node> {
     let starting: Vec<_> = prepared
         .into_iter()
-        .map(|(options, peer_address, folder)| {
+        .map(|(options, peer_address, directory)| {
             std::thread::spawn(move || {
                 let (runtime, plane, handle) = launch(&options, peer_address);
                 let running = Some((runtime, plane));
-                Node { options, peer_address, handle, running, _folder: folder }
+                Node { options, peer_address, handle, running, _directory: directory }
             })
         })
         .collect();
@@ -283,9 +290,9 @@ fn try_launch(
         };
         let tls = Some(options.peer.tls());
         let limits = accept::Options { tls, ..accept::Options::default() };
-        let (acceptor, mut lanes) = accept::listen(peer_address, limits, 1).expect("bind");
+        let (acceptor, mut streams) = accept::listen(peer_address, limits, 1).expect("bind");
         tokio::spawn(acceptor.run(CancellationToken::new()));
-        let lane = lanes.pop().expect("one connection stream");
+        let incoming = streams.pop().expect("one connection stream");
         let serving = server::configure(Server::builder())
             .layer(PeerGuard::new(options.peer.clone()))
             .add_service(options.peer.handshake_service())
@@ -294,17 +301,17 @@ fn try_launch(
                 service: opened.peer_service().into_server(),
             })
             .add_service(opened.membership_service().into_server())
-            .serve_with_incoming(lane);
+            .serve_with_incoming(incoming);
         tokio::spawn(serving);
         let (plane, handle) = opened.start().await?;
-        tokio::spawn(release_what_moves(handle.clone()));
+        tokio::spawn(release_moving_shards(handle.clone()));
         Ok((plane, handle))
     });
     (runtime, started)
 }
 
 /// Acts as an idle data plane: releases every shard that is planned to move.
-async fn release_what_moves(handle: Handle) {
+async fn release_moving_shards(handle: Handle) {
     let mut view = handle.view();
     loop {
         let now = view.borrow_and_update().clone();

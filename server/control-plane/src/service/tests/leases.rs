@@ -6,7 +6,7 @@ use bytes::Bytes;
 use callboard_types::{ClusterView, ErrorKind, NodeId, NodeState, Retry, Tick};
 
 use super::{
-    fixture::{Node, cluster, counter, leading, measured},
+    fixture::{Node, cluster, counter, leader_index, measured},
     stopwatch::Stopwatch,
 };
 
@@ -39,7 +39,7 @@ fn share(owner: &Node, other: &Node) {
 #[test]
 fn a_killed_followers_shards_are_elsewhere_within_its_lease_and_a_second_and_not_before() {
     let mut nodes = cluster(3, |_| {});
-    let leader = leading(&nodes);
+    let leader = leader_index(&nodes);
     let gone = (leader + 1) % 3;
     let stays = (leader + 2) % 3;
     share(&nodes[gone], &nodes[stays]);
@@ -48,7 +48,7 @@ fn a_killed_followers_shards_are_elsewhere_within_its_lease_and_a_second_and_not
     let mut stopwatch = Stopwatch::start();
     nodes[gone].kill();
     let took = stopwatch.until(&nodes[stays], "a takeover", |view| is_taken_over(view, gone_id));
-    assert!(!lease.holds_at(Tick::now()), "no takeover while the owner's lease is valid");
+    assert!(!lease.is_valid_at(Tick::now()), "no takeover while the owner's lease is valid");
     measured(&format!("a killed follower's shards were taken over after {took} ms"));
     assert!(took <= 2_000 + 1_000, "the takeover took {took} ms");
 
@@ -60,7 +60,7 @@ fn a_killed_followers_shards_are_elsewhere_within_its_lease_and_a_second_and_not
 #[test]
 fn a_killed_leaders_shards_are_elsewhere_within_election_lease_margin_and_a_second() {
     let mut nodes = cluster(3, |_| {});
-    let leader = leading(&nodes);
+    let leader = leader_index(&nodes);
     let stays = (leader + 1) % 3;
     let third = (leader + 2) % 3;
     share(&nodes[leader], &nodes[stays]);
@@ -86,7 +86,7 @@ fn is_up(view: &ClusterView, node: NodeId) -> bool {
 }
 
 #[test]
-fn a_minority_stops_serving_says_why_and_recovers() {
+fn a_minority_stops_serving_reports_why_and_recovers() {
     let mut nodes = cluster(3, |_| {});
     host(&[&nodes[0]]);
     let [_, second, third] = &mut nodes[..] else { panic!("three nodes") };

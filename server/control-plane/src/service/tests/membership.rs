@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 use callboard_transport::peer::PeerIdentity;
 use callboard_types::{ClusterView, ErrorKind, NodeId, NodeState, Tick};
 
-use super::fixture::{Node, PATIENCE, SECRET, cluster, prepare, together};
+use super::fixture::{Node, SECRET, TIMEOUT, cluster, prepare, start_together};
 use crate::{
     ControlPlane, Error, FirstStart, Options, Seeds,
     machine::{COMMAND_VERSIONS, Command, command::NodeStarted},
@@ -28,7 +28,7 @@ fn expecting(count: usize) -> Vec<(Options, std::net::SocketAddr, tempfile::Temp
 
 #[test]
 fn nodes_that_expect_each_other_begin_one_cluster_and_find_it_again() {
-    let mut nodes = together(expecting(3));
+    let mut nodes = start_together(expecting(3));
     for node in &nodes {
         node.view("three voters", |view| voters(view).len() == 3);
         node.until_lease(true);
@@ -41,9 +41,9 @@ fn nodes_that_expect_each_other_begin_one_cluster_and_find_it_again() {
 
     // A fourth node that expects a cluster of three finds the existing cluster and joins it.
     let addresses: Vec<_> = nodes.iter().map(|node| node.options.peer_address.clone()).collect();
-    let (mut late, at, folder) = prepare(FirstStart::Bootstrap, |_| {});
+    let (mut late, at, directory) = prepare(FirstStart::Bootstrap, |_| {});
     late.first_start = FirstStart::Expect { count: 3, seeds: Seeds::fixed(addresses) };
-    let late = together(vec![(late, at, folder)]);
+    let late = start_together(vec![(late, at, directory)]);
     assert_eq!(late[0].id(), NodeId(4));
 
     let before: Vec<NodeId> = nodes.iter().map(Node::id).collect();
@@ -66,18 +66,18 @@ fn up_to_five_nodes_vote_and_one_that_was_removed_is_replaced_and_learns_of_it()
     let gone = nodes.iter().position(|node| node.id() != learner && !node.handle.is_leader());
     let mut gone = nodes.remove(gone.expect("a voter that does not lead"));
     let asked = &nodes[0];
-    asked.run(asked.handle.remove_node(gone.id(), PATIENCE)).expect("removed");
+    asked.run(asked.handle.remove_node(gone.id(), TIMEOUT)).expect("removed");
     asked.view("the learner votes instead", |view| {
         voters(view).contains(&learner.0) && voters(view).len() == 5 && view.nodes.len() == 5
     });
-    let fatal = gone.run(async { tokio::time::timeout(PATIENCE, gone.handle.fatal()).await });
+    let fatal = gone.run(async { tokio::time::timeout(TIMEOUT, gone.handle.fatal()).await });
     let text = fatal.expect("reported").to_string();
     assert!(text.contains("was removed") && text.contains("empty its data directory"), "{text}");
 
     // After a restart, the peers that the node contacts report its removal again.
     gone.stop();
     gone.restart();
-    let fatal = gone.run(async { tokio::time::timeout(PATIENCE, gone.handle.fatal()).await });
+    let fatal = gone.run(async { tokio::time::timeout(TIMEOUT, gone.handle.fatal()).await });
     assert!(fatal.expect("reported").to_string().contains("was removed"));
 }
 
@@ -111,18 +111,18 @@ fn nodes_are_found_at_new_addresses_even_if_all_of_them_moved_at_once() {
 }
 
 #[test]
-fn the_older_of_two_processes_of_one_node_ends_and_says_why() {
+fn the_older_of_two_processes_of_one_node_stops_with_an_explanation() {
     let nodes = cluster(3, |_| {});
     let older = &nodes[2];
     // Propose the command that a process on a copied data directory would propose at startup.
-    let life = older.run(async {
+    let incarnation = older.run(async {
         let state = older.handle.proposer.replicated.read();
-        state.machine.member(older.id()).expect("a member").life()
+        state.machine.member(older.id()).expect("a member").incarnation()
     });
     let newer = NodeStarted {
         node: older.id(),
-        life: life ^ 1,
-        previous_life: life,
+        incarnation: incarnation ^ 1,
+        previous_incarnation: incarnation,
         address: older.options.address.clone(),
         peer_address: older.options.peer_address.clone(),
         commands_min: COMMAND_VERSIONS.0,
@@ -130,24 +130,24 @@ fn the_older_of_two_processes_of_one_node_ends_and_says_why() {
     };
     let newer = Command::NodeStarted(newer);
     nodes[0].run(nodes[0].handle.proposer.propose(&newer)).expect("committed");
-    let fatal = older.run(async { tokio::time::timeout(PATIENCE, older.handle.fatal()).await });
+    let fatal = older.run(async { tokio::time::timeout(TIMEOUT, older.handle.fatal()).await });
     let text = fatal.expect("reported").to_string();
     assert!(text.contains("another process was started as node 3"), "{text}");
     assert!(text.contains("its own data directory"), "{text}");
-    assert!(!older.handle.lease().holds_at(Tick::now()));
+    assert!(!older.handle.lease().is_valid_at(Tick::now()));
 }
 
 #[test]
-fn a_node_waits_for_its_cluster_and_a_wrong_secret_lets_nobody_in() {
-    let (first, at, folder) = prepare(FirstStart::Bootstrap, |_| {});
+fn a_node_waits_for_its_cluster_and_a_wrong_secret_is_rejected() {
+    let (first, at, directory) = prepare(FirstStart::Bootstrap, |_| {});
     let seeds = Seeds::fixed([at.to_string()]);
     let early = prepare(FirstStart::Join { seeds: seeds.clone() }, |_| {});
-    let waiting = std::thread::spawn(move || together(vec![early]));
+    let waiting = std::thread::spawn(move || start_together(vec![early]));
     let stranger = prepare(FirstStart::Join { seeds }, |options| {
         options.peer = PeerIdentity::new("another secret of another cluster");
     });
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let first = together(vec![(first, at, folder)]);
+    let first = start_together(vec![(first, at, directory)]);
     let joined = waiting.join().expect("admitted");
     assert_eq!(joined[0].id(), NodeId(2));
     runtime.block_on(async {
@@ -162,7 +162,7 @@ fn a_node_waits_for_its_cluster_and_a_wrong_secret_lets_nobody_in() {
 #[test]
 fn the_last_node_stays_and_an_unknown_one_cannot_be_drained() {
     let node = Node::bootstrap(|_| {});
-    let error = node.run(node.handle.remove_node(NodeId(1), PATIENCE)).expect_err("the last one");
+    let error = node.run(node.handle.remove_node(NodeId(1), TIMEOUT)).expect_err("the last one");
     assert!(error.message.contains("delete its data directory instead"), "{error}");
     let error = node.run(node.handle.set_draining(NodeId(7), true)).expect_err("nobody");
     assert_eq!(error.kind, ErrorKind::InvalidArgument);
@@ -170,7 +170,7 @@ fn the_last_node_stays_and_an_unknown_one_cannot_be_drained() {
 }
 
 #[test]
-fn a_damaged_node_says_how_it_is_rebuilt_and_that_works() {
+fn a_damaged_node_can_be_rebuilt_as_its_error_describes() {
     let mut nodes = cluster(3, |_| {});
     nodes[2].run(nodes[2].handle.create_system("shop")).expect("committed");
     let mut damaged = nodes.pop().expect("three");
@@ -187,7 +187,7 @@ fn a_damaged_node_says_how_it_is_rebuilt_and_that_works() {
     let text = error.to_string();
     assert!(text.contains("cluster remove") && text.contains("let it join again"), "{text}");
 
-    nodes[0].run(nodes[0].handle.remove_node(id, PATIENCE)).expect("removed, once it is down");
+    nodes[0].run(nodes[0].handle.remove_node(id, TIMEOUT)).expect("removed, once it is down");
     let rebuilt = Node::join(&nodes[0], |_| {});
     assert_ne!(rebuilt.id(), id, "node ids are never reused");
     rebuilt.view("everything", |view| view.has_system("shop") && voters(view).len() == 3);
@@ -206,8 +206,8 @@ fn a_node_that_stays_down_is_removed_by_the_policy() {
 
 #[tokio::test]
 async fn a_node_of_a_cluster_needs_an_address_for_its_peers() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let mut options = Options::new(folder.path(), "a:1");
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let mut options = Options::new(directory.path(), "a:1");
     options.first_start = FirstStart::Join { seeds: Seeds::fixed(["b:1"]) };
     let error = ControlPlane::start(options).await.expect_err("refused");
     assert!(matches!(error, Error::Options(_)), "{error}");

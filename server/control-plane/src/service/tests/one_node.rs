@@ -5,11 +5,11 @@ use callboard_types::{Durability, ErrorKind, TypeDefinition};
 use futures::future::join_all;
 use tempfile::TempDir;
 
-use super::fixture::{PATIENCE, counter};
+use super::fixture::{TIMEOUT, counter};
 use crate::{ControlPlane, Error, Handle, Options, raft::types::Proposal};
 
-fn options(folder: &TempDir) -> Options {
-    Options::new(folder.path(), "127.0.0.1:7070")
+fn options(directory: &TempDir) -> Options {
+    Options::new(directory.path(), "127.0.0.1:7070")
 }
 
 async fn start(options: Options) -> (ControlPlane, Handle) {
@@ -18,19 +18,22 @@ async fn start(options: Options) -> (ControlPlane, Handle) {
 
 #[tokio::test]
 async fn a_fresh_node_is_ready_without_waiting_for_an_election_or_a_lease() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (election, lease) = ((PATIENCE * 2, PATIENCE * 4), PATIENCE * 20);
-    let started = start(Options { election, lease, ..options(&folder) });
+    let directory = tempfile::tempdir().expect("a directory");
+    let (election, lease) = ((TIMEOUT * 2, TIMEOUT * 4), TIMEOUT * 20);
+    let started = start(Options { election, lease, ..options(&directory) });
     let (plane, handle) =
-        tokio::time::timeout(PATIENCE, started).await.expect("it waits for neither");
-    assert!(handle.view().borrow().has_system("default"), "the view is complete when start returns");
+        tokio::time::timeout(TIMEOUT, started).await.expect("it waits for neither");
+    assert!(
+        handle.view().borrow().has_system("default"),
+        "the view is complete when start returns"
+    );
     plane.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_first_registration_owns_its_shards_when_it_returns() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (plane, handle) = start(options(&folder)).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let (plane, handle) = start(options(&directory)).await;
     let version = handle
         .register_types("default", vec![counter()], Bytes::from_static(b"files"))
         .await
@@ -46,15 +49,15 @@ async fn the_first_registration_owns_its_shards_when_it_returns() {
 }
 
 #[tokio::test]
-async fn everything_agreed_on_survives_a_restart() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (plane, handle) = start(options(&folder)).await;
+async fn everything_committed_survives_a_restart() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (plane, handle) = start(options(&directory)).await;
     handle.create_system("shop").await.expect("created");
     handle.register_types("shop", vec![counter()], Bytes::new()).await.expect("registered");
     let before = handle.view().borrow().clone();
     plane.shutdown().await;
 
-    let (plane, handle) = start(options(&folder)).await;
+    let (plane, handle) = start(options(&directory)).await;
     let after = handle.view().borrow().clone();
     assert_eq!(after.cluster_id, before.cluster_id);
     let (was, is) = (&before.types[0], &after.types[0]);
@@ -71,8 +74,8 @@ async fn everything_agreed_on_survives_a_restart() {
 
 #[tokio::test]
 async fn registering_again_costs_nothing_and_a_conflict_changes_nothing() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (plane, handle) = start(options(&folder)).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let (plane, handle) = start(options(&directory)).await;
     let register = |types| handle.register_types("default", types, Bytes::new());
     let first = register(vec![counter()]).await.expect("registered");
     assert_eq!(register(vec![counter()]).await, Ok(first), "the same version: nothing happened");
@@ -89,23 +92,23 @@ async fn registering_again_costs_nothing_and_a_conflict_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_second_process_cannot_use_the_folder() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (plane, _) = start(options(&folder)).await;
-    let error = ControlPlane::start(options(&folder)).await.expect_err("in use");
+async fn a_second_process_cannot_use_the_data_directory() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (plane, _) = start(options(&directory)).await;
+    let error = ControlPlane::start(options(&directory)).await.expect_err("in use");
     assert!(matches!(error, Error::InUse { .. }), "{error}");
     plane.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_returns_only_after_the_files_are_closed() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     // Repeat, because the openraft task that releases a file last varies from run to run.
     for round in 0..20 {
-        let (plane, _handle) = start(options(&folder)).await;
+        let (plane, _handle) = start(options(&directory)).await;
         plane.shutdown().await;
         for name in ["snapshot.redb", "log.redb"] {
-            let file = std::fs::File::open(folder.path().join("control").join(name));
+            let file = std::fs::File::open(directory.path().join("control").join(name));
             let locked = file.expect("it exists").try_lock();
             assert!(locked.is_ok(), "{name} is still open in round {round}");
         }
@@ -114,8 +117,8 @@ async fn shutdown_returns_only_after_the_files_are_closed() {
 
 #[tokio::test]
 async fn the_log_stays_bounded_and_a_snapshot_brings_everything_back() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let short = Options { snapshot_entries: 50, ..options(&folder) };
+    let directory = tempfile::tempdir().expect("a directory");
+    let short = Options { snapshot_entries: 50, ..options(&directory) };
     let (plane, handle) = start(short.clone()).await;
     let names: Vec<String> = (0..400).map(|number| format!("s{number}")).collect();
     for created in join_all(names.iter().map(|name| handle.create_system(name))).await {
@@ -136,8 +139,8 @@ async fn the_log_stays_bounded_and_a_snapshot_brings_everything_back() {
 
 #[tokio::test]
 async fn an_unknown_command_stops_the_node_now_and_at_every_restart() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (plane, handle) = start(options(&folder)).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let (plane, handle) = start(options(&directory)).await;
     let fatal = handle.fatal();
     let of_a_newer_version = Proposal::from_bytes(vec![1, 250, 0]);
     handle.proposer.raft.client_write(of_a_newer_version).await.expect_err("it stops");
@@ -146,34 +149,36 @@ async fn an_unknown_command_stops_the_node_now_and_at_every_restart() {
     handle.create_system("late").await.expect_err("no further command is committed");
     plane.shutdown().await;
 
-    let error = ControlPlane::start(options(&folder)).await.expect_err("an unknown command is never skipped");
+    let error = ControlPlane::start(options(&directory))
+        .await
+        .expect_err("an unknown command is never skipped");
     assert!(matches!(error, Error::Damaged { .. }), "{error}");
     assert!(error.to_string().contains("newer version"), "{error}");
-    let error = ControlPlane::start(options(&folder)).await.expect_err("still not");
+    let error = ControlPlane::start(options(&directory)).await.expect_err("still not");
     assert!(matches!(error, Error::Damaged { .. }), "a failed start closes its files: {error}");
 }
 
 #[tokio::test]
 async fn a_node_that_lost_its_log_refuses_to_start_over() {
     for file in ["log.redb", "snapshot.redb"] {
-        let folder = tempfile::tempdir().expect("a directory");
-        let (plane, _) = start(options(&folder)).await;
+        let directory = tempfile::tempdir().expect("a directory");
+        let (plane, _) = start(options(&directory)).await;
         plane.shutdown().await;
-        std::fs::remove_file(folder.path().join("control").join(file)).expect("removed");
-        let error = ControlPlane::start(options(&folder)).await.expect_err("it was a member");
+        std::fs::remove_file(directory.path().join("control").join(file)).expect("removed");
+        let error = ControlPlane::start(options(&directory)).await.expect_err("it was a member");
         assert!(matches!(error, Error::LogMissing { .. }), "{error}");
     }
 }
 
 #[tokio::test]
-async fn a_start_that_was_cut_off_before_it_had_a_name_begins_again() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let control = folder.path().join("control");
+async fn a_start_interrupted_before_the_identity_was_saved_begins_again() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let control = directory.path().join("control");
     std::fs::create_dir(&control).expect("a directory");
     for file in ["identity.json.new", "log.redb", "snapshot.redb"] {
         std::fs::write(control.join(file), "half a file").expect("written");
     }
-    let (plane, handle) = start(options(&folder)).await;
+    let (plane, handle) = start(options(&directory)).await;
     assert!(handle.view().borrow().has_system("default"));
     plane.shutdown().await;
 }
@@ -181,24 +186,27 @@ async fn a_start_that_was_cut_off_before_it_had_a_name_begins_again() {
 #[tokio::test]
 async fn a_damaged_file_of_a_member_is_reported_and_left_as_it_is() {
     for file in ["log.redb", "snapshot.redb"] {
-        let folder = tempfile::tempdir().expect("a directory");
-        let (plane, _) = start(options(&folder)).await;
+        let directory = tempfile::tempdir().expect("a directory");
+        let (plane, _) = start(options(&directory)).await;
         plane.shutdown().await;
-        let path = folder.path().join("control").join(file);
+        let path = directory.path().join("control").join(file);
         std::fs::write(&path, "half a file").expect("written");
-        let error = ControlPlane::start(options(&folder)).await.expect_err("damaged");
+        let error = ControlPlane::start(options(&directory)).await.expect_err("damaged");
         assert!(matches!(error, Error::Damaged { .. }), "{error}");
-        assert!(error.to_string().contains("let it join again"), "the error gives the remedy: {error}");
+        assert!(
+            error.to_string().contains("let it join again"),
+            "the error gives the remedy: {error}"
+        );
         assert_eq!(std::fs::read_to_string(&path).expect("there"), "half a file");
     }
 }
 
 #[tokio::test]
 async fn a_node_is_found_at_its_new_address_after_a_restart() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let (plane, _) = start(options(&folder)).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let (plane, _) = start(options(&directory)).await;
     plane.shutdown().await;
-    let moved = Options { address: "elsewhere:7070".into(), ..options(&folder) };
+    let moved = Options { address: "elsewhere:7070".into(), ..options(&directory) };
     let (plane, handle) = start(moved).await;
     let mut view = handle.view();
     let found = view.wait_for(|view| view.nodes.iter().any(|n| n.address == "elsewhere:7070"));
@@ -208,9 +216,9 @@ async fn a_node_is_found_at_its_new_address_after_a_restart() {
 
 #[tokio::test]
 async fn hosts_that_leave_for_good_are_not_waited_for() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     let grace = Duration::from_secs(3_600);
-    let (plane, handle) = start(Options { host_grace: grace, ..options(&folder) }).await;
+    let (plane, handle) = start(Options { host_grace: grace, ..options(&directory) }).await;
     let types = || vec![(Arc::from("default"), Arc::from("Counter"))];
     handle.set_hosted(types(), true).await;
     let registered = handle.register_types("default", vec![counter()], Bytes::new()).await;
@@ -225,9 +233,9 @@ async fn hosts_that_leave_for_good_are_not_waited_for() {
 
 #[tokio::test]
 async fn hosts_that_come_back_within_the_grace_period_cost_nothing() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a directory");
     let grace = Duration::from_millis(100);
-    let (plane, handle) = start(Options { host_grace: grace, ..options(&folder) }).await;
+    let (plane, handle) = start(Options { host_grace: grace, ..options(&directory) }).await;
     let hosted = |hosted| {
         let types = vec![(Arc::from("default"), Arc::from("Counter"))];
         handle.set_hosted(types, hosted)
@@ -262,7 +270,7 @@ async fn hosts_that_come_back_within_the_grace_period_cost_nothing() {
     let back = view.wait_for(|view| view.version > version);
     tokio::time::timeout(Duration::from_secs(30), back).await.expect("soon").expect("alive");
     plane.shutdown().await;
-    let (plane, handle) = start(Options { host_grace: grace, ..options(&folder) }).await;
+    let (plane, handle) = start(Options { host_grace: grace, ..options(&directory) }).await;
     let version = handle.view().borrow().version;
     let mut view = handle.view();
     let lost = view.wait_for(|view| view.version > version);

@@ -14,27 +14,32 @@ use callboard_types::{
 use futures::StreamExt;
 
 use super::{
-    fixture::{Node, PATIENCE, calm, cluster, counter, leading, measured, prepare, together},
+    fixture::{
+        Node, TIMEOUT, cluster, counter, leader_index, long_timeouts, measured, prepare,
+        start_together,
+    },
     lossy::lose_next_transfer,
 };
 use crate::{
     Error, FirstStart,
     grpc::{cluster::Cluster, trusted},
+    leader_reconciler::transfer_leadership,
     machine::{COMMAND_VERSIONS, command::AccessChange},
     recover,
-    steward::hand_over,
 };
 
 #[test]
-fn the_leadership_goes_where_it_is_sent_asked_of_any_node() {
-    let nodes = cluster(3, calm);
-    let leader = nodes[leading(&nodes)].id();
+fn any_node_can_transfer_the_leadership() {
+    let nodes = cluster(3, long_timeouts);
+    let leader = nodes[leader_index(&nodes)].id();
     let follower = nodes.iter().find(|node| node.id() != leader).expect("others follow");
     let since = Tick::now();
     let moved = follower.run(follower.handle.transfer_leader(follower.id()));
     measured(&format!("the leadership moved in {} us", Tick::now().micros_since(since)));
     assert_eq!(moved.map(|(leader, _)| leader), Ok(follower.id()));
-    let moved = follower.run(follower.handle.transfer_leader(NodeId::ZERO)).expect("transferred to any voter");
+    let moved = follower
+        .run(follower.handle.transfer_leader(NodeId::ZERO))
+        .expect("transferred to any voter");
     assert_ne!(moved.0, follower.id());
     let error = follower.run(follower.handle.transfer_leader(NodeId(9))).expect_err("nobody");
     assert!(error.message.contains("cluster status"), "{error}");
@@ -42,15 +47,15 @@ fn the_leadership_goes_where_it_is_sent_asked_of_any_node() {
 
 #[test]
 fn a_lost_transfer_is_retried_when_another_voter_wins_the_election() {
-    let nodes = cluster(3, calm);
-    let first = leading(&nodes);
+    let nodes = cluster(3, long_timeouts);
+    let first = leader_index(&nodes);
     let [leader, target, other] = [0, 1, 2].map(|offset| &nodes[(first + offset) % 3]);
     let lost = lose_next_transfer(target.peer_address);
     // Force `other` to win. Otherwise the target could win by chance.
     let elect_other = async {
-        let lost = tokio::time::timeout(PATIENCE, lost).await;
+        let lost = tokio::time::timeout(TIMEOUT, lost).await;
         assert_eq!(lost, Ok(Ok(())), "the transfer was sent");
-        hand_over(&leader.handle.proposer, other.id().0).await.expect("it still leads");
+        transfer_leadership(&leader.handle.proposer, other.id().0).await.expect("it still leads");
     };
     let transfer = leader.handle.transfer_leader(target.id());
     let (moved, ()) = leader.run(async { tokio::join!(transfer, elect_other) });
@@ -58,7 +63,7 @@ fn a_lost_transfer_is_retried_when_another_voter_wins_the_election() {
 }
 
 #[test]
-fn every_node_tells_the_status_with_leases_and_watchers_hear_what_happens() {
+fn every_node_reports_the_status_with_leases_and_watchers_receive_events() {
     let mut nodes = cluster(3, |_| {});
     let status = nodes[2].run(async {
         let cluster = Cluster::new(nodes[2].handle.clone());
@@ -76,7 +81,7 @@ fn every_node_tells_the_status_with_leases_and_watchers_hear_what_happens() {
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, asking).await.expect("the leader reports fresh leases")
+        tokio::time::timeout(TIMEOUT, asking).await.expect("the leader reports fresh leases")
     });
     assert_eq!(status.cluster_version, COMMAND_VERSIONS.1);
     for node in &status.nodes {
@@ -94,24 +99,24 @@ fn every_node_tells_the_status_with_leases_and_watchers_hear_what_happens() {
     let fourth = Node::join(&nodes[1], |_| {});
     let mut seen = Vec::new();
     nodes[0].run(async {
-        let hearing = async {
+        let receiving = async {
             while !seen.contains(&(ClusterEventKind::NodeUp, 4)) {
                 let message = watch.next().await.expect("a message").expect("well");
                 seen.extend(message.events.iter().map(|event| (event.kind(), event.node_id)));
             }
         };
-        tokio::time::timeout(PATIENCE, hearing).await.expect("heard");
+        tokio::time::timeout(TIMEOUT, receiving).await.expect("heard");
     });
     assert!(seen.contains(&(ClusterEventKind::NodeJoined, 4)), "{seen:?}");
     drop(fourth);
     nodes[0].run(async {
-        let hearing = async {
+        let receiving = async {
             while !seen.contains(&(ClusterEventKind::NodeDown, 4)) {
                 let message = watch.next().await.expect("a message").expect("well");
                 seen.extend(message.events.iter().map(|event| (event.kind(), event.node_id)));
             }
         };
-        tokio::time::timeout(PATIENCE, hearing).await.expect("heard");
+        tokio::time::timeout(TIMEOUT, receiving).await.expect("heard");
     });
     nodes[2].stop();
 }
@@ -127,7 +132,7 @@ fn a_snapshot_is_taken_on_demand() {
 
 #[test]
 fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
-    let mut nodes = cluster(3, calm);
+    let mut nodes = cluster(3, long_timeouts);
     let register = nodes[1].handle.register_types("default", vec![counter()], Bytes::new());
     nodes[1].run(register).expect("registered");
     nodes[1].run(nodes[1].handle.create_system("shop")).expect("created");
@@ -152,7 +157,7 @@ fn a_lost_control_plane_comes_back_from_a_backup_above_every_stored_epoch() {
         backup: Some(backup),
         epochs: vec![(shard(0), Epoch(70)), (shard(1), Epoch(1))],
     };
-    let recovered = together(vec![prepare(recover, |_| {})]);
+    let recovered = start_together(vec![prepare(recover, |_| {})]);
     let view = recovered[0].handle.view().borrow().clone();
     assert_eq!(view.cluster_id, lost, "the state store records this cluster id");
     assert!(view.has_system("shop"));
@@ -181,7 +186,7 @@ fn a_control_plane_without_a_backup_comes_back_empty_under_its_name() {
         backup: None,
         epochs: vec![],
     };
-    let mut nodes = together(vec![prepare(recover("a-lost-one"), |_| {})]);
+    let mut nodes = start_together(vec![prepare(recover("a-lost-one"), |_| {})]);
     assert_eq!(nodes[0].handle.view().borrow().cluster_id, "a-lost-one");
     // Simulate the state store rejecting the first claim. The cluster must raise the epoch above the stored one.
     let register = nodes[0].handle.register_types("default", vec![counter()], Bytes::new());
@@ -201,9 +206,9 @@ fn a_control_plane_without_a_backup_comes_back_empty_under_its_name() {
 }
 
 #[test]
-fn a_node_that_ends_gives_its_shards_and_the_leadership_away() {
-    let nodes = cluster(3, calm);
-    let leader = &nodes[leading(&nodes)];
+fn a_draining_node_hands_over_its_shards_and_the_leadership() {
+    let nodes = cluster(3, long_timeouts);
+    let leader = &nodes[leader_index(&nodes)];
     for node in &nodes {
         let types = vec![(Arc::from("default"), Arc::from("Counter"))];
         node.run(node.handle.set_hosted(types, true));
@@ -211,7 +216,7 @@ fn a_node_that_ends_gives_its_shards_and_the_leadership_away() {
     let register = leader.handle.register_types("default", vec![counter()], Bytes::new());
     leader.run(register).expect("registered");
     let since = Tick::now();
-    assert!(leader.run(leader.handle.drain_self(PATIENCE)), "it owns nothing");
+    assert!(leader.run(leader.handle.drain_self(TIMEOUT)), "it owns nothing");
     measured(&format!("drained in {} ms", Tick::now().micros_since(since) / 1_000));
     assert_eq!(leader.handle.shards_of(leader.id()), 0);
     let other = nodes.iter().find(|node| node.id() != leader.id()).expect("others");
@@ -220,12 +225,15 @@ fn a_node_that_ends_gives_its_shards_and_the_leadership_away() {
 
 #[test]
 fn a_lease_can_return_until_most_voters_are_gone() {
-    let mut nodes = cluster(3, calm);
+    let mut nodes = cluster(3, long_timeouts);
     let answers = |node: &Node| node.run(node.handle.can_renew_lease());
-    let leader = leading(&nodes);
+    let leader = leader_index(&nodes);
     let (asking, other) = ((leader + 1) % 3, (leader + 2) % 3);
     nodes[leader].kill();
-    assert!(answers(&nodes[asking]), "two of three nodes respond, although neither is the leader yet");
+    assert!(
+        answers(&nodes[asking]),
+        "two of three nodes respond, although neither is the leader yet"
+    );
     nodes[other].kill();
     assert!(!answers(&nodes[asking]));
 }

@@ -24,7 +24,7 @@ type Client = RaftServiceClient<PeerChannel>;
 /// Returns a client that identifies as node 9 and has the cluster secret.
 fn client(node: &Node) -> Client {
     let identity = PeerIdentity::new(SECRET);
-    identity.settle(node.handle.view().borrow().cluster_id.clone(), NodeId(9));
+    identity.set_membership(node.handle.view().borrow().cluster_id.clone(), NodeId(9));
     let channel = PeerDialer::new(identity).channel(node.id(), &node.peer_address.to_string());
     RaftServiceClient::new(channel).max_encoding_message_size(usize::MAX)
 }

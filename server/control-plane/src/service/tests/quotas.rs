@@ -6,7 +6,7 @@ use callboard_proto::control::v1::{
     Amounts, DeleteQuotaRequest, ListQuotasRequest, SetQuotaRequest,
     quotas_service_server::QuotasService,
 };
-use callboard_transport::{door::Visitor, status::from_status};
+use callboard_transport::{auth::AuthContext, status::from_status};
 use callboard_types::{
     Caller, ErrorKind,
     access::{Effect, Principal, Role, Rule},
@@ -16,10 +16,14 @@ use tonic::Request;
 use super::fixture::Node;
 use crate::{grpc::quotas::Quotas, machine::command::AccessChange};
 
-pub(super) fn by<T>(node: &Node, caller: &Caller, message: T) -> Request<T> {
+pub(super) fn request_from<T>(node: &Node, caller: &Caller, message: T) -> Request<T> {
     let mut request = Request::new(message);
-    let visitor = Visitor::new(caller.clone(), Visitor::TRUSTED.needs, node.handle.access_rules().clone());
-    request.extensions_mut().insert(visitor);
+    let auth = AuthContext::new(
+        caller.clone(),
+        AuthContext::TRUSTED.needs,
+        node.handle.access_rules().clone(),
+    );
+    request.extensions_mut().insert(auth);
     request
 }
 
@@ -33,7 +37,7 @@ fn set(system: &str) -> SetQuotaRequest {
 }
 
 #[test]
-fn who_answers_for_one_system_sees_its_quota_and_cannot_change_it() {
+fn an_admin_of_one_system_sees_its_quota_and_cannot_change_it() {
     let node = Node::bootstrap(|_| {});
     let admin = |who, system| {
         let rule = Rule::parse(Effect::Allow, who, Role::Admin, [system, "", "", ""]);
@@ -46,21 +50,28 @@ fn who_answers_for_one_system_sees_its_quota_and_cannot_change_it() {
     let (ops, shop) = (caller("key:ops"), caller("key:shop"));
     node.run(async {
         for system in ["shop", "bank"] {
-            let request = by(&node, &ops, set(system));
-            let visitor = Visitor::of(&request);
+            let request = request_from(&node, &ops, set(system));
+            let auth = AuthContext::of(&request);
             quotas.set_quota(request).await.expect("set");
-            assert_eq!(visitor.audited(), format!("quota of {system}"), "the subject in the audit log");
+            assert_eq!(
+                auth.audited(),
+                format!("quota of {system}"),
+                "the subject in the audit log"
+            );
         }
         let delete = DeleteQuotaRequest { system: "shop".into() };
         let refused = [
-            quotas.set_quota(by(&node, &shop, set("shop"))).await.map(drop),
-            quotas.delete_quota(by(&node, &shop, delete)).await.map(drop),
+            quotas.set_quota(request_from(&node, &shop, set("shop"))).await.map(drop),
+            quotas.delete_quota(request_from(&node, &shop, delete)).await.map(drop),
         ];
         for refused in refused {
             let error = from_status(&refused.expect_err("a quota protects other systems"));
             assert_eq!(error.kind, ErrorKind::PermissionDenied, "{error}");
         }
-        let listed = quotas.list_quotas(by(&node, &shop, ListQuotasRequest {})).await.expect("listed");
+        let listed = quotas
+            .list_quotas(request_from(&node, &shop, ListQuotasRequest {}))
+            .await
+            .expect("listed");
         let systems: Vec<_> =
             listed.into_inner().quotas.into_iter().map(|one| one.system).collect();
         assert_eq!(systems, ["shop"]);

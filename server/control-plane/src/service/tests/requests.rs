@@ -13,7 +13,7 @@ use callboard_transport::status::from_status;
 use callboard_types::{CallError, DueCursor, ErrorKind, Millis};
 
 use super::{
-    fixture::{Node, calm, cluster},
+    fixture::{Node, cluster, long_timeouts},
     schedules::{end, until_due},
 };
 use crate::grpc::{schedules::Schedules, trusted};
@@ -57,12 +57,13 @@ fn delete(node: &Node, name: &str, request_id: &str) {
 /// Waits until occurrences are due, and records them as fired.
 fn fire(node: &Node) {
     let due = until_due(node, 1);
-    node.run(node.handle.schedules().ended(due.iter().map(end).collect())).expect("committed");
+    node.run(node.handle.schedules().record_results(due.iter().map(end).collect()))
+        .expect("committed");
 }
 
 #[test]
-fn what_somebody_deleted_meanwhile_is_not_made_again_by_any_node() {
-    let nodes = cluster(3, calm);
+fn a_retry_on_any_node_does_not_recreate_a_deleted_schedule() {
+    let nodes = cluster(3, long_timeouts);
     let hourly = When::IntervalMs(3_600_000);
     let made = create(&nodes[0], request("s", "r", hourly.clone())).expect("made");
     assert!(!made.gone && made.schedule.expect("shown").next_ms > 0);

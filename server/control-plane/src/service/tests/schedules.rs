@@ -12,11 +12,11 @@ use callboard_proto::{
     types::v1 as pb,
 };
 use callboard_types::{
-    ActorId, DueCursor, ErrorKind, Millis, Occurrence, OccurrenceEnd, Tick, limits,
+    ActorId, DueCursor, ErrorKind, Millis, Occurrence, OccurrenceResult, Tick, limits,
 };
 use futures::future::join_all;
 
-use super::fixture::{Node, PATIENCE, calm, cluster, counter, leading, measured};
+use super::fixture::{Node, TIMEOUT, cluster, counter, leader_index, long_timeouts, measured};
 use crate::{
     grpc::{self, trusted},
     machine::schedules::{Argument, Counters, Overlap, Spec, When},
@@ -44,7 +44,7 @@ pub(super) fn spec(when: When) -> Spec {
 pub(super) fn until_due(node: &Node, count: usize) -> Vec<Occurrence> {
     let schedules = node.handle.schedules();
     node.run(async {
-        let looking = async {
+        let polling = async {
             loop {
                 let due = schedules.due(DueCursor::default(), Millis::now(), 100);
                 if due.len() >= count {
@@ -53,12 +53,12 @@ pub(super) fn until_due(node: &Node, count: usize) -> Vec<Occurrence> {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, looking).await.expect("due in time")
+        tokio::time::timeout(TIMEOUT, polling).await.expect("due in time")
     })
 }
 
-pub(super) fn end(of: &Occurrence) -> OccurrenceEnd {
-    OccurrenceEnd {
+pub(super) fn end(of: &Occurrence) -> OccurrenceResult {
+    OccurrenceResult {
         schedule: of.at.schedule,
         generation: of.generation,
         number: of.number,
@@ -70,7 +70,7 @@ pub(super) fn end(of: &Occurrence) -> OccurrenceEnd {
 #[test]
 fn the_leader_dies_between_due_and_ended_and_no_occurrence_is_lost_or_ends_twice() {
     let mut nodes = cluster(3, |_| {});
-    let leader = leading(&nodes);
+    let leader = leader_index(&nodes);
     let other = (leader + 1) % 3;
     let registered = nodes[other].handle.register_types("default", vec![counter()], Bytes::new());
     nodes[other].run(registered).expect("registered");
@@ -91,15 +91,15 @@ fn the_leader_dies_between_due_and_ended_and_no_occurrence_is_lost_or_ends_twice
     let due = until_due(&nodes[other], 21);
     assert!(Millis::now() >= soon, "never early");
     nodes[leader].kill();
-    let ends: Vec<OccurrenceEnd> = due.iter().map(end).collect();
+    let ends: Vec<OccurrenceResult> = due.iter().map(end).collect();
     let survivor = &nodes[other];
     survivor.run(async {
         let schedules = survivor.handle.schedules();
         // Retry until a new leader is elected.
-        while schedules.ended(ends.clone()).await.is_err() {
+        while schedules.record_results(ends.clone()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        schedules.ended(ends.clone()).await.expect("known");
+        schedules.record_results(ends.clone()).await.expect("known");
         assert_eq!(schedules.due(DueCursor::default(), Millis::now(), 100), []);
         for number in 0..20 {
             let known = schedules.get("default", &format!("s{number}")).expect("there");
@@ -120,12 +120,12 @@ fn the_leader_dies_between_due_and_ended_and_no_occurrence_is_lost_or_ends_twice
                 changed.changed().await.expect("alive");
             }
         };
-        tokio::time::timeout(PATIENCE, caught_up).await.expect("the restarted node catches up");
+        tokio::time::timeout(TIMEOUT, caught_up).await.expect("the restarted node catches up");
     });
 }
 
 #[test]
-fn what_nobody_fired_in_time_is_counted_and_the_next_takes_its_place() {
+fn an_occurrence_that_is_not_fired_in_time_is_counted_as_missed() {
     let nodes = cluster(1, |_| {});
     let node = &nodes[0];
     let schedules = node.handle.schedules().clone();
@@ -147,9 +147,10 @@ fn what_nobody_fired_in_time_is_counted_and_the_next_takes_its_place() {
                 changed.changed().await.expect("alive");
             }
         };
-        tokio::time::timeout(PATIENCE, counted).await.expect("counted");
+        tokio::time::timeout(TIMEOUT, counted).await.expect("counted");
     });
-    let single = schedules.get("default", "single").expect("a missed one-shot schedule is retained");
+    let single =
+        schedules.get("default", "single").expect("a missed one-shot schedule is retained");
     assert_eq!(single.next(), None);
     let counters = schedules.get("default", "short").expect("there").counters();
     assert_eq!((counters.fired, counters.failed), (0, 0));
@@ -168,22 +169,25 @@ fn a_call_that_runs_for_longer_than_the_window_is_not_late() {
     // Query an hour ahead, as if the occurrence had been dispatched long ago.
     let later = Millis::now().plus(3_600_000);
     assert_eq!(schedules.due(DueCursor::default(), later, 10), due, "it still runs");
-    node.run(schedules.ended(vec![end(&due[0])])).expect("committed");
+    node.run(schedules.record_results(vec![end(&due[0])])).expect("committed");
     let next = until_due(node, 1);
     assert_eq!((next[0].number, next[0].at.schedule), (2, due[0].at.schedule));
     assert_ne!(next[0].request_id(), due[0].request_id());
 }
 
 #[test]
-fn pause_resume_update_and_trigger_are_agreed_through_any_node() {
-    let nodes = cluster(3, calm);
+fn pause_resume_update_and_trigger_work_through_any_node() {
+    let nodes = cluster(3, long_timeouts);
     let on = |node: usize| (&nodes[node], nodes[node].handle.schedules().clone());
     let (node, schedules) = on(1);
     let cron = |line: &str| spec(When::Cron { line: line.into(), zone: "Europe/Berlin".into() });
     node.run(async {
         let made = schedules.create("shop", "nightly", cron("0 3 * * *"), true, "").await;
         assert!(made.expect("made").expect("there").paused_at().is_some());
-        assert!(node.handle.view().borrow().has_system("shop"), "the system is created with the schedule");
+        assert!(
+            node.handle.view().borrow().has_system("shop"),
+            "the system is created with the schedule"
+        );
         let resumed = schedules.resume("shop", "nightly").await.expect("resumed");
         assert!(resumed.paused_at().is_none());
         let update = schedules.update("shop", "nightly", cron("0 4 * * *"), 7).await;
@@ -230,12 +234,20 @@ fn a_delayed_call_is_made_once_for_its_request_id() {
         assert_eq!(name, again);
         let other =
             schedules.once("r-1", &call(soon, "Remove"), 0).await.expect_err("another call");
-        assert_eq!(other.kind, ErrorKind::RequestIdReused, "the same error as for an immediate call");
+        assert_eq!(
+            other.kind,
+            ErrorKind::RequestIdReused,
+            "the same error as for an immediate call"
+        );
         let later = soon + 60_000;
         let delayed = schedules.once("r-3", &call(later, "Add"), 60_000).await.expect("accepted");
         let delayed = schedules.get("default", &delayed).expect("there");
         assert_eq!(delayed.next().map(|next| next.due()), Some(Millis(later)));
-        assert_eq!(delayed.spec().when, When::After(60_000), "stored as a delay, which is corrected if the clock is set back");
+        assert_eq!(
+            delayed.spec().when,
+            When::After(60_000),
+            "stored as a delay, which is corrected if the clock is set back"
+        );
         let mut large = call(soon, "Add");
         large.argument.2 = vec![0; limits::PAYLOAD_BYTES_MAX].into();
         let large = schedules.once("r-2", &large, 0).await.expect_err("too large to store");
@@ -246,7 +258,7 @@ fn a_delayed_call_is_made_once_for_its_request_id() {
     assert_eq!(due[0].argument, call(soon, "Add").argument);
     assert_eq!(due[0].request_id(), "r-1", "the request id is preserved for deduplication");
     node.run(async {
-        schedules.ended(vec![end(&due[0])]).await.expect("committed");
+        schedules.record_results(vec![end(&due[0])]).await.expect("committed");
         schedules.once("r-1", &call(soon, "Add"), 0).await.expect("it was made");
         let mut spaced = call(soon, "Add");
         spaced.argument.2 = Bytes::from_static(b" 7.0 ");
@@ -300,10 +312,11 @@ fn bad_specs_are_refused_with_what_to_do() {
     internal.action = "$delete".into();
     bad.push(("$", internal));
     node.run(async {
-        for (said, spec) in bad {
-            let error = schedules.create("default", "x", spec, false, "").await.expect_err(said);
+        for (expected, spec) in bad {
+            let error =
+                schedules.create("default", "x", spec, false, "").await.expect_err(expected);
             assert_eq!(error.kind, ErrorKind::InvalidArgument, "{error}");
-            assert!(error.message.contains(said), "{said}: {error}");
+            assert!(error.message.contains(expected), "{expected}: {error}");
         }
         let fine = spec(When::Every(1_000));
         let mut large = fine.clone();
@@ -326,7 +339,7 @@ fn bad_specs_are_refused_with_what_to_do() {
 }
 
 #[test]
-fn the_service_reads_and_writes_what_the_proto_says() {
+fn the_service_converts_schedules_to_and_from_proto() {
     let nodes = cluster(1, |_| {});
     let service = grpc::schedules::Schedules::new(nodes[0].handle.clone());
     let field = |value: f64| prost_types::Value {
@@ -351,8 +364,14 @@ fn the_service_reads_and_writes_what_the_proto_says() {
             let made = made.into_inner().schedule.expect("there");
             assert!(!made.name.is_empty() && made.next_ms > Millis::now().0);
             let kept = made.spec.expect("shown");
-            assert_eq!(kept.target.expect("whom").key, "Counter", "a named actor's key is its type");
-            let Some(PbArgument::Payload(payload)) = kept.argument else { panic!("the argument is stored as a payload") };
+            assert_eq!(
+                kept.target.expect("whom").key,
+                "Counter",
+                "a named actor's key is its type"
+            );
+            let Some(PbArgument::Payload(payload)) = kept.argument else {
+                panic!("the argument is stored as a payload")
+            };
             assert_eq!(
                 (payload.content_type.as_str(), &payload.data[..]),
                 ("application/json", &b"7"[..])
@@ -381,9 +400,9 @@ fn the_service_reads_and_writes_what_the_proto_says() {
 
 /// Fails only if concurrent creations are not batched, in which case each would cost a disk write.
 #[test]
-fn registrations_travel_together() {
+fn concurrent_creations_are_batched() {
     // Each test node has one thread, which applying a batch blocks. Elections would repeat batches and add log entries.
-    let nodes = cluster(3, calm);
+    let nodes = cluster(3, long_timeouts);
     let follower = nodes.iter().find(|node| !node.handle.is_leader()).expect("two do not lead");
     let schedules = follower.handle.schedules().clone();
     let count = 5_000_u32;
@@ -478,21 +497,18 @@ fn an_alarm_that_is_set_again_while_it_rings_rings_again() {
         };
         let next = set.next().expect("a next occurrence");
         assert!(next.due() > rings.at.due && set.generation() > rings.generation);
-        node.run(schedules.ended(vec![end(&rings)])).expect("committed");
+        node.run(schedules.record_results(vec![end(&rings)])).expect("committed");
         assert_eq!(schedules.get("default", "alarm").and_then(|alarm| alarm.next()), Some(next));
     }
     let rings = until_due(node, 1).remove(0);
     node.run(schedules.create("default", "alarm", alarm(), false, "third")).expect("repeated");
-    node.run(schedules.ended(vec![end(&rings)])).expect("committed");
-    assert!(
-        schedules.get("default", "alarm").is_none(),
-        "a retry changes nothing"
-    );
+    node.run(schedules.record_results(vec![end(&rings)])).expect("committed");
+    assert!(schedules.get("default", "alarm").is_none(), "a retry changes nothing");
 }
 
 #[test]
 fn a_schedule_that_another_node_made_a_moment_ago_is_known_after_catching_up() {
-    let nodes = cluster(3, calm);
+    let nodes = cluster(3, long_timeouts);
     for round in 0..30 {
         let (maker, other) = (&nodes[round % 3], &nodes[(round + 1) % 3]);
         let name = format!("s{round}");

@@ -4,19 +4,19 @@ use bytes::Bytes;
 use callboard_types::Millis;
 
 use super::{
-    fixture::{Node, calm, counter},
+    fixture::{Node, counter, long_timeouts},
     schedules::spec,
 };
 use crate::machine::{
     Command,
     command::ChangeSchedules,
-    schedules::{Change, Next, When, change::Create},
+    schedules::{Change, NextTime, When, change::Create},
 };
 
 #[test]
 fn a_schedule_that_was_paused_under_the_wrong_clock_resumes_by_the_right_one() {
     const INTERVAL: i64 = 600_000;
-    let node = Node::bootstrap(calm);
+    let node = Node::bootstrap(long_timeouts);
     node.until_lease(true);
     node.run(node.handle.register_types("default", vec![counter()], Bytes::new()))
         .expect("registered");
@@ -27,7 +27,7 @@ fn a_schedule_that_was_paused_under_the_wrong_clock_resumes_by_the_right_one() {
         system: "default".into(),
         name: "report".into(),
         spec: spec(When::Every(INTERVAL.unsigned_abs())),
-        first: Some(Next { nominal: wrong.plus(INTERVAL), jitter_ms: 0 }),
+        first: Some(NextTime { nominal: wrong.plus(INTERVAL), jitter_ms: 0 }),
         paused: true,
         once: false,
         limit: 1,

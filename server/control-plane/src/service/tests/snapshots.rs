@@ -6,7 +6,7 @@ use futures::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{
-    fixture::{Node, PATIENCE, cluster},
+    fixture::{Node, TIMEOUT, cluster},
     schedules::spec,
 };
 use crate::machine::schedules::When;
@@ -33,7 +33,7 @@ fn change(node: &Node, entries: usize) {
 }
 
 #[test]
-fn a_large_state_is_not_written_down_for_every_few_changes_and_none_is_lost() {
+fn a_large_state_is_not_snapshotted_every_few_changes_and_no_change_is_lost() {
     let mut nodes = cluster(1, |options| options.snapshot_entries = 100);
     let node = &nodes[0];
     node.run(async {
@@ -54,7 +54,7 @@ fn a_large_state_is_not_written_down_for_every_few_changes_and_none_is_lost() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, written).await.expect("written once");
+        tokio::time::timeout(TIMEOUT, written).await.expect("written once");
     });
     let first = snapshot(node);
     change(node, 201);

@@ -8,7 +8,7 @@ use std::{fs::File, io::Write as _, time::Duration};
 use callboard_types::{ClusterView, Tick};
 use tokio::time::MissedTickBehavior;
 
-use super::fixture::{Node, PATIENCE};
+use super::fixture::{Node, TIMEOUT};
 
 const TICK_MILLIS: u64 = 50;
 /// A gap between two ticks that can start an election: the shortest election timeout, less one heartbeat interval.
@@ -49,7 +49,7 @@ impl Stopwatch {
                 }
             }
         };
-        let waited = node.run(async { tokio::time::timeout(PATIENCE, waiting).await });
+        let waited = node.run(async { tokio::time::timeout(TIMEOUT, waiting).await });
         waited.unwrap_or_else(|_| panic!("node {} never saw: {what}", node.id()));
         self.ticks * TICK_MILLIS
     }

@@ -3,22 +3,22 @@
 
 use callboard_statestore::ActorRecord;
 use callboard_types::{
-    CallError, Durability, ErrorKind, Kind, LATER_ENTRY, Millis, Revision, Tick, TypeDefinition,
-    limits,
+    CallError, DELAYED_CALL_ID_ENTRY, Durability, ErrorKind, Kind, Millis, Revision, Tick,
+    TypeDefinition, limits,
 };
 
 use super::{
-    Activation, Effect, Env, Phase, Queued, Work, accepted, answer_all, operate,
-    prints::{is_outcome_of, print_of},
-    streams, tell,
+    Activation, Effect, Env, Phase, QueuedCall, Work, accepted,
+    fingerprints::{fingerprint_of, is_outcome_of},
+    operate, reply_to_all, send_outcome, streams,
 };
 use crate::{
     activation::{
-        marks::{MARKS_MAX, Mark},
+        delivery_markers::{DeliveryMarker, MARKS_MAX},
         operate::Tool,
-        outcome::{Known, LookedUp, Outcomes, StoredOutcome, id_hash},
+        outcome::{OutcomeLookup, Outcomes, StoreLookup, StoredOutcome, id_hash},
     },
-    call::{Call, ReplyTo, drawn_at},
+    call::{Call, ReplyTo, id_timestamp},
     deliveries::outcome_call,
 };
 
@@ -44,14 +44,14 @@ impl Activation {
         replayed: bool,
         fx: &mut Vec<Effect>,
     ) -> Admission {
-        if call.action.starts_with('$') && Tool::named(&call.action).is_none() {
+        if call.action.starts_with('$') && Tool::from_action(&call.action).is_none() {
             return self.on_internal(env, call, fx);
         }
         self.last_used = env.now;
         let Some(work) = work_of(env.definition, &call) else {
             let error = unknown_action(env.definition, &call.action);
             if call.delivery {
-                self.remember(env, &call, &Err(error.clone()), fx);
+                self.cache_outcome(env, &call, &Err(error.clone()), fx);
             }
             return refuse(call.reply_to, error, fx);
         };
@@ -59,24 +59,24 @@ impl Activation {
             return refuse(call.reply_to, error, fx);
         }
         let durable = env.definition.durability == Durability::Durable;
-        let keeps_outcome = durable && work.changes();
-        let (hash, mut print, mut ask_for) = (id_hash(&call.request_id), 0, None);
+        let keeps_outcome = durable && work.mutates();
+        let (hash, mut fingerprint, mut ask_for) = (id_hash(&call.request_id), 0, None);
         if keeps_outcome {
-            print = print_of(&call);
+            fingerprint = fingerprint_of(&call);
             if !replayed && let Err(error) = check_age(env, call.created_at) {
                 return refuse(call.reply_to, error, fx);
             }
             if replayed && self.join_row(&call, hash, sequence) {
                 return Admission::Taken;
             }
-            let Some(unanswered) = self.join(call, hash, print, fx) else {
+            let Some(unanswered) = self.join(call, hash, fingerprint, fx) else {
                 return Admission::Taken;
             };
-            match self.check_known(env, unanswered, print, fx) {
+            match self.reply_if_known(env, unanswered, fingerprint, fx) {
                 Some((unknown, ask)) => (call, ask_for) = (unknown, ask),
                 None => {
                     self.stale_rows.extend(replayed.then_some(sequence));
-                    self.ended.add(hash);
+                    self.completed.add(hash);
                     return Admission::Taken;
                 }
             }
@@ -87,31 +87,31 @@ impl Activation {
                 None => return Admission::Refused,
             }
         }
-        let stays = env.stays && keeps_outcome && call.asynchronous;
-        if !replayed && let Err(error) = self.check_place(env, call.after, stays) {
+        let stays = env.use_backlog && keeps_outcome && call.asynchronous;
+        if !replayed && let Err(error) = self.check_capacity_and_order(env, call.after, stays) {
             let error = call.refused_for(error);
             return refuse(call.reply_to, error, fx);
         }
         let checking = ask_for.is_some();
-        let mut item = Queued {
+        let mut item = QueuedCall {
             id_hash: hash,
-            fingerprint: print,
+            fingerprint,
             checking,
-            ..Queued::new(call, work, env.now)
+            ..QueuedCall::new(call, work, env.now)
         };
         if replayed {
             item.sequence = Some(sequence);
             item.row_durable = true;
         } else if item.call.asynchronous {
             let hold_back = checking || self.is_loading();
-            item.stays = stays;
+            item.moves_to_backlog = stays;
             accept(&mut item, sequence, keeps_outcome, hold_back, fx);
         }
         if let Some(created_at) = ask_for {
             fx.push(Effect::LookUp { request_id: item.call.request_id.clone(), created_at });
         }
         if item.call.delivery {
-            item.askers = self.waiters_of(&item.call);
+            item.link_waiters = self.take_waiters_for(&item.call);
         }
         self.arm(item.next_deadline(), fx);
         self.busy_mut().mailbox.push_back(item);
@@ -119,16 +119,22 @@ impl Activation {
     }
 
     /// Checks that the mailbox has capacity for a call, and that the call would not overtake its predecessor.
-    fn check_place(&mut self, env: Env<'_>, after: u64, stays: bool) -> Result<(), CallError> {
-        if self.depth() + env.behind >= env.definition.mailbox_limit as usize {
+    fn check_capacity_and_order(
+        &mut self,
+        env: Env<'_>,
+        after: u64,
+        stays: bool,
+    ) -> Result<(), CallError> {
+        if self.depth() + env.backlog_len >= env.definition.mailbox_limit as usize {
             return Err(mailbox_full(env.definition));
         }
-        if after == 0 || self.ended.contains(after) {
+        if after == 0 || self.completed.contains(after) {
             return Ok(());
         }
         let held = self.busy.as_mut().map(|busy| busy.items_mut().rev());
         // A predecessor that is about to move to the backlog would run after a call that remains in the mailbox.
-        let runs_first = |item: &mut Queued| item.id_hash == after && (stays || !item.stays);
+        let runs_first =
+            |item: &mut QueuedCall| item.id_hash == after && (stays || !item.moves_to_backlog);
         if held.is_some_and(|mut held| held.any(runs_first)) {
             return Ok(());
         }
@@ -150,15 +156,15 @@ impl Activation {
         fx: &mut Vec<Effect>,
     ) -> Option<Call> {
         if !keeps_outcome
-            && let Some(ended) = self.remembered.as_ref().and_then(|e| e.find(&call.request_id))
+            && let Some(ended) = self.outcome_cache.as_ref().and_then(|e| e.find(&call.request_id))
         {
             let outcome = ended.clone();
-            tell(call.reply_to, call.deadline, outcome, fx);
+            send_outcome(call.reply_to, call.deadline, outcome, fx);
             return None;
         }
         let needs_host = matches!(work, Work::Turn { .. }) && !env.hosted;
-        let no_room = keeps_outcome && self.outcomes.marks_are_full();
-        if !needs_host && !no_room {
+        let markers_full = keeps_outcome && self.outcomes.marks_are_full();
+        if !needs_host && !markers_full {
             return Some(call);
         }
         let error = if needs_host {
@@ -175,17 +181,23 @@ impl Activation {
     }
 
     /// Joins a call with a duplicate that is in flight. Returns the call if there is no such duplicate.
-    fn join(&mut self, call: Call, hash: u64, print: u64, fx: &mut Vec<Effect>) -> Option<Call> {
+    fn join(
+        &mut self,
+        call: Call,
+        hash: u64,
+        fingerprint: u64,
+        fx: &mut Vec<Effect>,
+    ) -> Option<Call> {
         let Some(busy) = self.busy.as_mut() else {
             return Some(call);
         };
-        let same = |item: &&mut Queued| {
+        let same = |item: &&mut QueuedCall| {
             item.id_hash == hash && item.call.request_id == call.request_id && item.fingerprint != 0
         };
         let Some(item) = busy.items_mut().find(|item| same(item)) else {
             return Some(call);
         };
-        if item.fingerprint != print {
+        if item.fingerprint != fingerprint {
             refuse(call.reply_to, CallError::id_reused(&call.request_id), fx);
             return None;
         }
@@ -194,7 +206,7 @@ impl Activation {
             item.joined.push((call.reply_to, call.deadline));
             self.arm(call.deadline, fx);
         } else if item.row_durable {
-            fx.push(Effect::Answer { to: call.reply_to, outcome: Ok(accepted(true)) });
+            fx.push(Effect::Reply { to: call.reply_to, outcome: Ok(accepted(true)) });
         } else if item.sequence.is_some() {
             item.acceptance.push((call.reply_to, call.deadline));
             self.arm(call.deadline, fx);
@@ -209,7 +221,7 @@ impl Activation {
     /// must run.
     fn join_row(&mut self, call: &Call, hash: u64, sequence: u64) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
-        let same = |item: &Queued| {
+        let same = |item: &QueuedCall| {
             item.id_hash == hash && item.call.request_id == call.request_id && item.fingerprint != 0
         };
         if busy.settled.iter().any(|turn| same(&turn.item) && turn.item.sequence != Some(sequence))
@@ -225,7 +237,7 @@ impl Activation {
             Some(_) => self.stale_rows.push(sequence),
             None => {
                 // Callers already wait for the call. Because it has an inbox row, it must run even if they time out.
-                let waiter = std::mem::replace(&mut item.call.reply_to, ReplyTo::Nobody);
+                let waiter = std::mem::replace(&mut item.call.reply_to, ReplyTo::Discard);
                 let deadline = std::mem::replace(&mut item.call.deadline, Tick::NEVER);
                 item.joined.push((waiter, deadline));
                 item.call.asynchronous = true;
@@ -238,27 +250,27 @@ impl Activation {
 
     /// Replies to a call whose outcome is known. Otherwise returns the call, with the creation time to look up in the
     /// store if a lookup is needed.
-    fn check_known(
+    fn reply_if_known(
         &mut self,
         env: Env<'_>,
         call: Call,
-        print: u64,
+        fingerprint: u64,
         fx: &mut Vec<Effect>,
     ) -> Option<(Call, Option<Millis>)> {
         if self.is_loading() {
             // `on_loaded` checks the call again once the row is loaded.
             return Some((call, None));
         }
-        match known(&self.outcomes, &call) {
-            Known::New => Some((call, None)),
-            Known::AskStore(created_at) => Some((call, Some(created_at))),
-            Known::Marked(mark) => {
-                answer_marked(mark, print, call, fx);
+        match find_outcome(&self.outcomes, &call) {
+            OutcomeLookup::New => Some((call, None)),
+            OutcomeLookup::AskStore(created_at) => Some((call, Some(created_at))),
+            OutcomeLookup::Marked(mark) => {
+                reply_from_marker(mark, fingerprint, call, fx);
                 None
             }
-            Known::Here(found) => {
+            OutcomeLookup::InMemory(found) => {
                 let found = found.clone();
-                answer_known(&found, print, call, fx);
+                reply_from_outcome(&found, fingerprint, call, fx);
                 self.outcomes.renew(&found, env.wall);
                 None
             }
@@ -287,36 +299,36 @@ impl Activation {
         let waiting = self.busy.as_mut().map(|busy| std::mem::take(&mut busy.mailbox));
         for mut item in waiting.into_iter().flatten() {
             if item.fingerprint != 0 {
-                match known(&self.outcomes, &item.call) {
-                    Known::New => item.write_row(fx),
-                    Known::AskStore(created_at) => {
+                match find_outcome(&self.outcomes, &item.call) {
+                    OutcomeLookup::New => item.write_row(fx),
+                    OutcomeLookup::AskStore(created_at) => {
                         item.checking = true;
                         let request_id = item.call.request_id.clone();
                         fx.push(Effect::LookUp { request_id, created_at });
                     }
-                    Known::Here(found) => {
+                    OutcomeLookup::InMemory(found) => {
                         let found = found.clone();
-                        self.answer_repeated(item, &found, fx);
+                        self.reply_to_duplicate(item, &found, fx);
                         self.outcomes.renew(&found, env.wall);
                         continue;
                     }
-                    Known::Marked(mark) => {
-                        let ran = StoredOutcome::of_mark(&item.call.request_id, mark);
-                        for (to, deadline) in std::mem::take(&mut item.askers) {
+                    OutcomeLookup::Marked(mark) => {
+                        let ran = StoredOutcome::from_marker(&item.call.request_id, mark);
+                        for (to, deadline) in std::mem::take(&mut item.link_waiters) {
                             // The delivery marker only proves that the call ran. The outcome has to come from the
                             // store.
                             let asks = outcome_call(to, deadline, ran.request_id.clone());
                             self.keep_waiting(asks, false, fx);
                         }
-                        self.answer_repeated(item, &ran, fx);
+                        self.reply_to_duplicate(item, &ran, fx);
                         continue;
                     }
                 }
             }
             self.busy_mut().mailbox.push_back(item);
         }
-        self.review_waits(env, fx);
-        self.leave_after_import(env);
+        self.retry_outcome_requests(env, fx);
+        self.deactivate_after_import(env);
         self.settle_in_memory(env, fx);
         self.arm(env.now.plus_millis(env.definition.idle_timeout_ms), fx);
         Ok(())
@@ -327,10 +339,10 @@ impl Activation {
         &mut self,
         env: Env<'_>,
         request_id: &str,
-        looked: Result<LookedUp, String>,
+        looked: Result<StoreLookup, String>,
         fx: &mut Vec<Effect>,
     ) {
-        let found = looked.map(|LookedUp { found, chosen }| {
+        let found = looked.map(|StoreLookup { found, chosen }| {
             if let Some(chosen) = chosen {
                 self.outcomes.fill_chosen(chosen);
             }
@@ -350,7 +362,7 @@ impl Activation {
             }
             Ok(Some(found)) => {
                 let item = busy.mailbox.remove(at).expect("position is inside the mailbox");
-                self.answer_repeated(item, &found, fx);
+                self.reply_to_duplicate(item, &found, fx);
                 self.outcomes.renew(&found, env.wall);
             }
             Err(error) => {
@@ -361,34 +373,39 @@ impl Activation {
                         "stored outcomes of the actor cannot be read, so the call was not run: {error}"
                     ),
                 );
-                answer_all(item, Err(error), fx);
+                reply_to_all(item, Err(error), fx);
             }
         }
         self.settle_in_memory(env, fx);
-        self.rest(env, fx);
+        self.release_if_idle(env, fx);
     }
 
     /// Replies to all waiters of a call that completed in an earlier activation. If the call still has an inbox row,
     /// the next commit deletes it.
-    fn answer_repeated(&mut self, item: Queued, found: &StoredOutcome, fx: &mut Vec<Effect>) {
+    fn reply_to_duplicate(
+        &mut self,
+        item: QueuedCall,
+        found: &StoredOutcome,
+        fx: &mut Vec<Effect>,
+    ) {
         let outcome = if is_outcome_of(found, item.fingerprint, &item.call) {
             found.to_outcome()
         } else {
             Err(CallError::id_reused(&item.call.request_id))
         };
         self.stale_rows.extend(item.sequence.filter(|_| !item.row_held_back));
-        self.ended.add(item.id_hash);
+        self.completed.add(item.id_hash);
         let acceptance = outcome.clone().map(|_| accepted(true));
         for (to, _) in item.acceptance {
-            fx.push(Effect::Answer { to, outcome: acceptance.clone() });
+            fx.push(Effect::Reply { to, outcome: acceptance.clone() });
         }
-        if item.call.asynchronous && !matches!(item.call.reply_to, ReplyTo::Nobody) {
-            fx.push(Effect::Answer { to: item.call.reply_to, outcome: acceptance });
+        if item.call.asynchronous && !matches!(item.call.reply_to, ReplyTo::Discard) {
+            fx.push(Effect::Reply { to: item.call.reply_to, outcome: acceptance });
         } else {
-            tell(item.call.reply_to, item.call.deadline, outcome.clone(), fx);
+            send_outcome(item.call.reply_to, item.call.deadline, outcome.clone(), fx);
         }
-        for (to, deadline) in item.joined.into_iter().chain(item.askers) {
-            tell(to, deadline, outcome.clone(), fx);
+        for (to, deadline) in item.joined.into_iter().chain(item.link_waiters) {
+            send_outcome(to, deadline, outcome.clone(), fx);
         }
     }
 }
@@ -413,9 +430,9 @@ fn work_of(definition: &TypeDefinition, call: &Call) -> Option<Work> {
 /// The lookup relies on the creation time only if the id contains that time, because a caller may send a new time with
 /// a retry. Deliveries are an exception: the platform sets their times, and delivery markers record which of them ran.
 /// A delayed call is not trusted in this way, because its caller may also have used the id for an immediate call.
-fn known<'a>(outcomes: &'a Outcomes, call: &Call) -> Known<'a> {
-    let by_time = drawn_at(&call.request_id) == call.created_at
-        || call.delivery && !call.metadata.contains_key(LATER_ENTRY);
+fn find_outcome<'a>(outcomes: &'a Outcomes, call: &Call) -> OutcomeLookup<'a> {
+    let by_time = id_timestamp(&call.request_id) == call.created_at
+        || call.delivery && !call.metadata.contains_key(DELAYED_CALL_ID_ENTRY);
     if by_time {
         outcomes.find(&call.request_id, call.created_at)
     } else {
@@ -451,8 +468,14 @@ fn check_age(env: Env<'_>, created_at: Millis) -> Result<(), CallError> {
     Ok(())
 }
 
-fn accept(item: &mut Queued, sequence: u64, durable: bool, hold_back: bool, fx: &mut Vec<Effect>) {
-    let waiter = std::mem::replace(&mut item.call.reply_to, ReplyTo::Nobody);
+fn accept(
+    item: &mut QueuedCall,
+    sequence: u64,
+    durable: bool,
+    hold_back: bool,
+    fx: &mut Vec<Effect>,
+) {
+    let waiter = std::mem::replace(&mut item.call.reply_to, ReplyTo::Discard);
     let deadline = std::mem::replace(&mut item.call.deadline, Tick::NEVER);
     if durable {
         item.sequence = Some(sequence);
@@ -462,12 +485,12 @@ fn accept(item: &mut Queued, sequence: u64, durable: bool, hold_back: bool, fx: 
             item.write_row(fx);
         }
     } else {
-        fx.push(Effect::Answer { to: waiter, outcome: Ok(accepted(false)) });
+        fx.push(Effect::Reply { to: waiter, outcome: Ok(accepted(false)) });
     }
 }
 
-fn answer_known(found: &StoredOutcome, print: u64, call: Call, fx: &mut Vec<Effect>) {
-    let outcome = if !is_outcome_of(found, print, &call) {
+fn reply_from_outcome(found: &StoredOutcome, fingerprint: u64, call: Call, fx: &mut Vec<Effect>) {
+    let outcome = if !is_outcome_of(found, fingerprint, &call) {
         Err(CallError::id_reused(&call.request_id))
     } else {
         match found.to_outcome() {
@@ -476,18 +499,18 @@ fn answer_known(found: &StoredOutcome, print: u64, call: Call, fx: &mut Vec<Effe
             known => known,
         }
     };
-    tell(call.reply_to, call.deadline, outcome, fx);
+    send_outcome(call.reply_to, call.deadline, outcome, fx);
 }
 
 /// Replies to a call whose request id has a delivery marker. The sender only needs to know that the delivery ran. Other
 /// callers get the outcome from the store, if it is still retained.
-fn answer_marked(mark: Mark, print: u64, call: Call, fx: &mut Vec<Effect>) {
-    let ran = StoredOutcome::of_mark(&call.request_id, mark);
-    answer_known(&ran, print, call, fx);
+fn reply_from_marker(mark: DeliveryMarker, fingerprint: u64, call: Call, fx: &mut Vec<Effect>) {
+    let ran = StoredOutcome::from_marker(&call.request_id, mark);
+    reply_from_outcome(&ran, fingerprint, call, fx);
 }
 
 pub(super) fn refuse(to: ReplyTo, error: CallError, fx: &mut Vec<Effect>) -> Admission {
-    fx.push(Effect::Answer { to, outcome: Err(error) });
+    fx.push(Effect::Reply { to, outcome: Err(error) });
     Admission::Refused
 }
 

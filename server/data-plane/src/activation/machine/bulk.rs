@@ -2,18 +2,19 @@
 
 use callboard_types::{CallError, Durability, ErrorKind, Revision};
 
-use super::{Activation, Effect, Env, Queued, Work, ends::payload_of};
+use super::{Activation, Effect, Env, QueuedCall, Work, completion::payload_of};
 use crate::{
-    activation::operate::{Imported, Past, Tool},
+    activation::operate::{ImportOutcome, PastState, Tool},
     call::Reply,
 };
 
 impl Activation {
-    pub(super) fn import(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
-        let Past { state, tags, .. } = match Past::decode(&item.call.argument.data) {
+    pub(super) fn import(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
+        let PastState { state, tags, .. } = match PastState::decode(&item.call.argument.data) {
             Ok(given) => given,
             Err(error) => {
-                let text = format!("failed to decode the imported state: {error}; nothing was changed");
+                let text =
+                    format!("failed to decode the imported state: {error}; nothing was changed");
                 let error = CallError::new(ErrorKind::InvalidArgument, text);
                 return self.settle(env, item, Err(error), (false, Vec::new()), fx);
             }
@@ -24,21 +25,21 @@ impl Activation {
             (own, given) => own == given,
         };
         let result = if exists && same_state && self.tags == tags {
-            Imported::Unchanged
+            ImportOutcome::Unchanged
         } else if self.state.is_none() && self.tags.is_empty() {
-            Imported::Created
+            ImportOutcome::Created
         } else if item.work == Work::Tool(Tool::Import { replace: true }) {
-            Imported::Replaced
+            ImportOutcome::Replaced
         } else {
-            Imported::Conflict
+            ImportOutcome::Conflict
         };
-        let changes = matches!(result, Imported::Created | Imported::Replaced);
+        let changes = matches!(result, ImportOutcome::Created | ImportOutcome::Replaced);
         if changes {
             (self.state, self.tags) = (state, tags);
             self.revision = self.revision.next();
-            self.keep_past(env);
+            self.record_history(env);
             if env.definition.durability == Durability::Durable {
-                self.keep_outcome(env, &item, &Ok(result.encode()), None, None);
+                self.record_outcome(env, &item, &Ok(result.encode()), None, None);
             }
         }
         let reply = Reply {
@@ -54,24 +55,24 @@ impl Activation {
 
     /// Deactivates an actor that was loaded only for an import. Otherwise a large import would fill the memory and
     /// start the timers of actors that were never called.
-    pub(super) fn leave_after_import(&mut self, env: Env<'_>) {
+    pub(super) fn deactivate_after_import(&mut self, env: Env<'_>) {
         let Some(busy) = self.busy.as_ref().filter(|busy| !busy.mailbox.is_empty()) else { return };
-        let imports = |item: &Queued| matches!(item.work, Work::Tool(Tool::Import { .. }));
-        if !env.kept && busy.mailbox.iter().all(imports) {
-            self.leave_soon(env);
+        let imports = |item: &QueuedCall| matches!(item.work, Work::Tool(Tool::Import { .. }));
+        if !env.keep_in_memory && busy.mailbox.iter().all(imports) {
+            self.queue_deactivation(env);
         }
     }
 
     /// Deletes the actor and clears the outcomes from its row. A tombstone would keep them forever, and replies can
     /// reveal the state.
-    pub(super) fn purge(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
-        if self.outcomes.empty_row(env.low_water) {
+    pub(super) fn purge(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
+        if self.outcomes.clear_row(env.low_water) {
             // If the row is already a tombstone, it has to be rewritten.
             self.deleted_at = Revision::ZERO;
         }
         self.delete(env, item, fx);
         // Drop timer turns that are already queued and deactivate, or a timer would recreate the actor.
         self.busy_mut().mailbox.retain(|item| item.timer.is_none());
-        self.leave_soon(env);
+        self.queue_deactivation(env);
     }
 }

@@ -5,13 +5,14 @@ use callboard_statestore::{ActorCommit, ActorRecord, OutboxInsert};
 use callboard_types::{ActorId, Durability, Millis, Revision, Tick};
 
 use super::{
-    Activation, Deliver, Effect, Env, Phase, Queued, Settled, Work, accepted, leave::hand_back,
+    Activation, Effect, Env, Phase, QueuedCall, SettledTurn, TurnOutputs, Work, accepted,
+    hand_back::hand_back,
 };
 use crate::deliveries::{
     CallItem, Item,
-    letter::Origin,
-    machine::Dead,
-    verdict::{self, Fate},
+    dead_letter::Origin,
+    machine::FailedDelivery,
+    result::{self, DeliveryResult},
 };
 
 /// Turns of one actor that are committed together.
@@ -22,17 +23,17 @@ pub struct CommitUnit {
     /// The number of the last turn in the commit. Pass it to [`Activation::on_committed`].
     pub up_to: u64,
     /// Accepted calls that failed permanently. Their dead letters must be added to the commit.
-    pub given_up: Vec<Dead>,
+    pub dead_letters: Vec<FailedDelivery>,
 }
 
-impl Settled {
+impl SettledTurn {
     /// Returns a dead letter if this is an accepted call that failed without a result from its action. No caller may be
     /// waiting for such a call, so operators need to see the failure.
-    fn given_up(&self, target: &ActorId) -> Option<Dead> {
+    fn dead_letter(&self, target: &ActorId) -> Option<FailedDelivery> {
         let accepted = self.item.sequence.is_some();
         let error = self.outcome.as_ref().err()?;
         // An error that the action declared is a regular result. Any other error would go unnoticed.
-        if !accepted || verdict::of(&self.outcome) == Fate::Delivered {
+        if !accepted || result::classify(&self.outcome) == DeliveryResult::Delivered {
             return None;
         }
         let call = &self.item.call;
@@ -48,7 +49,7 @@ impl Settled {
             hops: call.hops.as_deref().cloned().unwrap_or_default(),
             chain: Vec::new(),
         };
-        Some(Dead {
+        Some(FailedDelivery {
             source: caller.unwrap_or_else(|| target.clone()),
             item: Item::Call(Box::new(item)).encode(),
             due_at: Millis(0),
@@ -70,7 +71,7 @@ impl Activation {
         shard: u32,
         next_row: &mut u64,
     ) -> Option<CommitUnit> {
-        let fresh = || self.fresh();
+        let fresh = || self.unsubmitted();
         let clears = !self.stale_rows.is_empty() || self.outcomes.is_save_due();
         let clears_rows = clears && self.phase == Phase::Active;
         if !clears_rows && !self.wants_commit() {
@@ -79,7 +80,7 @@ impl Activation {
         let up_to = fresh().next().map_or(self.submitted_count, |last| last.number);
         let mut inbox_done: Vec<u64> = fresh().filter_map(|s| s.item.sequence).collect();
         let id = id();
-        let given_up = fresh().filter_map(|settled| settled.given_up(&id)).collect();
+        let dead_letter = fresh().filter_map(|settled| settled.dead_letter(&id)).collect();
         inbox_done.append(&mut self.stale_rows);
         let previous = self.submitted;
         let outbox = self.outbox_rows(next_row);
@@ -91,7 +92,7 @@ impl Activation {
             // This commit writes the whole state, so no separate snapshot is needed.
             self.save_at = Tick::NEVER;
         }
-        let forget = self.take_forget(env);
+        let forget = self.take_history_pruning(env);
         let commit = ActorCommit {
             id,
             shard,
@@ -102,12 +103,12 @@ impl Activation {
             inbox_done,
             outbox,
             // The worker assigns ids to the dead letters and adds them.
-            letters: Vec::new(),
+            dead_letters: Vec::new(),
             history: std::mem::take(&mut self.past),
-            forget,
+            history_cutoff: forget,
         };
-        self.outcomes.row_taken();
-        Some(CommitUnit { commit, up_to, given_up })
+        self.outcomes.on_row_submitted();
+        Some(CommitUnit { commit, up_to, dead_letters: dead_letter })
     }
 
     /// Returns true if a turn that needs a commit has settled since the last commit, or if delivery markers must be
@@ -115,11 +116,11 @@ impl Activation {
     #[must_use]
     pub fn wants_commit(&self) -> bool {
         let saves = self.phase == Phase::Active && self.outcomes.is_save_due();
-        saves || self.fresh().any(|settled| settled.undurable)
+        saves || self.unsubmitted().any(|settled| settled.undurable)
     }
 
     /// Iterates over the turns that settled since the last commit, newest first.
-    fn fresh(&self) -> impl Iterator<Item = &Settled> {
+    fn unsubmitted(&self) -> impl Iterator<Item = &SettledTurn> {
         let settled = self.busy.iter().flat_map(|busy| busy.settled.iter().rev());
         settled.take_while(|settled| settled.number > self.submitted_count)
     }
@@ -133,7 +134,7 @@ impl Activation {
             turn.first_sequence = *next_row;
             for output in &turn.outputs {
                 let (due_at, item) = (output.due_at, output.item.encode());
-                self.outcomes.timers.placed(output.item.id(), *next_row);
+                self.outcomes.timers.set_sequence(output.item.id(), *next_row);
                 rows.push(OutboxInsert { sequence: *next_row, due_at, item });
                 *next_row += 1;
             }
@@ -178,16 +179,16 @@ impl Activation {
             spill: Vec::new(),
             inbox_done: Vec::new(),
             outbox: Vec::new(),
-            letters: Vec::new(),
+            dead_letters: Vec::new(),
             history: Vec::new(),
-            forget: None,
+            history_cutoff: None,
         })
     }
 
     /// Records that the save of a snapshot type is durable.
     pub fn on_snapshot_saved(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.saving = false;
-        self.rest(env, fx);
+        self.release_if_idle(env, fx);
     }
 
     /// Returns true if the actor is of a snapshot type and has unsaved state.
@@ -198,7 +199,7 @@ impl Activation {
 
     /// Opens the output gate for all turns up to number `up_to`, which are durable.
     pub fn on_committed(&mut self, env: Env<'_>, up_to: u64, fx: &mut Vec<Effect>) {
-        self.outcomes.confirm(up_to);
+        self.outcomes.on_committed(up_to);
         let replaced = self.outcomes.timers.committed(up_to).into_iter();
         fx.extend(replaced.map(Effect::DropTimer));
         let Some(busy) = self.busy.as_mut() else {
@@ -209,9 +210,7 @@ impl Activation {
             // failed.
             if settled.undurable && settled.item.sequence.is_some() && settled.outcome.is_err() {
                 let waiters = settled.item.acceptance.drain(..);
-                fx.extend(
-                    waiters.map(|(to, _)| Effect::Answer { to, outcome: Ok(accepted(true)) }),
-                );
+                fx.extend(waiters.map(|(to, _)| Effect::Reply { to, outcome: Ok(accepted(true)) }));
             }
             settled.undurable = false;
         }
@@ -222,14 +221,14 @@ impl Activation {
             if !settled.outputs.is_empty() {
                 let first_sequence = (settled.first_sequence > 0).then_some(settled.first_sequence);
                 let outputs = settled.outputs;
-                fx.push(Effect::Deliver(Box::new(Deliver { first_sequence, outputs })));
+                fx.push(Effect::Deliver(Box::new(TurnOutputs { first_sequence, outputs })));
             }
             self.finish(env, settled.item, settled.outcome, fx);
         }
         if let Some(busy) = self.busy.as_mut().filter(|busy| busy.settled.is_empty()) {
             fx.extend(busy.parked.drain(..).map(|call| Effect::Route(Box::new(call))));
         }
-        self.rest(env, fx);
+        self.release_if_idle(env, fx);
     }
 
     /// Acknowledges an accepted call to its callers, because its inbox row is durable.
@@ -237,18 +236,18 @@ impl Activation {
         let Some(busy) = self.busy.as_mut() else {
             return;
         };
-        let stays = |item: &Queued| item.stays && item.sequence == Some(sequence);
+        let stays = |item: &QueuedCall| item.moves_to_backlog && item.sequence == Some(sequence);
         if let Some(at) = busy.mailbox.iter().position(stays) {
             let item = busy.mailbox.remove(at).expect("the position is inside the mailbox");
-            self.ended.add(item.id_hash);
-            return stay(item, sequence, fx);
+            self.completed.add(item.id_hash);
+            return move_to_backlog(item, sequence, fx);
         }
         let Some(item) = busy.items_mut().find(|item| item.sequence == Some(sequence)) else {
             return;
         };
         item.row_durable = true;
         for (to, _) in item.acceptance.drain(..) {
-            fx.push(Effect::Answer { to, outcome: Ok(accepted(true)) });
+            fx.push(Effect::Reply { to, outcome: Ok(accepted(true)) });
         }
     }
 
@@ -281,9 +280,10 @@ impl Activation {
     pub fn restart(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
         if let Some(busy) = self.busy.as_mut() {
-            let again: Vec<Queued> = busy.settled.drain(..).map(|settled| settled.item).collect();
+            let again: Vec<QueuedCall> =
+                busy.settled.drain(..).map(|settled| settled.item).collect();
             // Timer turns are not calls, so they are not repeated, whether or not they committed.
-            let calls = |item: &Queued| item.work != Work::Init && item.timer.is_none();
+            let calls = |item: &QueuedCall| item.work != Work::Init && item.timer.is_none();
             for mut item in again.into_iter().rev().filter(calls) {
                 // The host completed the turn, so the store's failure does not count as an attempt.
                 item.attempts = item.attempts.saturating_sub(1);
@@ -308,7 +308,7 @@ impl Activation {
     }
 
     /// If the actor is idle, frees its queues and starts the idle timeout.
-    pub(super) fn rest(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+    pub(super) fn release_if_idle(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         if self.phase == Phase::Active && !self.is_busy() {
             self.busy = None;
             self.outcomes.shrink();
@@ -318,12 +318,12 @@ impl Activation {
 }
 
 /// Moves an accepted call to the backlog. Callers that joined it are handed back, so that they wait for its replay.
-fn stay(mut item: Queued, sequence: u64, fx: &mut Vec<Effect>) {
+fn move_to_backlog(mut item: QueuedCall, sequence: u64, fx: &mut Vec<Effect>) {
     for (to, _) in item.acceptance.drain(..) {
-        fx.push(Effect::Answer { to, outcome: Ok(accepted(true)) });
+        fx.push(Effect::Reply { to, outcome: Ok(accepted(true)) });
     }
     let (id_hash, bytes) = (item.id_hash, item.call.argument.data.len() as u64);
-    fx.push(Effect::Stay { sequence, id_hash, bytes });
+    fx.push(Effect::Backlog { sequence, id_hash, bytes });
     item.row_durable = true;
     hand_back(item, Tick::default(), fx);
 }

@@ -2,27 +2,29 @@
 
 use callboard_types::{CallError, Durability, ErrorKind, Millis, Tick, limits};
 
-use super::{Activation, Admission, Effect, Env, Queued, accepted, refuse, tell, unknown_action};
+use super::{
+    Activation, Admission, Effect, Env, QueuedCall, accepted, refuse, send_outcome, unknown_action,
+};
 use crate::{
     activation::{
         operate::{STOP_ACTION, WITHDRAW_ACTION, cancel_reply},
-        outcome::{Known, StoredOutcome},
-        remembered::REMEMBERED_MS,
+        outcome::{OutcomeLookup, StoredOutcome},
+        outcome_cache::CACHE_TTL_MS,
     },
-    call::{Call, Outcome, ReplyTo, drawn_at},
+    call::{Call, Outcome, ReplyTo, id_timestamp},
     deliveries::{
         OUTCOME_ACTION,
-        confirm::{self, CONFIRM_ACTION, Confirmed},
+        confirm::{self, CONFIRM_ACTION, Confirmation},
     },
 };
 
 /// A request for the outcome of a call that has not arrived yet, or whose outcome is being looked up in the store.
 #[derive(Debug)]
-pub(super) struct Wait {
+pub(super) struct OutcomeRequest {
     /// The `$outcome` call.
     pub(super) call: Call,
     /// True while the store lookup is in progress.
-    pub(super) asking: bool,
+    pub(super) looking_up: bool,
 }
 
 impl Activation {
@@ -38,18 +40,16 @@ impl Activation {
                 for confirmed in confirm::read(&call.argument.data) {
                     self.confirm(env, &confirmed);
                 }
-                fx.push(Effect::Answer { to: call.reply_to, outcome: Ok(accepted(false)) });
+                fx.push(Effect::Reply { to: call.reply_to, outcome: Ok(accepted(false)) });
                 Admission::Taken
             }
-            OUTCOME_ACTION => self.on_outcome_asked(env, call, fx),
+            OUTCOME_ACTION => self.on_outcome_request(env, call, fx),
             WITHDRAW_ACTION => {
                 fx.push(match postcard::from_bytes(&call.argument.data) {
                     Ok((sequence, due_at)) => {
                         Effect::Withdraw { sequence, due_at, to: call.reply_to }
                     }
-                    Err(_) => {
-                        Effect::Answer { to: call.reply_to, outcome: Ok(cancel_reply(false)) }
-                    }
+                    Err(_) => Effect::Reply { to: call.reply_to, outcome: Ok(cancel_reply(false)) },
                 });
                 Admission::Taken
             }
@@ -57,7 +57,7 @@ impl Activation {
                 let id = String::from_utf8_lossy(&call.argument.data).into_owned();
                 let stopped = self.stop_call(env, &id, fx);
                 let reply = cancel_reply(stopped);
-                fx.push(Effect::Answer { to: call.reply_to, outcome: Ok(reply) });
+                fx.push(Effect::Reply { to: call.reply_to, outcome: Ok(reply) });
                 Admission::Taken
             }
             _ => {
@@ -69,8 +69,8 @@ impl Activation {
 
     /// Records that the sender of a delivery has deleted its outbox row. This does not trigger a commit. The next
     /// commit removes the delivery marker, and one is made for that purpose before the actor is deactivated.
-    pub fn confirm(&mut self, env: Env<'_>, confirmed: &Confirmed) {
-        let Confirmed { request_id, restamped } = confirmed;
+    pub fn confirm(&mut self, env: Env<'_>, confirmed: &Confirmation) {
+        let Confirmation { request_id, restamped } = confirmed;
         self.outcomes.confirm_delivery(request_id, *restamped, env.wall);
         if !restamped {
             self.unflag_accepted(request_id);
@@ -94,7 +94,7 @@ impl Activation {
 
     /// Handles an `$outcome` call: replies with a known outcome, joins the call in flight, or waits for the call until
     /// the deadline.
-    fn on_outcome_asked(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) -> Admission {
+    fn on_outcome_request(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) -> Admission {
         self.last_used = env.now;
         let waits = self.busy.as_ref().map_or(0, |busy| busy.waits.len());
         if waits >= env.definition.mailbox_limit as usize {
@@ -109,62 +109,62 @@ impl Activation {
     /// Looks up the requested outcome, or waits if the row is not loaded or the call has not arrived.
     pub(super) fn wait_for_outcome(&mut self, env: Env<'_>, call: Call, fx: &mut Vec<Effect>) {
         let id = &call.request_id;
-        let same = |item: &&mut Queued| item.call.delivery && item.call.request_id == *id;
+        let same = |item: &&mut QueuedCall| item.call.delivery && item.call.request_id == *id;
         let in_flight = self.busy.as_mut().and_then(|busy| busy.items_mut().find(same));
         if let Some(item) = in_flight {
             let deadline = call.deadline;
-            item.askers.push((call.reply_to, deadline));
+            item.link_waiters.push((call.reply_to, deadline));
             return self.arm(deadline, fx);
         }
-        let remembered = self.remembered.as_ref().and_then(|ends| ends.find(id)).cloned();
+        let remembered = self.outcome_cache.as_ref().and_then(|ends| ends.find(id)).cloned();
         if let Some(outcome) = remembered {
-            return tell(call.reply_to, call.deadline, outcome, fx);
+            return send_outcome(call.reply_to, call.deadline, outcome, fx);
         }
         if self.is_loading() {
             return self.keep_waiting(call, false, fx);
         }
         // A renewed outcome is stored under its renewal time, so an older id's own time cannot be used for the lookup.
-        let drawn =
-            Some(drawn_at(id)).filter(|drawn| drawn.plus(limits::OUTCOME_WINDOW_MS / 4) > env.wall);
+        let drawn = Some(id_timestamp(id))
+            .filter(|drawn| drawn.plus(limits::OUTCOME_WINDOW_MS / 4) > env.wall);
         match self.outcomes.find(id, drawn.unwrap_or_default()) {
-            Known::Here(found) => {
+            OutcomeLookup::InMemory(found) => {
                 let found = found.clone();
                 self.outcomes.renew(&found, env.wall);
-                tell(call.reply_to, call.deadline, found.to_outcome(), fx);
+                send_outcome(call.reply_to, call.deadline, found.to_outcome(), fx);
             }
-            Known::AskStore(drawn) => self.ask_for_outcome(call, drawn, fx),
-            Known::Marked(mark) => self.ask_for_outcome(call, mark.created_at, fx),
-            Known::New if self.is_forgotten(env, id) => {
-                refuse(call.reply_to, not_kept(), fx);
+            OutcomeLookup::AskStore(drawn) => self.look_up_outcome(call, drawn, fx),
+            OutcomeLookup::Marked(mark) => self.look_up_outcome(call, mark.created_at, fx),
+            OutcomeLookup::New if self.is_outcome_expired(env, id) => {
+                refuse(call.reply_to, outcome_not_kept(), fx);
             }
-            Known::New => self.keep_waiting(call, false, fx),
+            OutcomeLookup::New => self.keep_waiting(call, false, fx),
         }
     }
 
     /// Returns true if the request id is so old that its outcome would have expired.
-    fn is_forgotten(&self, env: Env<'_>, request_id: &str) -> bool {
-        let drawn = drawn_at(request_id);
+    fn is_outcome_expired(&self, env: Env<'_>, request_id: &str) -> bool {
+        let drawn = id_timestamp(request_id);
         let kept_for = match env.definition.durability {
             Durability::Durable => env.definition.outcomes_ms(),
             Durability::Snapshot | Durability::Volatile => {
-                i64::try_from(REMEMBERED_MS).unwrap_or(i64::MAX)
+                i64::try_from(CACHE_TTL_MS).unwrap_or(i64::MAX)
             }
         };
         drawn.0 > 0 && drawn.plus(kept_for) < env.wall
     }
 
-    fn ask_for_outcome(&mut self, call: Call, created_at: Millis, fx: &mut Vec<Effect>) {
+    fn look_up_outcome(&mut self, call: Call, created_at: Millis, fx: &mut Vec<Effect>) {
         fx.push(Effect::LookUp { request_id: call.request_id.clone(), created_at });
         self.keep_waiting(call, true, fx);
     }
 
-    pub(super) fn keep_waiting(&mut self, call: Call, asking: bool, fx: &mut Vec<Effect>) {
+    pub(super) fn keep_waiting(&mut self, call: Call, looking_up: bool, fx: &mut Vec<Effect>) {
         self.arm(call.deadline, fx);
-        self.busy_mut().waits.push(Wait { call, asking });
+        self.busy_mut().waits.push(OutcomeRequest { call, looking_up });
     }
 
     /// Retries the outcome requests that arrived before the row was loaded.
-    pub(super) fn review_waits(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+    pub(super) fn retry_outcome_requests(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else { return };
         for wait in std::mem::take(&mut busy.waits) {
             self.wait_for_outcome(env, wait.call, fx);
@@ -180,21 +180,24 @@ impl Activation {
         fx: &mut Vec<Effect>,
     ) {
         let Some(busy) = self.busy.as_mut().filter(|busy| !busy.waits.is_empty()) else { return };
-        let asked = |wait: &mut Wait| wait.asking && wait.call.request_id == request_id;
-        let waits: Vec<Wait> = busy.waits.extract_if(.., asked).collect();
+        let asked =
+            |wait: &mut OutcomeRequest| wait.looking_up && wait.call.request_id == request_id;
+        let waits: Vec<OutcomeRequest> = busy.waits.extract_if(.., asked).collect();
         if let (false, Ok(Some(found))) = (waits.is_empty(), found) {
             self.outcomes.renew(found, env.wall);
         }
-        for Wait { mut call, .. } in waits {
+        for OutcomeRequest { mut call, .. } in waits {
             match found {
-                Ok(Some(found)) => tell(call.reply_to, call.deadline, found.to_outcome(), fx),
+                Ok(Some(found)) => {
+                    send_outcome(call.reply_to, call.deadline, found.to_outcome(), fx)
+                }
                 Ok(None) => {
                     let ran = matches!(
-                        self.outcomes.find(request_id, drawn_at(request_id)),
-                        Known::Marked(_)
+                        self.outcomes.find(request_id, id_timestamp(request_id)),
+                        OutcomeLookup::Marked(_)
                     );
-                    if ran || self.is_forgotten(env, request_id) {
-                        refuse(call.reply_to, not_kept(), fx);
+                    if ran || self.is_outcome_expired(env, request_id) {
+                        refuse(call.reply_to, outcome_not_kept(), fx);
                     } else {
                         // The call has not arrived yet. No second lookup is needed: the waiters join the call when it
                         // arrives.
@@ -211,7 +214,7 @@ impl Activation {
     }
 
     /// Removes and returns the waiters for a delivery that has just arrived, with their deadlines.
-    pub(super) fn waiters_of(&mut self, call: &Call) -> Vec<(ReplyTo, Tick)> {
+    pub(super) fn take_waiters_for(&mut self, call: &Call) -> Vec<(ReplyTo, Tick)> {
         let Some(busy) = self.busy.as_mut().filter(|busy| !busy.waits.is_empty()) else {
             return Vec::new();
         };
@@ -221,22 +224,22 @@ impl Activation {
     }
 
     /// Caches the final outcome of a delivery that is not stored, and sends it to the callers that already wait for it.
-    pub(super) fn remember(
+    pub(super) fn cache_outcome(
         &mut self,
         env: Env<'_>,
         call: &Call,
         outcome: &Outcome,
         fx: &mut Vec<Effect>,
     ) {
-        for (to, deadline) in self.waiters_of(call) {
-            tell(to, deadline, outcome.clone(), fx);
+        for (to, deadline) in self.take_waiters_for(call) {
+            send_outcome(to, deadline, outcome.clone(), fx);
         }
-        let ends = self.remembered.get_or_insert_with(Box::default);
+        let ends = self.outcome_cache.get_or_insert_with(Box::default);
         ends.add(&call.request_id, outcome, env.now);
     }
 }
 
-fn not_kept() -> CallError {
+fn outcome_not_kept() -> CallError {
     CallError::new(
         ErrorKind::OutcomeNotKept,
         "the call was passed on to an actor that no longer has its outcome. The call was or will be applied, \

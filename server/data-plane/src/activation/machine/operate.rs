@@ -1,16 +1,16 @@
 //! Executes operator tools between turns, and records the state history of types that keep one.
 
-use callboard_statestore::{Forget, HistoryInsert};
+use callboard_statestore::{HistoryCutoff, HistoryInsert};
 use callboard_types::{CallError, Durability, ErrorKind, Kind, Millis, Revision, Tick};
 
-use super::{Activation, Effect, Env, Phase, Queued, Work};
+use super::{Activation, Effect, Env, Phase, QueuedCall, Work};
 use crate::{
-    activation::operate::{Past, Tool},
+    activation::operate::{PastState, Tool},
     call::{Call, Payload, Reply, ReplyTo},
 };
 
 /// The delay before a postponed deactivation is checked again, in milliseconds.
-const LEAVE_RECHECK_MS: u64 = 50;
+const DEACTIVATE_RECHECK_MS: u64 = 50;
 
 impl Activation {
     /// Executes the tool at the front of the mailbox. No turn may be running. Returns false if the tool has to wait.
@@ -33,7 +33,7 @@ impl Activation {
     }
 
     /// Commits the unsaved state of a snapshot actor as if it were durable. The reply waits for the commit.
-    fn checkpoint(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
+    fn checkpoint(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         let durability = env.definition.durability;
         let saves = durability == Durability::Snapshot && self.is_dirty();
         let durable = durability != Durability::Volatile;
@@ -44,7 +44,7 @@ impl Activation {
     /// Deactivates the actor once all other queued calls have run. Later calls create a new activation.
     fn deactivate(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
-        let leaves = |item: &Queued| item.work == Work::Tool(Tool::Deactivate);
+        let leaves = |item: &QueuedCall| item.work == Work::Tool(Tool::Deactivate);
         if !busy.mailbox.iter().all(|item| leaves(item) || item.timer.is_some()) {
             busy.mailbox.rotate_left(1);
             return true;
@@ -61,30 +61,30 @@ impl Activation {
         }
         if self.outcomes.awaits_confirmation(env.now) || self.outcomes.save_confirmed() {
             // A delivery marker that is left in the row stays for days, and the number of markers is limited.
-            self.arm(env.now.plus_millis(LEAVE_RECHECK_MS), fx);
+            self.arm(env.now.plus_millis(DEACTIVATE_RECHECK_MS), fx);
             return false;
         }
         let busy = self.busy.take().unwrap_or_default();
         for item in busy.mailbox.into_iter().filter(leaves) {
             let reply = Reply { revision: self.revision, ..Reply::default() };
-            super::answer_all(item, Ok(reply), fx);
+            super::reply_to_all(item, Ok(reply), fx);
         }
         // Prevent any further turn from starting.
         self.phase = Phase::Loading;
-        fx.push(Effect::Leave);
+        fx.push(Effect::Deactivate);
         false
     }
 
     /// Deletes the actor and leaves a tombstone, which preserves the revision and the stored outcomes.
-    pub(super) fn delete(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
+    pub(super) fn delete(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         let durability = env.definition.durability;
         let nothing = self.revision == Revision::ZERO || self.is_deleted();
         let durable = durability != Durability::Volatile;
         if !nothing {
             self.revision = self.revision.next();
-            self.become_nothing(env);
+            self.reset_to_deleted(env);
             if durability == Durability::Durable {
-                self.keep_outcome(env, &item, &Ok(Payload::default()), None, None);
+                self.record_outcome(env, &item, &Ok(Payload::default()), None, None);
             }
         }
         let reply = Reply { revision: self.revision, durable, ..Reply::default() };
@@ -92,7 +92,7 @@ impl Activation {
     }
 
     /// Clears the actor's state and marks the newest revision as a deletion. The next call starts with a fresh actor.
-    pub(super) fn become_nothing(&mut self, env: Env<'_>) {
+    pub(super) fn reset_to_deleted(&mut self, env: Env<'_>) {
         self.state = None;
         self.tags = bytes::Bytes::new();
         self.deleted_at = self.revision;
@@ -106,13 +106,13 @@ impl Activation {
         self.last_used = Tick::default();
     }
 
-    fn restore(&mut self, env: Env<'_>, item: Queued, fx: &mut Vec<Effect>) {
+    fn restore(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         if env.definition.durability != Durability::Durable {
             let text = "actors of this type have no state history; nothing was changed";
             let error = CallError::new(ErrorKind::UnknownRevision, text);
             return self.settle(env, item, Err(error), (false, Vec::new()), fx);
         }
-        let past = match Past::decode(&item.call.argument.data) {
+        let past = match PastState::decode(&item.call.argument.data) {
             Ok(past) => past,
             Err(error) => {
                 let text =
@@ -124,25 +124,25 @@ impl Activation {
         self.state = past.state;
         self.tags = past.tags;
         self.revision = self.revision.next();
-        self.keep_outcome(env, &item, &Ok(Payload::default()), None, None);
-        self.keep_past(env);
+        self.record_outcome(env, &item, &Ok(Payload::default()), None, None);
+        self.record_history(env);
         let reply = Reply { revision: self.revision, durable: true, ..Reply::default() };
         self.settle(env, item, Ok(reply), (true, Vec::new()), fx);
     }
 
     /// Queues a deactivation, as if an operator had requested it.
-    pub(super) fn leave_soon(&mut self, env: Env<'_>) {
+    pub(super) fn queue_deactivation(&mut self, env: Env<'_>) {
         let mut call = Tool::Deactivate.call(
             Payload::default(),
             String::new(),
             (env.now, env.wall),
-            ReplyTo::Nobody,
+            ReplyTo::Discard,
         );
         // Mark it as accepted, so that it runs even though no caller waits for it.
         call.asynchronous = true;
         call.deadline = Tick::NEVER;
         let work = Work::Tool(Tool::Deactivate);
-        self.busy_mut().mailbox.push_back(Queued::new(call, work, env.now));
+        self.busy_mut().mailbox.push_back(QueuedCall::new(call, work, env.now));
     }
 
     /// Returns true if the newest revision is a deletion.
@@ -154,7 +154,7 @@ impl Activation {
     // === state history ===
 
     /// Adds the current revision to the history, if the type keeps one.
-    pub(super) fn keep_past(&mut self, env: Env<'_>) {
+    pub(super) fn record_history(&mut self, env: Env<'_>) {
         let definition = env.definition;
         if definition.durability == Durability::Durable && definition.settings.history.is_kept() {
             self.past.push(HistoryInsert {
@@ -167,10 +167,12 @@ impl Activation {
     }
 
     /// Returns the range of past states that the next commit must delete.
-    pub(super) fn take_forget(&mut self, env: Env<'_>) -> Option<Forget> {
+    pub(super) fn take_history_pruning(&mut self, env: Env<'_>) -> Option<HistoryCutoff> {
         let history = env.definition.settings.history;
-        let mut forget =
-            Forget { below: std::mem::take(&mut self.forget_below), before: Millis::default() };
+        let mut forget = HistoryCutoff {
+            below: std::mem::take(&mut self.forget_below),
+            before: Millis::default(),
+        };
         if !self.past.is_empty() && history.is_kept() {
             if history.revisions > 0 {
                 let kept_from = (self.revision.0 + 1).saturating_sub(u64::from(history.revisions));
@@ -181,13 +183,14 @@ impl Activation {
                 forget.before = env.wall.plus(-age);
             }
         }
-        (forget != Forget { below: Revision::ZERO, before: Millis::default() }).then_some(forget)
+        (forget != HistoryCutoff { below: Revision::ZERO, before: Millis::default() })
+            .then_some(forget)
     }
 }
 
 /// Returns the kind of work for a tool call, or `None` if the action is not a tool or the type does not support tools.
 pub(super) fn tool_of(kind: Kind, call: &Call) -> Option<Work> {
-    let tool = Tool::named(&call.action)?;
+    let tool = Tool::from_action(&call.action)?;
     // Pool instances are managed by Callboard, not by operators.
     (kind != Kind::Pooled).then_some(Work::Tool(tool))
 }

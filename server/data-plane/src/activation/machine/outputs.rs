@@ -8,13 +8,13 @@ use crate::{
         named_timers::{ID_SUFFIX, NamedTimers, Timer},
         workflow::{NextCall, SideEffect, TimerChange, Workflow},
     },
-    call::{Call, Hop, Link, Payload, drawn_at, sign_for},
+    call::{Call, Hop, Link, Payload, id_timestamp, inherit_principal},
     deliveries::{BroadcastItem, CallItem, Item, Output},
 };
 
 /// The side effects of a settled turn.
 #[derive(Debug, Default)]
-pub(super) struct Planned {
+pub(super) struct SideEffectPlan {
     /// The outputs, in delivery order.
     pub(super) outputs: Vec<Output>,
     /// Changes to named timers. `None` cancels the timer.
@@ -40,7 +40,7 @@ pub(super) fn plan(
     reply: &Payload,
     flow: Workflow,
     timers: &NamedTimers,
-) -> Result<Planned, CallError> {
+) -> Result<SideEffectPlan, CallError> {
     let outputs = flow.effects.len() + flow.broadcasts.len() + usize::from(flow.next.is_some());
     // A durable actor's outputs wait in outbox rows, not in memory.
     let in_memory = env.definition.durability != Durability::Durable;
@@ -51,7 +51,7 @@ pub(super) fn plan(
         )
         .retry_after(100));
     }
-    let mut planned = Planned {
+    let mut planned = SideEffectPlan {
         outputs: Vec::with_capacity(outputs),
         timers: Vec::with_capacity(flow.timers.len()),
         link: None,
@@ -63,7 +63,7 @@ pub(super) fn plan(
     for TimerChange { name, call: effect } in flow.timers {
         check_timer(env, &name, effect.as_ref())?;
         let timer = effect.map(|mut effect| {
-            effect.target = own(env);
+            effect.target = own_id(env);
             effect.request_id.push_str(ID_SUFFIX);
             let output = effect_output(env, call, effect);
             let timer = Timer::new(output.item.id(), output.due_at.max(env.wall));
@@ -73,14 +73,14 @@ pub(super) fn plan(
         planned.timers.push((name, timer));
     }
     timers.check(&planned.timers, env.wall)?;
-    for mut said in flow.broadcasts {
-        sign_for(&mut said.metadata, &call.metadata);
+    for mut broadcast in flow.broadcasts {
+        inherit_principal(&mut broadcast.metadata, &call.metadata);
         let item = Item::Broadcast(Box::new(BroadcastItem {
-            channel: said.channel,
-            payload: said.payload,
-            created_at: drawn_or_now(env, &said.id),
-            id: said.id,
-            metadata: said.metadata,
+            channel: broadcast.channel,
+            payload: broadcast.payload,
+            created_at: id_time_or_now(env, &broadcast.id),
+            id: broadcast.id,
+            metadata: broadcast.metadata,
         }));
         planned.outputs.push(Output { due_at: Millis(0), item });
     }
@@ -95,7 +95,7 @@ pub(super) fn plan(
 }
 
 fn effect_output(env: Env<'_>, call: &Call, mut effect: SideEffect) -> Output {
-    sign_for(&mut effect.metadata, &call.metadata);
+    inherit_principal(&mut effect.metadata, &call.metadata);
     let due_at = match effect.due_at {
         Millis(0) if effect.delay_ms == 0 => Millis(0),
         Millis(0) => env.latest.plus(i64::try_from(effect.delay_ms).unwrap_or(i64::MAX)),
@@ -106,7 +106,7 @@ fn effect_output(env: Env<'_>, call: &Call, mut effect: SideEffect) -> Output {
         target: in_system(env, effect.target),
         action: effect.action,
         argument: effect.argument,
-        created_at: drawn_or_now(env, &effect.request_id),
+        created_at: id_time_or_now(env, &effect.request_id),
         request_id: effect.request_id,
         metadata: effect.metadata,
         hops: Vec::new(),
@@ -124,8 +124,7 @@ fn check_timer(env: Env<'_>, name: &str, call: Option<&SideEffect>) -> Result<()
         }
         None => return Ok(()),
         Some(_) if env.before_version_12 => {
-            "the cluster has a node of an earlier release; upgrade all nodes first"
-                .to_owned()
+            "the cluster has a node of an earlier release; upgrade all nodes first".to_owned()
         }
         Some((action, None)) => format!("type {} has no action {action:?}", env.definition.name),
         Some((action, Some(found))) if found.read_only => {
@@ -146,7 +145,7 @@ fn next_item(
 ) -> Result<CallItem, CallError> {
     let target = in_system(env, next.target);
     let mut hops = call.hops.as_deref().cloned().unwrap_or_default();
-    hops.push(Hop { actor: own(env), action: call.action.clone() });
+    hops.push(Hop { actor: own_id(env), action: call.action.clone() });
     let waits = call.lineage.as_ref().map(|lineage| lineage.chain.as_slice()).unwrap_or_default();
     let passed = hops.iter().any(|hop| hop.actor == target && hop.action == next.action);
     if passed || waits.contains(&target) {
@@ -167,7 +166,7 @@ fn next_item(
         target,
         action: next.action,
         argument: if next.forwards { call.argument.clone() } else { reply.clone() },
-        created_at: drawn_or_now(env, &next.request_id),
+        created_at: id_time_or_now(env, &next.request_id),
         request_id: next.request_id,
         metadata: call.metadata.clone(),
         hops,
@@ -175,7 +174,7 @@ fn next_item(
     })
 }
 
-fn own(env: Env<'_>) -> ActorId {
+fn own_id(env: Env<'_>) -> ActorId {
     ActorId {
         system: env.system.into(),
         actor_type: env.definition.name.as_str().into(),
@@ -190,8 +189,8 @@ fn in_system(env: Env<'_>, mut target: ActorId) -> ActorId {
     target
 }
 
-fn drawn_or_now(env: Env<'_>, id: &str) -> Millis {
-    match drawn_at(id) {
+fn id_time_or_now(env: Env<'_>, id: &str) -> Millis {
+    match id_timestamp(id) {
         Millis(0) => env.wall,
         drawn => drawn,
     }

@@ -13,7 +13,7 @@ use callboard_types::{
     limits,
 };
 
-use super::{Activation, Effect, Env, Queued, TurnEnd, Work};
+use super::{Activation, Effect, Env, QueuedCall, TurnCompletion, Work};
 use crate::call::{Payload, ReplyTo};
 
 /// The result of a turn: a reply or an error.
@@ -21,22 +21,22 @@ type TurnOutcome = Result<Payload, CallError>;
 
 impl Activation {
     /// Handles a retryable failure and returns `None`. Returns the call and its outcome if the outcome is final.
-    pub(super) fn unless_again(
+    pub(super) fn retry_or_complete(
         &mut self,
         env: Env<'_>,
-        item: Queued,
+        item: QueuedCall,
         outcome: TurnOutcome,
         fx: &mut Vec<Effect>,
-    ) -> Option<(Queued, TurnOutcome)> {
+    ) -> Option<(QueuedCall, TurnOutcome)> {
         let error = match outcome {
             Err(error) if item.timer.is_none() && !item.stopped => error,
             ended => {
-                self.trouble = None;
+                self.blocking_error = None;
                 return Some((item, ended));
             }
         };
-        if error.is_not_understood() {
-            self.not_understood(env, item, error, fx);
+        if error.is_host_mismatch() {
+            self.on_not_understood(env, item, error, fx);
             return None;
         }
         let named = env.settings.actions.get(&item.call.action);
@@ -45,7 +45,7 @@ impl Activation {
         if !(asked || listed || error.is_crash()) {
             return Some((item, Err(error)));
         }
-        self.trouble = Some(Box::new(error.clone()));
+        self.blocking_error = Some(Box::new(error.clone()));
         let policy = named.map(|action| action.retry).unwrap_or_default();
         if item.call.asynchronous {
             let Some(pause) = policy.pause_after(item.failures + 1) else {
@@ -54,7 +54,7 @@ impl Activation {
             self.postpone(env, item, pause.max(u64::from(error.retry_after_ms)), fx);
             return None;
         }
-        if item.is_sent_again() {
+        if item.is_retried_by_sender() {
             let error = error.with(MARK_TRY_AGAIN, "").with(MARK_POLICY, policy);
             self.settle(env, item, Err(error), (false, Vec::new()), fx);
             return None;
@@ -69,18 +69,18 @@ impl Activation {
 
     /// Handles a host whose version lacks the action or cannot decode its input. Another host may be able to run the
     /// turn.
-    fn not_understood(
+    fn on_not_understood(
         &mut self,
         env: Env<'_>,
-        mut item: Queued,
+        mut item: QueuedCall,
         error: CallError,
         fx: &mut Vec<Effect>,
     ) {
-        self.trouble = Some(Box::new(error.clone()));
+        self.blocking_error = Some(Box::new(error.clone()));
         item.attempts = item.attempts.saturating_sub(1);
         if env.other_hosts && !item.passed_on {
             item.passed_on = true;
-            self.avoided = self.busy_mut().session;
+            self.avoided_session = self.busy_mut().session;
             self.abandon_run(fx);
             return self.busy_mut().mailbox.push_front(item);
         }
@@ -98,7 +98,13 @@ impl Activation {
     }
 
     /// Schedules a retry of an accepted call. Other calls run in the meantime.
-    fn postpone(&mut self, env: Env<'_>, mut item: Queued, pause_ms: u64, fx: &mut Vec<Effect>) {
+    fn postpone(
+        &mut self,
+        env: Env<'_>,
+        mut item: QueuedCall,
+        pause_ms: u64,
+        fx: &mut Vec<Effect>,
+    ) {
         item.failures += 1;
         item.attempts = 0;
         item.not_before = env.now.plus_millis(pause_ms);
@@ -113,7 +119,7 @@ impl Activation {
     /// runnable.
     pub(super) fn sort_postponed(&mut self, now: Tick) {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.postponed) else { return };
-        let waits = |item: &Queued| item.not_before > now;
+        let waits = |item: &QueuedCall| item.not_before > now;
         let (late, mut due): (VecDeque<_>, VecDeque<_>) =
             std::mem::take(&mut busy.mailbox).into_iter().partition(waits);
         due.iter_mut().for_each(|item| item.not_before = Tick::default());
@@ -124,13 +130,13 @@ impl Activation {
 
     /// Returns the error that keeps the actor from making progress, if any.
     #[must_use]
-    pub fn trouble(&self) -> Option<&CallError> {
-        self.trouble.as_deref()
+    pub fn blocking_error(&self) -> Option<&CallError> {
+        self.blocking_error.as_deref()
     }
 
     /// Records that no connected host has the next action.
     pub fn on_unserved(&mut self, env: Env<'_>) {
-        if self.trouble.as_ref().is_some_and(|trouble| trouble.kind == ErrorKind::NoHost) {
+        if self.blocking_error.as_ref().is_some_and(|trouble| trouble.kind == ErrorKind::NoHost) {
             return;
         }
         let Some(action) = self.next_action() else { return };
@@ -140,7 +146,7 @@ impl Activation {
             env.definition.name
         );
         let trouble = CallError::new(ErrorKind::NoHost, text).retry_after(1_000);
-        self.trouble = Some(Box::new(trouble));
+        self.blocking_error = Some(Box::new(trouble));
     }
 
     /// Returns true if the next call has waited so long that any host version will do: for
@@ -156,8 +162,8 @@ impl Activation {
 
     /// Returns the session whose host did not understand a call to this actor, or zero if there is none.
     #[must_use]
-    pub fn avoided(&self) -> SessionId {
-        self.avoided
+    pub fn avoided_session(&self) -> SessionId {
+        self.avoided_session
     }
 
     // === cancellation by an operator ===
@@ -166,7 +172,8 @@ impl Activation {
     /// there is no such call.
     pub fn stop_call(&mut self, env: Env<'_>, request_id: &str, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
-        let is_it = |item: &Queued| item.work != Work::Init && item.call.request_id == request_id;
+        let is_it =
+            |item: &QueuedCall| item.work != Work::Init && item.call.request_id == request_id;
         let session = busy.session;
         if let Some(head) = busy.run.front_mut().filter(|head| {
             head.item.work != Work::Init && (request_id.is_empty() || is_it(&head.item))
@@ -188,23 +195,23 @@ impl Activation {
         let Some(at) = busy.mailbox.iter().position(is_it) else { return false };
         let mut item = busy.mailbox.remove(at).expect("the position is inside the mailbox");
         item.stopped = true;
-        self.end_turn(env, item, TurnEnd::failed(stopped()), fx);
+        self.end_turn(env, item, TurnCompletion::failed(cancelled_by_operator()), fx);
         true
     }
 }
 
-impl Queued {
+impl QueuedCall {
     /// Returns true if the sender retries the call from its own outbox row and no caller waits for the outcome.
-    fn is_sent_again(&self) -> bool {
+    fn is_retried_by_sender(&self) -> bool {
         let by_row =
             matches!(self.call.reply_to, ReplyTo::Delivery(_)) || self.call.reply_to.is_peer();
-        self.call.delivery && by_row && self.call.hops.is_none() && self.askers.is_empty()
+        self.call.delivery && by_row && self.call.hops.is_none() && self.link_waiters.is_empty()
     }
 }
 
 /// Returns the error for a call that an operator cancelled. It is modelled as an action error, so that the call is not
 /// retried.
-pub(super) fn stopped() -> CallError {
+pub(super) fn cancelled_by_operator() -> CallError {
     let text =
         "the call was cancelled by an operator; its changes to the actor's state were discarded";
     let mut error = CallError::new(ErrorKind::ActionError, text);

@@ -32,7 +32,9 @@ pub(super) fn check_size(
         return Ok(());
     }
     let remedy = match kind {
-        ErrorKind::StateTooLarge => "Store less in the actor, or split its data over several actors",
+        ErrorKind::StateTooLarge => {
+            "Store less in the actor, or split its data over several actors"
+        }
         _ => "Return less at a time, or use a streaming action",
     };
     let message = format!(

@@ -6,10 +6,10 @@
 use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits};
 
 use super::{
-    Activation, Busy, Effect, Env, Queued, TurnEnd, answer_all, extras::check_reply_metadata,
-    refuse, sizes::check_size,
+    Activation, Effect, Env, PendingWork, QueuedCall, TurnCompletion, refuse,
+    reply_extras::check_reply_metadata, reply_to_all, sizes::check_size,
 };
-use crate::call::{Call, Outlet, Payload, ReplyTo, Yielded, interrupted};
+use crate::call::{Call, MessageSink, Payload, ReplyTo, StreamedMessage, interrupted};
 
 /// The flow-control window, which limits how far a turn may run ahead of its reader.
 #[derive(Debug)]
@@ -22,15 +22,15 @@ pub(super) struct Window {
 
 /// The decision on where a stream message goes.
 #[derive(Debug)]
-pub enum Passage<'a> {
+pub enum MessageRoute<'a> {
     /// Send the message to this sink. If that fails, call [`Activation::interrupt`].
-    To(&'a mut Outlet),
+    To(&'a mut MessageSink),
     /// The message is invalid. Call [`Activation::interrupt`] with this error.
     Refused(CallError),
     /// The message has no reader and is dropped.
     Dropped,
     /// The host exceeded the turn's window, which is a protocol violation.
-    Overstepped,
+    WindowExceeded,
 }
 
 impl Env<'_> {
@@ -40,40 +40,41 @@ impl Env<'_> {
     }
 }
 
-impl Busy {
+impl PendingWork {
     /// Opens a window at the start of a run, if its turn streams to a reader.
     pub(super) fn open_window(&mut self, env: Env<'_>) {
         let call = self.run.front().map(|head| &head.item.call);
-        let is_read =
-            call.is_some_and(|call| call.reply_to.outlet().is_some() && env.streams(&call.action));
+        let is_read = call.is_some_and(|call| {
+            call.reply_to.message_sink().is_some() && env.streams(&call.action)
+        });
         self.window =
             is_read.then(|| Window { bytes: limits::TURN_WINDOW_BYTES.into(), cancelled: false });
     }
 
     /// Closes the window when the host completes the first turn of the run.
-    pub(super) fn close_window(&mut self, end: &TurnEnd) {
+    pub(super) fn close_window(&mut self, end: &TurnCompletion) {
         if self.window.take().is_some()
             && let Some(head) = self.run.front_mut()
-            && let Some(outlet) = head.item.call.reply_to.outlet_mut()
+            && let Some(sink) = head.item.call.reply_to.message_sink_mut()
         {
-            outlet.complete = matches!(end.outcome, Some(Ok(_)));
+            sink.complete = matches!(end.outcome, Some(Ok(_)));
         }
     }
 
     /// Returns true if the turn is blocked by a slow reader, which does not count against its host.
-    pub(super) fn is_held_back(&self) -> bool {
+    pub(super) fn is_blocked_by_reader(&self) -> bool {
         self.window.as_ref().is_some_and(|window| window.bytes <= 0 && !window.cancelled)
     }
 }
 
-impl Queued {
+impl QueuedCall {
     /// Returns the index of a joined retry that can replace a disconnected reader of a streaming call.
     pub(super) fn next_reader(&self, env: Env<'_>) -> Option<usize> {
-        let is_free = matches!(self.call.reply_to, ReplyTo::Nobody) && !self.call.asynchronous;
+        let is_free = matches!(self.call.reply_to, ReplyTo::Discard) && !self.call.asynchronous;
         if !is_free || !env.streams(&self.call.action) {
             return None;
         }
-        self.joined.iter().position(|(to, _)| to.outlet().is_some_and(|outlet| !outlet.is_used()))
+        self.joined.iter().position(|(to, _)| to.message_sink().is_some_and(|sink| !sink.is_used()))
     }
 }
 
@@ -84,25 +85,25 @@ impl Activation {
         &mut self,
         env: Env<'_>,
         session: SessionId,
-        message: &Yielded,
-    ) -> Passage<'_> {
+        message: &StreamedMessage,
+    ) -> MessageRoute<'_> {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else {
-            return Passage::Dropped;
+            return MessageRoute::Dropped;
         };
         let Some(turn) = busy.run.iter_mut().find(|turn| turn.turn_id == message.turn_id) else {
-            return Passage::Dropped;
+            return MessageRoute::Dropped;
         };
         let Some(window) = busy.window.as_mut().filter(|window| window.bytes > 0) else {
-            return Passage::Overstepped;
+            return MessageRoute::WindowExceeded;
         };
         window.bytes -= i64::from(message.cost());
         // A turn that an operator cancelled still has its reader, but fails regardless of what its host sends.
-        let Some(outlet) = turn.item.call.reply_to.outlet_mut().filter(|_| !turn.item.stopped)
+        let Some(sink) = turn.item.call.reply_to.message_sink_mut().filter(|_| !turn.item.stopped)
         else {
-            return Passage::Dropped;
+            return MessageRoute::Dropped;
         };
         busy.head_since = env.now;
-        check_message(message).map_or_else(Passage::Refused, |()| Passage::To(outlet))
+        check_message(message).map_or_else(MessageRoute::Refused, |()| MessageRoute::To(sink))
     }
 
     /// Reopens the window by the number of bytes that the reader consumed. Returns the session to notify if the turn is
@@ -116,13 +117,13 @@ impl Activation {
     ) -> Option<SessionId> {
         let busy = self.busy.as_mut()?;
         busy.run.front().filter(|head| head.turn_id == turn_id)?;
-        if busy.is_held_back() {
+        if busy.is_blocked_by_reader() {
             busy.head_since = env.now;
         }
         let window = busy.window.as_mut()?;
         window.bytes = (window.bytes + i64::from(bytes)).min(limits::TURN_WINDOW_BYTES.into());
         let session = busy.session;
-        self.arm(self.turn_ends(env), fx);
+        self.arm(self.turn_deadline(env), fx);
         Some(session)
     }
 
@@ -130,42 +131,42 @@ impl Activation {
     pub fn interrupt(&mut self, env: Env<'_>, error: CallError, fx: &mut Vec<Effect>) {
         self.abandon_run(fx);
         if let Some(item) = self.busy_mut().mailbox.pop_front() {
-            answer_all(item, Err(error), fx);
+            reply_to_all(item, Err(error), fx);
         }
-        self.rest(env, fx);
+        self.release_if_idle(env, fx);
     }
 
     /// Cancels a turn whose reader has disconnected, even if retries wait for it, because its window would never
     /// reopen. The host has one turn timeout to respond.
-    pub(super) fn review_window(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+    pub(super) fn cancel_if_reader_gone(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         if let Some(busy) = self.busy.as_mut()
             && let Some(window) = busy.window.as_mut().filter(|window| !window.cancelled)
             && let Some(head) = busy.run.front_mut()
-            && (head.cancelled || head.item.call.reply_to.outlet().is_none())
+            && (head.cancelled || head.item.call.reply_to.message_sink().is_none())
         {
             if !std::mem::replace(&mut head.cancelled, true) {
                 fx.push(Effect::CancelTurn { session: busy.session, turn_id: head.turn_id });
             }
             window.cancelled = true;
             busy.head_since = env.now;
-            self.arm(self.turn_ends(env), fx);
+            self.arm(self.turn_deadline(env), fx);
         }
     }
 
     /// Chooses the reader for the call at the front of the mailbox. Returns true if the call was removed because it has
     /// no waiters left.
-    pub(super) fn review_reader(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
+    pub(super) fn choose_reader(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let mailbox = &mut self.busy_mut().mailbox;
         let Some(item) = mailbox.front_mut().filter(|item| !item.checking) else { return false };
-        let verdict = match item.call.reply_to.outlet() {
-            Some(outlet) if outlet.is_used() => Err(interrupted(
+        let checked = match item.call.reply_to.message_sink() {
+            Some(sink) if sink.is_used() => Err(interrupted(
                 "its turn has to run again, because its host died or hung, or its commit was discarded",
             )),
             // Check again, because the call may have arrived before any host had declared the action.
             _ => check_caller(env, &item.call),
         };
-        if let Err(error) = verdict {
-            refuse(std::mem::replace(&mut item.call.reply_to, ReplyTo::Nobody), error, fx);
+        if let Err(error) = checked {
+            refuse(std::mem::replace(&mut item.call.reply_to, ReplyTo::Discard), error, fx);
             item.call.deadline = Tick::NEVER;
             if !item.is_wanted() {
                 mailbox.pop_front();
@@ -184,8 +185,8 @@ pub(super) fn check_caller(env: Env<'_>, call: &Call) -> Result<(), CallError> {
     if !env.streams(&call.action) || call.asynchronous || call.delivery {
         return Ok(());
     }
-    if call.reply_to.outlet().is_some()
-        || matches!(call.reply_to, ReplyTo::Walk(_) | ReplyTo::Nobody)
+    if call.reply_to.message_sink().is_some()
+        || matches!(call.reply_to, ReplyTo::Scan(_) | ReplyTo::Discard)
     {
         return Ok(());
     }
@@ -197,7 +198,7 @@ pub(super) fn check_caller(env: Env<'_>, call: &Call) -> Result<(), CallError> {
     Err(CallError::new(ErrorKind::InvalidArgument, text).with("streaming", true))
 }
 
-fn check_message(message: &Yielded) -> Result<(), CallError> {
+fn check_message(message: &StreamedMessage) -> Result<(), CallError> {
     let Payload { content_type, type_url, data } = &message.payload;
     let sizes = [
         ("a message", data.len(), limits::PAYLOAD_BYTES_MAX),

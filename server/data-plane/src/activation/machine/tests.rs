@@ -4,7 +4,7 @@ mod acceptance;
 mod attempts;
 mod calls;
 mod flow;
-mod leave;
+mod hand_back;
 mod operate;
 mod retries;
 mod simulation;
@@ -16,21 +16,21 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::*;
 use crate::{
-    activation::outcome::{LookedUp, StoredOutcome, fingerprint},
+    activation::outcome::{StoreLookup, StoredOutcome, fingerprint},
     call::{Metadata, Payload},
 };
 
 const SESSION: SessionId = SessionId(7);
 
 /// A test fixture: an activation with a manual clock and the effects that it has produced.
-struct Stage {
+struct Fixture {
     definition: TypeDefinition,
     activation: Activation,
     now: Tick,
     fx: Vec<Effect>,
     turn_ids: u64,
     /// True if accepted calls must go to the backlog because memory is full.
-    crowded: bool,
+    use_backlog: bool,
 }
 
 /// A caller that waits for an outcome.
@@ -60,13 +60,13 @@ fn definition(durability: Durability) -> TypeDefinition {
     definition
 }
 
-impl Stage {
+impl Fixture {
     fn new(definition: TypeDefinition) -> Self {
         let now = Tick(1_000_000_000);
         let env = env(&definition, now);
         let activation = Activation::new(env);
         let mut stage =
-            Self { definition, activation, now, fx: Vec::new(), turn_ids: 0, crowded: false };
+            Self { definition, activation, now, fx: Vec::new(), turn_ids: 0, use_backlog: false };
         if stage.activation.is_loading() {
             stage.load(None);
         }
@@ -78,12 +78,12 @@ impl Stage {
     }
 
     fn with<R>(&mut self, step: impl FnOnce(&mut Activation, Env<'_>, &mut Vec<Effect>) -> R) -> R {
-        let env = Env { stays: self.crowded, ..env(&self.definition, self.now) };
+        let env = Env { use_backlog: self.use_backlog, ..env(&self.definition, self.now) };
         let mut fx = Vec::new();
         let result = step(&mut self.activation, env, &mut fx);
         for effect in fx {
             match effect {
-                Effect::Answer { to: ReplyTo::Unary(waiter), outcome } => {
+                Effect::Reply { to: ReplyTo::Unary(waiter), outcome } => {
                     drop(waiter.send(outcome));
                 }
                 effect => self.fx.push(effect),
@@ -128,11 +128,11 @@ impl Stage {
         self.activation.run().map(|turn| turn.turn_id).collect()
     }
 
-    fn result(&mut self, turn_id: u64, end: TurnEnd) -> Answered {
+    fn result(&mut self, turn_id: u64, end: TurnCompletion) -> ResultStatus {
         self.with(|a, env, fx| a.on_result(env, SESSION, turn_id, end, fx))
     }
 
-    fn reply(&mut self, turn_id: u64, state: &str) -> Answered {
+    fn reply(&mut self, turn_id: u64, state: &str) -> ResultStatus {
         self.result(turn_id, ok("done", Some(state)))
     }
 
@@ -149,7 +149,7 @@ impl Stage {
         self.with(|a, env, fx| a.on_run_lost(env, SESSION, fx));
     }
 
-    fn pass(&mut self, millis: u64) -> Timer {
+    fn advance(&mut self, millis: u64) -> WakeResult {
         self.now = self.now.plus_millis(millis);
         self.with(|a, env, fx| a.on_timer(env, fx))
     }
@@ -181,14 +181,14 @@ fn env(definition: &TypeDefinition, now: Tick) -> Env<'_> {
         settings: HostSettings::NONE,
         hosted: true,
         other_hosts: false,
-        kept: definition.kind == Kind::Named,
+        keep_in_memory: definition.kind == Kind::Named,
         quiet: false,
         system: "default",
         key: "a",
         outbox_full: false,
-        behind: 0,
-        stays: false,
-        prints_whole: false,
+        backlog_len: 0,
+        use_backlog: false,
+        full_fingerprints: false,
         before_version_12: false,
     }
 }
@@ -207,21 +207,26 @@ fn blob(text: &str) -> StateBlob {
     StateBlob { content_type: "text".into(), type_url: String::new(), data: text.to_owned().into() }
 }
 
-fn ok(reply: &str, state: Option<&str>) -> TurnEnd {
+fn ok(reply: &str, state: Option<&str>) -> TurnCompletion {
     let payload = Payload {
         content_type: "text".into(),
         data: reply.to_owned().into(),
         ..Payload::default()
     };
-    TurnEnd { outcome: Some(Ok(payload)), state: state.map(blob), tags: None, ..TurnEnd::default() }
+    TurnCompletion {
+        outcome: Some(Ok(payload)),
+        state: state.map(blob),
+        tags: None,
+        ..TurnCompletion::default()
+    }
 }
 
-fn refused(reason: &str) -> TurnEnd {
+fn refused(reason: &str) -> TurnCompletion {
     let error = CallError::new(ErrorKind::ActionError, reason);
-    TurnEnd {
+    TurnCompletion {
         outcome: Some(Err(error)),
         state: Some(blob("must not count")),
         tags: None,
-        ..TurnEnd::default()
+        ..TurnCompletion::default()
     }
 }

@@ -5,7 +5,7 @@
 
 use callboard_types::Tick;
 
-use super::{Activation, Effect, Env, Phase, Queued, Work};
+use super::{Activation, Effect, Env, Phase, QueuedCall, Work};
 use crate::call::{Call, Metadata};
 use crate::{activation::named_timers::is_timer_call, call::Reply};
 
@@ -14,7 +14,7 @@ pub const TIMER_ENTRY: &str = "callboard-timer";
 
 /// A running interval timer.
 #[derive(Debug)]
-pub(super) struct Going {
+pub(super) struct IntervalTimer {
     interval_ms: u64,
     next: Tick,
 }
@@ -24,7 +24,7 @@ impl Activation {
     /// Returns true if it did.
     pub(super) fn drop_replaced_timer(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let timers = &self.outcomes.timers;
-        let is_replaced = |item: &mut Queued| {
+        let is_replaced = |item: &mut QueuedCall| {
             is_timer_call(&item.call) && !item.checking && !timers.is_current(&item.call.request_id)
         };
         let Some(item) = self.busy.as_mut().and_then(|busy| busy.mailbox.pop_front_if(is_replaced))
@@ -49,7 +49,7 @@ impl Activation {
         if !ready || intervals.eq(wanted.iter().map(|timer| timer.interval_ms)) {
             return;
         }
-        let going = wanted.iter().map(|timer| Going {
+        let going = wanted.iter().map(|timer| IntervalTimer {
             interval_ms: timer.interval_ms,
             next: env.now.plus_millis(timer.interval_ms),
         });
@@ -104,7 +104,7 @@ impl Activation {
     }
 }
 
-fn firing(env: Env<'_>, number: u8) -> Option<Queued> {
+fn firing(env: Env<'_>, number: u8) -> Option<QueuedCall> {
     let timer = env.definition.settings.timers.get(usize::from(number))?;
     let action = env.definition.actions.get(&timer.action)?;
     let alone = env.definition.speculation_off || action.speculation_off;
@@ -118,5 +118,5 @@ fn firing(env: Env<'_>, number: u8) -> Option<Queued> {
         asynchronous: true,
         ..Call::of(timer.action.as_str())
     };
-    Some(Queued { timer: Some(number), ..Queued::new(call, work, env.now) })
+    Some(QueuedCall { timer: Some(number), ..QueuedCall::new(call, work, env.now) })
 }

@@ -5,8 +5,8 @@ use callboard_statestore::StateBlob;
 use callboard_types::{CallError, Durability, ErrorKind, SessionId, Tick, limits};
 
 use super::{
-    Activation, Busy, Effect, Env, Phase, Queued, Running, Tool, TurnCall, Work, is_last_attempt,
-    retries::stopped,
+    Activation, Effect, Env, PendingWork, Phase, QueuedCall, RunningTurn, Tool, TurnCall, Work,
+    is_last_attempt, retries::cancelled_by_operator,
 };
 use crate::{
     activation::{named_timers::is_timer_call, workflow::Workflow},
@@ -15,11 +15,11 @@ use crate::{
 };
 
 /// The interval at which the outcomes of a running turn's calls are renewed, in milliseconds.
-const KEEP_EVERY_MS: u64 = limits::OUTCOME_WINDOW_MS as u64 / 3;
+const RENEW_INTERVAL_MS: u64 = limits::OUTCOME_WINDOW_MS as u64 / 3;
 
 /// The result of a turn as reported by its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TurnEnd {
+pub struct TurnCompletion {
     /// The action's reply or error, or `None` if the turn was cancelled.
     pub outcome: Option<Result<Payload, CallError>>,
     /// The state after the turn; `None` if it is unchanged.
@@ -34,7 +34,7 @@ pub struct TurnEnd {
     pub stack_trace: String,
 }
 
-impl TurnEnd {
+impl TurnCompletion {
     /// Creates the result of a failed turn.
     #[must_use]
     pub fn failed(error: CallError) -> Self {
@@ -44,9 +44,9 @@ impl TurnEnd {
 
 /// How the activation handled a turn result from a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answered {
+pub enum ResultStatus {
     /// The result was accepted.
-    Taken,
+    Accepted,
     /// The result was dropped, because the turn is not assigned to this host any more.
     Stale,
     /// The result arrived before that of an earlier turn in the run, which is a protocol violation.
@@ -91,14 +91,14 @@ impl Activation {
             return usize::from(self.wants_init(env));
         }
         let busy = self.busy.as_ref().filter(|busy| busy.paused_until(env.now).is_none());
-        busy.map_or(0, |busy| ready_in(env, busy))
+        busy.map_or(0, |busy| count_ready(env, busy))
     }
 
     fn wants_init(&self, env: Env<'_>) -> bool {
         // Do not initialise an actor only to deactivate it.
-        let stays = |item: &Queued| item.work != Work::Tool(Tool::Deactivate);
+        let stays = |item: &QueuedCall| item.work != Work::Tool(Tool::Deactivate);
         let waiting = self.busy.as_ref().is_some_and(|busy| busy.mailbox.iter().any(stays));
-        (waiting || env.kept) && env.now >= self.init_not_before
+        (waiting || env.keep_in_memory) && env.now >= self.init_not_before
     }
 
     /// Assigns up to `max` turns to a session and returns their number. `turn_id` generates an id for each turn. Read
@@ -119,10 +119,10 @@ impl Activation {
         let busy = self.busy.get_or_insert_with(Box::default);
         busy.session = session;
         (busy.head_began, busy.head_since) = (env.now, env.now);
-        busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
+        busy.keep_at = env.now.plus_millis(RENEW_INTERVAL_MS);
         if let Some(item) = init {
             let turn_id = turn_id();
-            busy.run.push_back(Running {
+            busy.run.push_back(RunningTurn {
                 turn_id,
                 item,
                 calls_made: 0,
@@ -133,7 +133,7 @@ impl Activation {
             for mut item in busy.mailbox.drain(..ready) {
                 item.attempts += 1;
                 let turn_id = turn_id();
-                busy.run.push_back(Running {
+                busy.run.push_back(RunningTurn {
                     turn_id,
                     item,
                     calls_made: 0,
@@ -144,7 +144,7 @@ impl Activation {
         }
         busy.open_window(env);
         let taken = busy.run.len();
-        self.arm(self.turn_ends(env), fx);
+        self.arm(self.turn_deadline(env), fx);
         taken
     }
 
@@ -190,36 +190,36 @@ impl Activation {
         env: Env<'_>,
         session: SessionId,
         turn_id: u64,
-        end: TurnEnd,
+        end: TurnCompletion,
         fx: &mut Vec<Effect>,
-    ) -> Answered {
+    ) -> ResultStatus {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else {
-            return Answered::Stale;
+            return ResultStatus::Stale;
         };
         match busy.run.iter().position(|running| running.turn_id == turn_id) {
-            None => return Answered::Stale,
+            None => return ResultStatus::Stale,
             Some(0) => {}
-            Some(_) => return Answered::OutOfOrder,
+            Some(_) => return ResultStatus::OutOfOrder,
         }
         busy.close_window(&end);
         let running = busy.run.pop_front().expect("the position is 0");
         (busy.head_began, busy.head_since) = (env.now, env.now);
-        busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
+        busy.keep_at = env.now.plus_millis(RENEW_INTERVAL_MS);
         // Drop the turn's calls that were parked and never sent.
         busy.parked.clear();
         if running.item.timer.is_none() {
             self.last_used = env.now;
         }
         if running.item.stopped {
-            self.end_turn(env, running.item, TurnEnd::failed(stopped()), fx);
+            self.end_turn(env, running.item, TurnCompletion::failed(cancelled_by_operator()), fx);
             // Later turns of the run were computed on the discarded state.
             self.abandon_run(fx);
         } else {
             self.end_turn(env, running.item, end, fx);
         }
         self.settle_in_memory(env, fx);
-        self.rest(env, fx);
-        Answered::Taken
+        self.release_if_idle(env, fx);
+        ResultStatus::Accepted
     }
 
     /// Moves the current run back into the mailbox and cancels its turns at the host. Later results for them are
@@ -258,10 +258,10 @@ impl Activation {
             let running = busy.run.pop_front().expect("the run is not empty");
             fx.push(Effect::CancelTurn { session, turn_id: running.turn_id });
             self.abandon_run(fx);
-            let why = if stops { stopped() } else { crashed_host(env) };
-            self.end_turn(env, running.item, TurnEnd::failed(why.clone()), fx);
+            let why = if stops { cancelled_by_operator() } else { crashed_host(env) };
+            self.end_turn(env, running.item, TurnCompletion::failed(why.clone()), fx);
             if !stops {
-                self.trouble = Some(Box::new(why));
+                self.blocking_error = Some(Box::new(why));
             }
         } else {
             self.abandon_run(fx);
@@ -279,12 +279,12 @@ impl Activation {
             busy.mailbox.retain(|item| item.is_wanted());
         }
         self.settle_in_memory(env, fx);
-        self.rest(env, fx);
+        self.release_if_idle(env, fx);
     }
 
     /// Restarts the turn timeout after a heartbeat. A host sends heartbeats for a turn that is queued there, has just
     /// started, or is running.
-    pub fn on_alive(&mut self, env: Env<'_>, session: SessionId, turn_id: u64) {
+    pub fn on_heartbeat(&mut self, env: Env<'_>, session: SessionId, turn_id: u64) {
         let busy = self.busy.as_mut().filter(|busy| busy.session == session);
         if let Some(busy) = busy
             && busy.run.iter().any(|running| running.turn_id == turn_id)
@@ -295,12 +295,12 @@ impl Activation {
 
     /// Renews the outcomes of the calls that the running turn has made. A turn may run for hours, and if it runs again
     /// after its host died, its calls must still be deduplicated.
-    pub(super) fn keep_outcomes(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+    pub(super) fn renew_outcomes(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut().filter(|busy| busy.keep_at <= env.now) else { return };
-        busy.keep_at = env.now.plus_millis(KEEP_EVERY_MS);
+        busy.keep_at = env.now.plus_millis(RENEW_INTERVAL_MS);
         let until = env.now.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
         for (target, request_id) in busy.run.front().iter().flat_map(|head| &head.called) {
-            let call = outcome_call(ReplyTo::Nobody, until, request_id.clone());
+            let call = outcome_call(ReplyTo::Discard, until, request_id.clone());
             fx.push(Effect::Route(Box::new(TurnCall { target: target.clone(), call })));
         }
     }
@@ -345,16 +345,19 @@ impl Activation {
         }
     }
 
-    fn init_item(&mut self, env: Env<'_>) -> Option<Queued> {
+    fn init_item(&mut self, env: Env<'_>) -> Option<QueuedCall> {
         let action = env.definition.init_action()?.to_owned();
         self.init_attempts += 1;
         let request_id = self.init_id(env);
         let call = Call { request_id, created_at: env.wall, ..Call::of(action) };
-        Some(Queued { attempts: self.init_attempts, ..Queued::new(call, Work::Init, env.now) })
+        Some(QueuedCall {
+            attempts: self.init_attempts,
+            ..QueuedCall::new(call, Work::Init, env.now)
+        })
     }
 }
 
-fn ready_in(env: Env<'_>, busy: &Busy) -> usize {
+fn count_ready(env: Env<'_>, busy: &PendingWork) -> usize {
     let undurable = busy.settled.iter().filter(|settled| settled.undurable).count();
     if undurable >= limits::SPECULATION_DEPTH_MAX {
         return 0;
@@ -366,7 +369,9 @@ fn ready_in(env: Env<'_>, busy: &Busy) -> usize {
             break;
         }
         match item.work {
-            _ if item.checking || item.stays || item.not_before != Tick::default() => break,
+            _ if item.checking || item.moves_to_backlog || item.not_before != Tick::default() => {
+                break;
+            }
             // An earlier turn of the run may cancel the timer.
             _ if ready > 0 && is_timer_call(&item.call) => break,
             Work::Turn { alone, .. } if alone || env.streams(&item.call.action) => {

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::{
-    activation::marks::Mark,
-    call::{Link, Outcome, Payload, Reply, ReplyExtras, drawn_at, size_of_metadata},
+    activation::delivery_markers::DeliveryMarker,
+    call::{Link, Outcome, Payload, Reply, ReplyExtras, id_timestamp, size_of_metadata},
 };
 
 /// The stored outcome of a call.
@@ -24,7 +24,7 @@ pub struct StoredOutcome {
     /// The actor's revision after the call's turn.
     pub revision: u64,
     /// The reply, error or link.
-    pub end: StoredEnd,
+    pub end: StoredResult,
     /// Optional reply data. The encoding of an outcome is frozen, so extras are stored as a separate outcome after this
     /// one, under an id that no call can have. Earlier releases preserve that entry but never match it.
     #[serde(skip)]
@@ -36,7 +36,7 @@ const EXTRAS_PREFIX: char = '\0';
 
 /// The stored result of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum StoredEnd {
+pub enum StoredResult {
     /// The reply as (content type, type, bytes).
     Reply(String, String, Bytes),
     /// The error.
@@ -49,7 +49,7 @@ impl StoredOutcome {
     /// Converts the stored outcome into the outcome that a retry receives.
     pub fn to_outcome(&self) -> Outcome {
         match &self.end {
-            StoredEnd::Reply(content_type, type_url, data) => Ok(Reply {
+            StoredResult::Reply(content_type, type_url, data) => Ok(Reply {
                 payload: Payload {
                     content_type: content_type.clone(),
                     type_url: type_url.clone(),
@@ -60,8 +60,8 @@ impl StoredOutcome {
                 next: None,
                 extras: self.extras.clone(),
             }),
-            StoredEnd::Error(error) => Err(error.as_ref().clone()),
-            StoredEnd::Chained(actor, request_id) => {
+            StoredResult::Error(error) => Err(error.as_ref().clone()),
+            StoredResult::Chained(actor, request_id) => {
                 let (system, actor_type, key) = actor.as_ref();
                 let actor = ActorId {
                     system: system.as_str().into(),
@@ -83,18 +83,18 @@ impl StoredOutcome {
     /// Returns true if the request id does not contain the call's creation time.
     #[must_use]
     pub fn is_chosen(&self) -> bool {
-        drawn_at(&self.request_id) != self.created_at
+        id_timestamp(&self.request_id) != self.created_at
     }
 
     /// Creates an empty successful outcome for a delivery of which only the marker remains.
     #[must_use]
-    pub fn of_mark(request_id: &str, mark: Mark) -> Self {
+    pub fn from_marker(request_id: &str, mark: DeliveryMarker) -> Self {
         Self {
             request_id: request_id.to_owned(),
             fingerprint: mark.fingerprint,
             created_at: mark.created_at,
             revision: 0,
-            end: StoredEnd::Reply(String::new(), String::new(), Bytes::new()),
+            end: StoredResult::Reply(String::new(), String::new(), Bytes::new()),
             extras: None,
         }
     }
@@ -102,11 +102,11 @@ impl StoredOutcome {
     /// Returns the approximate encoded size in bytes.
     pub(super) fn size(&self) -> usize {
         let end = match &self.end {
-            StoredEnd::Reply(content_type, type_url, data) => {
+            StoredResult::Reply(content_type, type_url, data) => {
                 content_type.len() + type_url.len() + data.len()
             }
-            StoredEnd::Error(error) => error.size() + 64,
-            StoredEnd::Chained(actor, request_id) => {
+            StoredResult::Error(error) => error.size() + 64,
+            StoredResult::Chained(actor, request_id) => {
                 actor.0.len() + actor.1.len() + actor.2.len() + request_id.len()
             }
         };
@@ -122,7 +122,7 @@ impl StoredOutcome {
             fingerprint: 0,
             created_at: self.created_at,
             revision: 0,
-            end: StoredEnd::Reply(String::new(), String::new(), data.into()),
+            end: StoredResult::Reply(String::new(), String::new(), data.into()),
             extras: None,
         })
     }
@@ -166,7 +166,7 @@ pub(super) fn decode_front(bytes: &[u8]) -> Result<(Vec<StoredOutcome>, &[u8]), 
         outcomes.extract_if(.., |one| one.request_id.starts_with(EXTRAS_PREFIX)).collect();
     for StoredOutcome { request_id, end, .. } in apart {
         let id = &request_id[EXTRAS_PREFIX.len_utf8()..];
-        let StoredEnd::Reply(_, _, data) = end else { continue };
+        let StoredResult::Reply(_, _, data) = end else { continue };
         for outcome in outcomes.iter_mut().filter(|one| one.request_id == id) {
             outcome.extras = Some(postcard::from_bytes(&data).map_err(|error| error.to_string())?);
         }
@@ -190,20 +190,20 @@ pub(super) fn encode_front<'a>(
         all.push(Cow::Borrowed(outcome));
         all.extend(outcome.extras_as_outcome().map(Cow::Owned));
     }
-    let room = Vec::with_capacity(all.iter().map(|outcome| outcome.size() + 8).sum());
-    postcard::to_io(&all, room).expect("plain data always encodes")
+    let buffer = Vec::with_capacity(all.iter().map(|outcome| outcome.size() + 8).sum());
+    postcard::to_io(&all, buffer).expect("plain data always encodes")
 }
 
 /// The result of searching the store for a request id.
 #[derive(Clone, Debug, Default)]
-pub struct LookedUp {
+pub struct StoreLookup {
     /// The outcome for the id, if one is stored.
     pub found: Option<StoredOutcome>,
     /// The hashes and creation times of all caller-chosen ids, if all packs were searched.
     pub chosen: Option<Vec<(u64, Millis)>>,
 }
 
-impl LookedUp {
+impl StoreLookup {
     /// Searches packs for a request id. The packs are those for `created_at`, or all of the actor's packs if it is 0.
     ///
     /// # Errors

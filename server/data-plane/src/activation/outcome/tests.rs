@@ -9,7 +9,7 @@ fn outcome(n: i64) -> StoredOutcome {
         fingerprint: 7,
         created_at: Millis(n),
         revision: 1,
-        end: StoredEnd::Reply(String::new(), String::new(), vec![1; 10].into()),
+        end: StoredResult::Reply(String::new(), String::new(), vec![1; 10].into()),
         extras: None,
     }
 }
@@ -20,11 +20,11 @@ fn the_newest_outcomes_are_answered_from_memory_and_older_ones_from_the_store() 
     for n in 1..=20 {
         outcomes.record(outcome(n));
         outcomes.take_spill(1);
-        outcomes.confirm(1);
+        outcomes.on_committed(1);
     }
-    assert!(matches!(outcomes.find("request-20", Millis(20)), Known::Here(_)));
-    assert_eq!(outcomes.find("request-1", Millis(1)), Known::AskStore(Millis(1)));
-    assert_eq!(outcomes.find("request-21", Millis(21)), Known::New);
+    assert!(matches!(outcomes.find("request-20", Millis(20)), OutcomeLookup::InMemory(_)));
+    assert_eq!(outcomes.find("request-1", Millis(1)), OutcomeLookup::AskStore(Millis(1)));
+    assert_eq!(outcomes.find("request-21", Millis(21)), OutcomeLookup::New);
 }
 
 #[test]
@@ -47,7 +47,7 @@ fn an_outcome_that_is_asked_for_again_and_again_is_never_forgotten() {
         assert!(found.created_at.plus(limits::OUTCOME_WINDOW_MS) > now, "its table is still there");
         outcomes.renew(&found, now);
         assert!(outcomes.is_save_due(), "it must be stored again before its old table is dropped");
-        outcomes.row_taken();
+        outcomes.on_row_submitted();
     }
 }
 
@@ -55,11 +55,11 @@ fn an_outcome_that_is_asked_for_again_and_again_is_never_forgotten() {
 fn an_outcome_whose_commit_is_not_yet_made_is_still_found() {
     let mut outcomes = Outcomes::default();
     (1..=9).for_each(|n| outcomes.record(outcome(n)));
-    assert!(matches!(outcomes.find("request-3", Millis(3)), Known::Here(_)));
+    assert!(matches!(outcomes.find("request-3", Millis(3)), OutcomeLookup::InMemory(_)));
     assert_eq!(outcomes.take_spill(5).len(), 1);
-    assert!(matches!(outcomes.find("request-3", Millis(3)), Known::Here(_)));
-    outcomes.confirm(5);
-    assert_eq!(outcomes.find("request-3", Millis(3)), Known::AskStore(Millis(3)));
+    assert!(matches!(outcomes.find("request-3", Millis(3)), OutcomeLookup::InMemory(_)));
+    outcomes.on_committed(5);
+    assert_eq!(outcomes.find("request-3", Millis(3)), OutcomeLookup::AskStore(Millis(3)));
 }
 
 #[test]
@@ -68,21 +68,21 @@ fn a_fresh_activation_asks_the_store_about_calls_as_old_as_the_spilled_ones() {
     (1..=9).for_each(|n| before.record(outcome(n)));
     before.take_spill(1);
     let after = Outcomes::load(&before.encode_row(), before.spilled_until()).expect("decodes");
-    assert!(matches!(after.find("request-9", Millis(9)), Known::Here(_)));
-    assert_eq!(after.find("request-4", Millis(4)), Known::AskStore(Millis(4)));
-    assert_eq!(after.find("request-10", Millis(10)), Known::New);
+    assert!(matches!(after.find("request-9", Millis(9)), OutcomeLookup::InMemory(_)));
+    assert_eq!(after.find("request-4", Millis(4)), OutcomeLookup::AskStore(Millis(4)));
+    assert_eq!(after.find("request-10", Millis(10)), OutcomeLookup::New);
 }
 
 #[test]
-fn memory_of_ids_is_bounded_and_what_is_forgotten_is_asked_for() {
+fn id_index_is_bounded_and_forgotten_ids_are_looked_up_in_the_store() {
     let mut outcomes = Outcomes::default();
     for n in 1..=i64::try_from(limits::KNOWN_IDS_MAX * 2).expect("small") {
         outcomes.record(outcome(n));
         outcomes.take_spill(1);
-        outcomes.confirm(1);
+        outcomes.on_committed(1);
     }
     assert!(outcomes.older.len() <= limits::KNOWN_IDS_MAX);
-    assert_eq!(outcomes.find("never-seen", Millis(5)), Known::AskStore(Millis(5)));
+    assert_eq!(outcomes.find("never-seen", Millis(5)), OutcomeLookup::AskStore(Millis(5)));
 }
 
 #[test]
@@ -94,11 +94,11 @@ fn a_delivery_is_known_by_its_id_whatever_time_its_next_attempt_names() {
     before.take_spill(1);
     let row = before.encode_row();
     let mut after = Outcomes::load(&row, before.spilled_until()).expect("decodes");
-    assert!(matches!(after.find("request-1", Millis(9_000)), Known::Marked(_)));
-    assert_eq!(after.find("request-2", Millis(9_000)), Known::New);
-    assert!(matches!(after.find("request-20", Millis(20)), Known::Here(_)));
+    assert!(matches!(after.find("request-1", Millis(9_000)), OutcomeLookup::Marked(_)));
+    assert_eq!(after.find("request-2", Millis(9_000)), OutcomeLookup::New);
+    assert!(matches!(after.find("request-20", Millis(20)), OutcomeLookup::InMemory(_)));
     after.confirm_delivery("request-1", false, Millis(9_000));
-    assert_eq!(after.find("request-1", Millis(9_000)), Known::New);
+    assert_eq!(after.find("request-1", Millis(9_000)), OutcomeLookup::New);
     let older = decode(&row).expect("nodes without marker support can read the outcomes");
     assert!(older.iter().any(|outcome| outcome.request_id == "request-20"));
 }
@@ -108,10 +108,10 @@ fn the_row_stays_within_its_bounds() {
     let mut outcomes = Outcomes::default();
     for n in 1..=100 {
         let mut big = outcome(n);
-        big.end = StoredEnd::Reply(String::new(), String::new(), vec![0; 900].into());
+        big.end = StoredResult::Reply(String::new(), String::new(), vec![0; 900].into());
         outcomes.record(big);
         outcomes.take_spill(1);
-        outcomes.confirm(1);
+        outcomes.on_committed(1);
         assert!(outcomes.encode_row().len() <= limits::INLINE_OUTCOME_BYTES_MAX);
     }
 }
@@ -132,7 +132,7 @@ fn a_row_that_still_has_confirmed_marks_is_written_before_the_actor_leaves() {
     outcomes.confirm_delivery("said", false, Millis(2));
     assert!(outcomes.save_confirmed() && outcomes.is_save_due());
     assert!(!outcomes.save_confirmed(), "the save is requested only once");
-    outcomes.row_taken();
+    outcomes.on_row_submitted();
     assert!(!outcomes.is_save_due() && !outcomes.save_confirmed());
 }
 
@@ -143,7 +143,7 @@ fn a_row_with_reply_metadata_is_read_and_written_again_by_releases_that_know_non
     let mut outcomes = Outcomes::default();
     outcomes.record(attached.clone());
     outcomes.record(outcome(2));
-    let earlier: Vec<(String, u64, Millis, u64, StoredEnd)> =
+    let earlier: Vec<(String, u64, Millis, u64, StoredResult)> =
         postcard::from_bytes(&outcomes.encode_row()).expect("the frozen encoding");
     assert_eq!((earlier[0].0.as_str(), &earlier[0].4), ("request-1", &attached.end));
     let again = postcard::to_stdvec(&earlier).expect("encoded");
@@ -153,15 +153,15 @@ fn a_row_with_reply_metadata_is_read_and_written_again_by_releases_that_know_non
 #[test]
 fn a_fresh_activation_finds_a_key_that_was_stored_under_another_time_than_it_holds() {
     let (drawn, stored_at) = (Millis(1_790_000_000_000), Millis(1_790_000_120_000));
-    let key = crate::call::draw_id(drawn);
+    let key = crate::call::generate_id(drawn);
     let mut before = Outcomes::default();
     before.record(StoredOutcome { request_id: key.clone(), created_at: stored_at, ..outcome(0) });
     (1..=9).for_each(|n| before.record(outcome(n)));
     before.take_spill(1);
     let mut after = Outcomes::load(&before.encode_row(), before.spilled_until()).expect("decodes");
-    assert_eq!(after.find(&key, drawn), Known::AskStore(Millis(0)));
+    assert_eq!(after.find(&key, drawn), OutcomeLookup::AskStore(Millis(0)));
     after.fill_chosen(vec![(id_hash(&key), stored_at)]);
-    assert_eq!(after.find(&key, drawn), Known::AskStore(stored_at));
-    let fresh = crate::call::draw_id(stored_at.plus(1));
-    assert_eq!(after.find_chosen(&fresh), Known::New, "a new key costs no read");
+    assert_eq!(after.find(&key, drawn), OutcomeLookup::AskStore(stored_at));
+    let fresh = crate::call::generate_id(stored_at.plus(1));
+    assert_eq!(after.find_chosen(&fresh), OutcomeLookup::New, "a new key costs no read");
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use callboard_types::{ActorId, Tick};
 
-use crate::deliveries::confirm::Confirmed;
+use crate::deliveries::confirm::Confirmation;
 
 /// How long a confirmation waits for others, in milliseconds.
 pub const GATHER_MS: u64 = 50;
@@ -20,21 +20,21 @@ pub const GATHERED_MAX: usize = 4_096;
 
 /// Pending confirmations, by target.
 #[derive(Debug)]
-pub(super) struct Confirms {
-    waiting: BTreeMap<ActorId, Vec<Confirmed>>,
+pub(super) struct ConfirmationBatches {
+    waiting: BTreeMap<ActorId, Vec<Confirmation>>,
     count: usize,
-    full: Vec<(ActorId, Vec<Confirmed>)>,
+    full: Vec<(ActorId, Vec<Confirmation>)>,
     /// When the pending confirmations must be sent.
     due: Tick,
 }
 
-impl Default for Confirms {
+impl Default for ConfirmationBatches {
     fn default() -> Self {
         Self { waiting: BTreeMap::new(), count: 0, full: Vec::new(), due: Tick::NEVER }
     }
 }
 
-impl Confirms {
+impl ConfirmationBatches {
     /// Returns true if no confirmation is pending.
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty() && self.full.is_empty()
@@ -45,7 +45,7 @@ impl Confirms {
         if self.full.is_empty() { self.due } else { Tick::default() }
     }
 
-    pub(super) fn add(&mut self, target: ActorId, confirmed: Confirmed, now: Tick) {
+    pub(super) fn add(&mut self, target: ActorId, confirmed: Confirmation, now: Tick) {
         if self.waiting.is_empty() {
             self.due = now.plus_millis(GATHER_MS);
         }
@@ -64,7 +64,7 @@ impl Confirms {
     }
 
     /// Takes the full batches, and all other confirmations too if they are due or `all` is true.
-    pub(super) fn take(&mut self, now: Tick, all: bool) -> Vec<(ActorId, Vec<Confirmed>)> {
+    pub(super) fn take(&mut self, now: Tick, all: bool) -> Vec<(ActorId, Vec<Confirmation>)> {
         let mut taken = std::mem::take(&mut self.full);
         if all || self.due <= now {
             self.count = 0;

@@ -5,8 +5,8 @@ use callboard_types::{ActorId, CallError, Epoch, Millis, Tick};
 #[cfg(doc)]
 use super::Deliveries;
 use crate::{
-    catalog::Place,
-    deliveries::{Item, confirm::Confirmed, letter::Origin},
+    catalog::TypeShard,
+    deliveries::{Item, confirm::Confirmation, dead_letter::Origin},
 };
 
 /// The current time for one step of the state machine.
@@ -55,7 +55,7 @@ pub enum Effect {
     /// Read a page of a shard's due rows, and pass it to [`Deliveries::read`].
     Read {
         /// The shard.
-        place: Place,
+        place: TypeShard,
         /// The number of the pass.
         number: u64,
         /// Read rows after this (due time, sequence number).
@@ -68,13 +68,13 @@ pub enum Effect {
         /// The id of the deletion.
         ticket: u64,
         /// The shard.
-        place: Place,
+        place: TypeShard,
         /// The epoch.
         epoch: Epoch,
         /// The row's sequence number in its shard.
         sequence: u64,
         /// The dead letter to insert, if the delivery was abandoned.
-        dead: Option<Box<Dead>>,
+        dead: Option<Box<FailedDelivery>>,
     },
     /// Confirm a delivery whose row was deleted. Remove the target's marker if this worker serves the target, and call
     /// [`Deliveries::batch_confirmation`] otherwise.
@@ -82,14 +82,14 @@ pub enum Effect {
         /// The target.
         target: ActorId,
         /// The delivery.
-        confirmed: Confirmed,
+        confirmed: Confirmation,
     },
     /// Send a batch of confirmations to a target that this worker does not serve.
-    Tell {
+    SendConfirmations {
         /// The target.
         target: ActorId,
         /// The deliveries.
-        confirmed: Vec<Confirmed>,
+        confirmed: Vec<Confirmation>,
     },
     /// Report that an output without an outbox row was abandoned.
     Lost {
@@ -104,7 +104,7 @@ pub enum Effect {
 
 /// An abandoned delivery or accepted call that must become a dead letter.
 #[derive(Debug)]
-pub struct Dead {
+pub struct FailedDelivery {
     /// The sending actor, or the called actor if the call came from a client.
     pub source: ActorId,
     /// The encoded item.
@@ -121,7 +121,7 @@ pub struct Dead {
 
 /// The data for one delivery attempt.
 #[derive(Debug)]
-pub struct Flight<'a> {
+pub struct Attempt<'a> {
     /// The sending actor.
     pub source: ActorId,
     /// The call or message to deliver.

@@ -6,20 +6,21 @@ use callboard_types::{ActorId, Epoch, Millis, Tick};
 use hashbrown::HashSet;
 
 use super::{
-    Dead, Deliveries, Effect, LANE_ROWS_MAX, MEMORY_BYTES_MAX, Now, Page, ROWS_BYTES_MAX,
-    ROWS_HELD_MAX, Row, State, StoredRow, due_tick, lanes::LaneKey, undecodable,
+    Deliveries, Effect, FailedDelivery, MEMORY_BYTES_MAX, Now, Page, QUEUE_ROWS_MAX,
+    ROWS_BYTES_MAX, ROWS_HELD_MAX, Row, State, StoredRow, due_tick, target_queues::QueueKey,
+    undecodable,
 };
 use crate::{
-    catalog::Place,
-    deliveries::{Item, letter::Origin},
+    catalog::TypeShard,
+    deliveries::{Item, dead_letter::Origin},
 };
 
 /// The initial and maximum delay between passes whose rows did not fit into memory, in milliseconds.
 const PASS_PAUSE_MS: (u64, u64) = (250, 30_000);
 /// The maximum interval between checks of shards that have future rows, in milliseconds.
-const LOOK_MS: u64 = 1_000;
+const CHECK_INTERVAL_MS: u64 = 1_000;
 /// The maximum number of new rows that are buffered during a pass. If more arrive, another pass follows.
-const KEPT_MAX: usize = 4_096;
+const BUFFERED_MAX: usize = 4_096;
 
 /// The state of one shard's outbox.
 #[derive(Debug)]
@@ -30,9 +31,9 @@ pub(super) struct Shard {
     /// The rows that are in memory or being deleted.
     known: HashSet<u64>,
     /// The rows that were deleted during the current pass, which may still return them.
-    gone: HashSet<u64>,
+    deleted: HashSet<u64>,
     /// The queues that have rows only in the store.
-    absent: HashSet<LaneKey>,
+    absent: HashSet<QueueKey>,
     pass: Option<Pass>,
     /// When the next row becomes due.
     next_due: Option<Millis>,
@@ -49,11 +50,11 @@ struct Pass {
     number: u64,
     until: Millis,
     /// The rows that were committed during the pass.
-    kept: VecDeque<(LaneKey, Row)>,
+    buffered: VecDeque<(QueueKey, Row)>,
     /// True if another pass must follow.
     again: bool,
     /// True if the pass has loaded any rows into memory.
-    brought: bool,
+    loaded_rows: bool,
 }
 
 impl Shard {
@@ -63,7 +64,7 @@ impl Shard {
             system,
             actor_type,
             known: HashSet::new(),
-            gone: HashSet::new(),
+            deleted: HashSet::new(),
             absent: HashSet::new(),
             pass: None,
             next_due: None,
@@ -74,15 +75,15 @@ impl Shard {
     }
 
     /// Records that a row has left memory. It may still be in the store unless `deleted` is true.
-    pub(super) fn forget(&mut self, sequence: u64, gone: bool) {
+    pub(super) fn forget(&mut self, sequence: u64, deleted: bool) {
         self.known.remove(&sequence);
-        if gone && self.pass.is_some() {
-            self.gone.insert(sequence);
+        if deleted && self.pass.is_some() {
+            self.deleted.insert(sequence);
         }
     }
 
     /// Returns when the shard needs its next pass.
-    pub(super) fn next_look(&self, now: Now) -> Tick {
+    pub(super) fn next_pass_at(&self, now: Now) -> Tick {
         if self.pass.is_some() {
             return Tick::NEVER;
         }
@@ -101,14 +102,14 @@ impl Shard {
 impl Deliveries {
     /// Creates a delivery machine for a worker with a memory budget of `bytes`.
     #[must_use]
-    pub fn within(bytes: u64) -> Self {
+    pub fn with_memory_limit(bytes: u64) -> Self {
         let share = |parts: u64| usize::try_from(bytes / parts).unwrap_or(usize::MAX);
         let bytes_max = (ROWS_BYTES_MAX.min(share(8)), MEMORY_BYTES_MAX.min(share(4)));
         Self { bytes_max, ..Self::default() }
     }
 
     /// Starts a pass over a shard's rows from the beginning.
-    pub(super) fn begin_pass(&mut self, place: Place, now: Now, fx: &mut Vec<Effect>) {
+    pub(super) fn begin_pass(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if let Some(pass) = &mut shard.pass {
             pass.again = true;
@@ -116,45 +117,56 @@ impl Deliveries {
         }
         self.passes += 1;
         let (number, until) = (self.passes, now.wall);
-        shard.pass =
-            Some(Pass { number, until, kept: VecDeque::new(), again: false, brought: false });
+        shard.pass = Some(Pass {
+            number,
+            until,
+            buffered: VecDeque::new(),
+            again: false,
+            loaded_rows: false,
+        });
         shard.again_at = Tick::NEVER;
         shard.next_due = None;
         shard.absent.clear();
-        shard.gone.clear();
+        shard.deleted.clear();
         fx.push(Effect::Read { place, number, after: (Millis(i64::MIN), 0), until });
     }
 
     /// Starts the passes that are due.
-    pub(super) fn look_at_shards(&mut self, now: Now, fx: &mut Vec<Effect>) {
-        if self.look_at > now.tick {
+    pub(super) fn check_shards(&mut self, now: Now, fx: &mut Vec<Effect>) {
+        if self.next_check > now.tick {
             return;
         }
-        let due = |shard: &Shard| shard.next_look(now) <= now.tick;
-        let places: Vec<Place> =
+        let due = |shard: &Shard| shard.next_pass_at(now) <= now.tick;
+        let places: Vec<TypeShard> =
             self.shards.iter().filter(|(_, shard)| due(shard)).map(|(place, _)| *place).collect();
         for place in places {
             self.begin_pass(place, now, fx);
         }
-        let looks = self.shards.values().map(|shard| shard.next_look(now)).min();
-        self.look_at = Tick::NEVER;
-        self.look_at(looks.unwrap_or(Tick::NEVER), now);
+        let checks = self.shards.values().map(|shard| shard.next_pass_at(now)).min();
+        self.next_check = Tick::NEVER;
+        self.schedule_check(checks.unwrap_or(Tick::NEVER), now);
     }
 
     /// Schedules a check of the shards. Due times use the wall clock, which may jump, so a long wait is split into
     /// short ones.
-    fn look_at(&mut self, at: Tick, now: Now) {
+    fn schedule_check(&mut self, at: Tick, now: Now) {
         if at != Tick::NEVER {
-            self.look_at = self.look_at.min(at).min(now.tick.plus_millis(LOOK_MS));
+            self.next_check = self.next_check.min(at).min(now.tick.plus_millis(CHECK_INTERVAL_MS));
         }
     }
 
     /// Adds a newly committed row.
-    pub(super) fn fresh_row(&mut self, place: Place, key: LaneKey, row: Row, now: Now) {
+    pub(super) fn add_committed_row(
+        &mut self,
+        place: TypeShard,
+        key: QueueKey,
+        row: Row,
+        now: Now,
+    ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if let Some(pass) = &mut shard.pass {
-            if pass.kept.len() < KEPT_MAX && !pass.again {
-                pass.kept.push_back((key, row));
+            if pass.buffered.len() < BUFFERED_MAX && !pass.again {
+                pass.buffered.push_back((key, row));
             } else {
                 // The next pass reads this row and all later ones.
                 pass.again = true;
@@ -164,22 +176,22 @@ impl Deliveries {
         if row.due_at > now.wall {
             let due = row.due_at;
             shard.next_due = Some(shard.next_due.map_or(due, |next| next.min(due)));
-            return self.look_at(due_tick(now, due), now);
+            return self.schedule_check(due_tick(now, due), now);
         }
         self.admit(place, key, row, now);
     }
 
     /// Adds a row to its queue, unless the queue is absent or memory is full. Returns true if the row was added.
-    fn admit(&mut self, place: Place, key: LaneKey, row: Row, now: Now) -> bool {
+    fn admit(&mut self, place: TypeShard, key: QueueKey, row: Row, now: Now) -> bool {
         let full = self.stored.rows >= ROWS_HELD_MAX || self.stored.bytes >= self.bytes_max.0;
-        let long = self.lanes.find(&key).is_some_and(|lane| lane.rows.len() >= LANE_ROWS_MAX);
-        let has_room = !long && (!full || self.make_room(&key, now));
+        let long = self.queues.find(&key).is_some_and(|queue| queue.rows.len() >= QUEUE_ROWS_MAX);
+        let has_capacity = !long && (!full || self.evict_paused_queue(&key, now));
         let Some(shard) = self.shards.get_mut(&place) else { return false };
-        if !has_room || shard.absent.contains(&key) {
+        if !has_capacity || shard.absent.contains(&key) {
             shard.absent.insert(key);
             let at = now.tick.plus_millis(shard.pause_ms);
             shard.again_at = shard.again_at.min(at);
-            self.look_at(at, now);
+            self.schedule_check(at, now);
             return false;
         }
         shard.known.extend(row.sequence);
@@ -191,43 +203,46 @@ impl Deliveries {
 
     /// Frees memory by dropping the queue whose retry is furthest away. Its rows stay in the store. Returns false if
     /// there is no such queue.
-    fn make_room(&mut self, but: &LaneKey, now: Now) -> bool {
-        let mut waiting = self.pauses.iter().rev().map(|(_, lane)| *lane);
-        let found = waiting.find(|lane| {
-            let key = &self.lanes.get(*lane).key;
+    fn evict_paused_queue(&mut self, but: &QueueKey, now: Now) -> bool {
+        let mut waiting = self.pauses.iter().rev().map(|(_, queue)| *queue);
+        let found = waiting.find(|queue| {
+            let key = &self.queues.get(*queue).key;
             key.stored && key != but
         });
-        let Some(lane) = found else { return false };
+        let Some(queue) = found else { return false };
         let (key, rows) = {
-            let lane = self.lanes.get(lane);
-            (lane.key.clone(), lane.rows.iter().filter_map(|row| row.sequence).collect::<Vec<_>>())
+            let queue = self.queues.get(queue);
+            (
+                queue.key.clone(),
+                queue.rows.iter().filter_map(|row| row.sequence).collect::<Vec<_>>(),
+            )
         };
-        self.drop_lane(lane);
+        self.drop_queue(queue);
         if let Some(shard) = self.shards.get_mut(&key.place) {
             rows.iter().for_each(|sequence| shard.forget(*sequence, false));
             let at = now.tick.plus_millis(shard.pause_ms);
             shard.again_at = shard.again_at.min(at);
             shard.absent.insert(key);
-            self.look_at(at, now);
+            self.schedule_check(at, now);
         }
         true
     }
 
     /// Removes an empty queue. If it has more rows in the store, they are read immediately.
-    pub(super) fn lane_is_empty(&mut self, lane: usize, now: Now) {
-        let lane = self.lanes.remove(lane);
-        debug_assert!(!matches!(lane.state, State::Paused(_)), "a paused queue has a head");
-        if let Some(shard) = self.shards.get_mut(&lane.key.place)
-            && lane.key.stored
-            && shard.absent.contains(&lane.key)
+    pub(super) fn remove_empty_queue(&mut self, queue: usize, now: Now) {
+        let queue = self.queues.remove(queue);
+        debug_assert!(!matches!(queue.state, State::Paused(_)), "a paused queue has a head");
+        if let Some(shard) = self.shards.get_mut(&queue.key.place)
+            && queue.key.stored
+            && shard.absent.contains(&queue.key)
         {
             shard.again_at = now.tick;
-            self.look_at(now.tick, now);
+            self.schedule_check(now.tick, now);
         }
     }
 
     /// Handles a page of a shard's rows.
-    pub fn read(&mut self, place: Place, page: Page, now: Now, fx: &mut Vec<Effect>) {
+    pub fn read(&mut self, place: TypeShard, page: Page, now: Now, fx: &mut Vec<Effect>) {
         let awaited = |shard: &Shard| shard.pass.as_ref().map(|pass| (pass.number, pass.until));
         let Some((number, until)) = self.shards.get(&place).and_then(awaited) else { return };
         if number != page.number {
@@ -244,10 +259,10 @@ impl Deliveries {
         self.end_pass(place, page.next_due, now, fx);
     }
 
-    fn read_row(&mut self, place: Place, row: StoredRow, now: Now, fx: &mut Vec<Effect>) {
-        let crowded = self.is_crowded(place);
+    fn read_row(&mut self, place: TypeShard, row: StoredRow, now: Now, fx: &mut Vec<Effect>) {
+        let crowded = self.dead_letters_full(place);
         let Some(shard) = self.shards.get_mut(&place) else { return };
-        if shard.known.contains(&row.sequence) || shard.gone.contains(&row.sequence) {
+        if shard.known.contains(&row.sequence) || shard.deleted.contains(&row.sequence) {
             return;
         }
         let StoredRow { key, sequence, due_at, item } = row;
@@ -255,12 +270,12 @@ impl Deliveries {
         match Item::decode(&item) {
             Ok(item) => {
                 let row = Row::new(Some(sequence), due_at, item);
-                let lane = LaneKey::new(place, &source, true, &row.item);
-                if self.admit(place, lane, row, now)
+                let queue = QueueKey::new(place, &source, true, &row.item);
+                if self.admit(place, queue, row, now)
                     && let Some(pass) =
                         self.shards.get_mut(&place).and_then(|shard| shard.pass.as_mut())
                 {
-                    pass.brought = true;
+                    pass.loaded_rows = true;
                 }
             }
             // The shard has reached the limit on dead letters, so the row stays in the outbox.
@@ -273,34 +288,40 @@ impl Deliveries {
                 self.stored.bytes += bytes;
                 let error = undecodable(&why);
                 let origin = Origin::Turn;
-                let dead = Dead { source, item, due_at, error, attempts: 0, origin };
-                self.end_row(place, (sequence, bytes), Some(Box::new(dead)), None, fx);
+                let dead = FailedDelivery { source, item, due_at, error, attempts: 0, origin };
+                self.delete_row(place, (sequence, bytes), Some(Box::new(dead)), None, fx);
             }
         }
     }
 
-    fn end_pass(&mut self, place: Place, next_due: Option<Millis>, now: Now, fx: &mut Vec<Effect>) {
+    fn end_pass(
+        &mut self,
+        place: TypeShard,
+        next_due: Option<Millis>,
+        now: Now,
+        fx: &mut Vec<Effect>,
+    ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         let Some(pass) = shard.pass.take() else { return };
         shard.next_due = next_due;
-        shard.pause_ms = if pass.brought || shard.absent.is_empty() {
+        shard.pause_ms = if pass.loaded_rows || shard.absent.is_empty() {
             PASS_PAUSE_MS.0
         } else {
             (shard.pause_ms * 2).min(PASS_PAUSE_MS.1)
         };
-        let gone = std::mem::take(&mut shard.gone);
-        for (key, row) in pass.kept {
+        let deleted = std::mem::take(&mut shard.deleted);
+        for (key, row) in pass.buffered {
             let Some(shard) = self.shards.get(&place) else { return };
             let seen =
-                row.sequence.is_some_and(|at| shard.known.contains(&at) || gone.contains(&at));
+                row.sequence.is_some_and(|at| shard.known.contains(&at) || deleted.contains(&at));
             if !seen {
-                self.fresh_row(place, key, row, now);
+                self.add_committed_row(place, key, row, now);
             }
         }
         if pass.again {
             return self.begin_pass(place, now, fx);
         }
-        let next = self.shards.get(&place).map_or(Tick::NEVER, |shard| shard.next_look(now));
-        self.look_at(next, now);
+        let next = self.shards.get(&place).map_or(Tick::NEVER, |shard| shard.next_pass_at(now));
+        self.schedule_check(next, now);
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of the delivery machine's ordering, limits and retries, and their shared fixture.
 
+mod confirmations;
 mod crashes;
-mod gathered;
 
 use super::*;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     deliveries::{BroadcastItem, CallItem},
 };
 
-const SHARD: Place = (1, 0);
+const SHARD: TypeShard = (1, 0);
 const WALL: Millis = Millis(1_700_000_000_000);
 
 fn actor(key: &str) -> ActorId {
@@ -42,13 +42,13 @@ fn error(kind: ErrorKind) -> Outcome {
 }
 
 /// A test fixture: a delivery machine with a manual clock and the effects that it has produced.
-struct Stage {
+struct Fixture {
     machine: Deliveries,
     now: Now,
     fx: Vec<Effect>,
 }
 
-impl Stage {
+impl Fixture {
     /// Creates a fixture with one open, empty shard.
     fn new() -> Self {
         let mut stage = Self {
@@ -84,17 +84,17 @@ impl Stage {
 
     fn fresh(&mut self, source: &str, first: Option<u64>, items: Vec<Item>) {
         let outputs = items.into_iter().map(at_once).collect();
-        self.machine.fresh(SHARD, &actor(source), first, outputs, self.now);
+        self.machine.add_outputs(SHARD, &actor(source), first, outputs, self.now);
     }
 
-    fn pass(&mut self, millis: u64) {
+    fn advance(&mut self, millis: u64) {
         self.now.tick = self.now.tick.plus_millis(millis);
         self.now.wall = self.now.wall.plus(i64::try_from(millis).expect("small"));
     }
 
     /// Starts the due attempts and returns them as (ticket, request id).
     fn sent(&mut self) -> Vec<(u64, String)> {
-        self.machine.turn(self.now, &mut self.fx);
+        self.machine.poll(self.now, &mut self.fx);
         let mut sent = Vec::new();
         self.fx.retain(|effect| match effect {
             Effect::Send { ticket } => {
@@ -104,7 +104,7 @@ impl Stage {
             _ => true,
         });
         let id = |ticket: u64| {
-            let flight = self.machine.flight(ticket, self.now).expect("it is under way");
+            let flight = self.machine.attempt(ticket, self.now).expect("it is under way");
             (ticket, flight.item.id().to_owned())
         };
         sent.into_iter().map(id).collect()
@@ -115,7 +115,7 @@ impl Stage {
     }
 
     fn answer(&mut self, ticket: u64, outcome: &Outcome) {
-        self.machine.answered(ticket, outcome, self.now, &mut self.fx);
+        self.machine.on_result(ticket, outcome, self.now, &mut self.fx);
     }
 
     /// Takes the pending row deletions, as (ticket, sequence number, dead-letter error).
@@ -132,13 +132,13 @@ impl Stage {
     }
 
     fn done(&mut self, ticket: u64) {
-        self.machine.done(ticket, Some(()), self.now, &mut self.fx);
+        self.machine.on_row_deleted(ticket, Some(()), self.now, &mut self.fx);
     }
 }
 
 #[test]
 fn the_next_row_of_a_pair_waits_for_the_one_before_and_other_pairs_do_not() {
-    let mut stage = Stage::new();
+    let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("x", "1"), call("x", "2"), call("y", "3")]);
     stage.fresh("b", Some(4), vec![call("x", "4")]);
     let sent = stage.sent();
@@ -146,7 +146,7 @@ fn the_next_row_of_a_pair_waits_for_the_one_before_and_other_pairs_do_not() {
     assert_eq!(ids, ["1", "3", "4"]);
     stage.answer(sent[0].0, &error(ErrorKind::MailboxFull));
     assert!(stage.sent().is_empty(), "the first one is to be tried again");
-    stage.pass(30);
+    stage.advance(30);
     let again = stage.sent();
     assert_eq!(again[0].1, "1");
     stage.answer(again[0].0, &ok());
@@ -164,21 +164,21 @@ fn a_pipe_whose_action_crashed_is_retried_only_if_the_target_did_not_store_the_e
     for (error, attempts) in [(crash, 0), (temporary, 1)] {
         let Item::Call(mut piped) = call("x", "1") else { panic!("a call") };
         piped.hops.push(crate::call::Hop { actor: actor("a"), action: "debit".into() });
-        let mut stage = Stage::new();
+        let mut stage = Fixture::new();
         stage.fresh("a", Some(1), vec![Item::Call(piped)]);
         let sent = stage.sent();
         stage.answer(sent[0].0, &Err(error));
-        stage.pass(60_000);
+        stage.advance(60_000);
         assert_eq!(stage.sent().len(), attempts);
     }
 }
 
 #[test]
 fn a_timer_that_is_replaced_during_an_attempt_is_not_retried() {
-    let mut stage = Stage::new();
+    let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("a", "1"), call("a", "2")]);
     let sent = stage.sent();
-    let drop_timer = |stage: &mut Stage, id: &str, sequence| {
+    let drop_timer = |stage: &mut Fixture, id: &str, sequence| {
         let row = (sequence, |other: &str| other == id);
         stage.machine.drop_timer(SHARD, &actor("a"), row, stage.now, &mut stage.fx);
     };
@@ -200,7 +200,7 @@ fn only_a_call_whose_action_failed_can_be_cancelled_before_its_retry() {
         (call("x", "1"), ErrorKind::OutcomeUnknown, false),
         (Item::Call(piped), ErrorKind::InvalidArgumentPayload, false),
     ] {
-        let mut stage = Stage::new();
+        let mut stage = Fixture::new();
         stage.fresh("a", Some(1), vec![item]);
         let sent = stage.sent();
         assert_eq!(stage.machine.cancel_retry(SHARD, 1, stage.now, &mut stage.fx), None);
@@ -208,20 +208,20 @@ fn only_a_call_whose_action_failed_can_be_cancelled_before_its_retry() {
         let ticket = stage.machine.cancel_retry(SHARD, 1, stage.now, &mut stage.fx);
         assert_eq!(ticket.is_some(), is_cancelled);
         assert_eq!(stage.ends().pop(), ticket.map(|(ticket, _)| (ticket, 1, None)));
-        stage.pass(60_000);
+        stage.advance(60_000);
         assert_eq!(stage.sent().is_empty(), is_cancelled);
     }
 }
 
 #[test]
-fn a_target_hears_of_its_delivery_only_once_the_row_is_gone() {
-    let mut stage = Stage::new();
+fn delivery_is_confirmed_only_after_its_row_is_deleted() {
+    let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("x", "1")]);
     let sent = stage.sent();
     stage.answer(sent[0].0, &ok());
     let [(ticket, 1, None)] = stage.ends()[..] else { panic!("one row ended") };
     assert!(stage.sent().is_empty() && stage.fx.is_empty());
-    stage.machine.done(ticket, None, stage.now, &mut stage.fx);
+    stage.machine.on_row_deleted(ticket, None, stage.now, &mut stage.fx);
     let again = stage.ends();
     assert_eq!(again.len(), 1, "a deletion with an unknown result is written again");
     stage.done(again[0].0);
@@ -235,8 +235,8 @@ fn a_target_hears_of_its_delivery_only_once_the_row_is_gone() {
 }
 
 #[test]
-fn the_target_of_a_dead_letter_keeps_what_it_knows_of_it() {
-    let mut stage = Stage::new();
+fn dead_letter_is_not_confirmed_to_its_target() {
+    let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("x", "1")]);
     let sent = stage.sent();
     stage.answer(sent[0].0, &error(ErrorKind::TurnCrashedHost));
@@ -246,14 +246,14 @@ fn the_target_of_a_dead_letter_keeps_what_it_knows_of_it() {
 }
 
 #[test]
-fn poison_dies_and_does_not_stand_in_the_way() {
-    let mut stage = Stage::new();
+fn undeliverable_row_becomes_a_dead_letter_and_does_not_block_its_queue() {
+    let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("x", "1"), call("x", "2")]);
     let sent = stage.sent();
     stage.answer(sent[0].0, &error(ErrorKind::InvalidArgument));
     assert_eq!(stage.ends()[0].2, Some(ErrorKind::InvalidArgument));
     assert_eq!(stage.ids(), ["2"]);
-    stage.machine.doubt(SHARD, stage.now, &mut stage.fx);
+    stage.machine.reload(SHARD, stage.now, &mut stage.fx);
     let number = stage.reads()[0];
     let junk = StoredRow {
         key: "a".into(),
@@ -267,7 +267,7 @@ fn poison_dies_and_does_not_stand_in_the_way() {
 
 #[test]
 fn an_unknown_type_is_tried_while_views_may_lag_and_no_host_for_days() {
-    let mut stage = Stage::new();
+    let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("x", "1"), call("y", "2")]);
     let mut died = None;
     for _ in 0..1_000 {
@@ -278,33 +278,33 @@ fn an_unknown_type_is_tried_while_views_may_lag_and_no_host_for_days() {
         if let Some((_, 1, kind)) = stage.ends().first() {
             died = Some((*kind, stage.now.tick));
         }
-        stage.pass(20);
+        stage.advance(20);
     }
     let (kind, at) = died.expect("it was given up");
     assert_eq!(kind, Some(ErrorKind::UnknownType));
-    assert!(at >= Tick(1_000_000).plus_millis(UNKNOWN_PATIENCE_MS));
+    assert!(at >= Tick(1_000_000).plus_millis(UNKNOWN_TARGET_TIMEOUT_MS));
     let days = u64::try_from(limits::DELIVERY_AGE_MAX_MS).expect("positive");
-    stage.pass(days);
+    stage.advance(days);
     let sent = stage.sent();
-    let late = stage.machine.flight(sent[0].0, stage.now).expect("under way");
+    let late = stage.machine.attempt(sent[0].0, stage.now).expect("under way");
     assert_eq!(late.created_at, stage.now.wall, "an old row's attempts carry their own time");
     stage.answer(sent[0].0, &error(ErrorKind::NoHost));
     assert_eq!(stage.ends()[0].2, Some(ErrorKind::NoHost), "after three days it is given up");
 }
 
 #[test]
-fn delayed_outputs_wait_in_the_store_or_in_memory_and_block_nobody() {
-    let mut stage = Stage::new();
+fn delayed_outputs_wait_in_the_store_or_in_memory_without_blocking_others() {
+    let mut stage = Fixture::new();
     let later = |id: &str| Output { due_at: WALL.plus(500), item: call("x", id) };
     let outputs = vec![later("1"), at_once(call("x", "2"))];
-    stage.machine.fresh(SHARD, &actor("a"), Some(1), outputs, stage.now);
+    stage.machine.add_outputs(SHARD, &actor("a"), Some(1), outputs, stage.now);
     let outputs = vec![later("3"), at_once(call("x", "4"))];
-    stage.machine.fresh(SHARD, &actor("v"), None, outputs, stage.now);
+    stage.machine.add_outputs(SHARD, &actor("v"), None, outputs, stage.now);
     assert_eq!(stage.ids(), ["2", "4"]);
     assert!(stage.machine.next_wake(stage.now) <= stage.now.tick.plus_millis(500));
-    stage.pass(499);
+    stage.advance(499);
     assert!(stage.ids().is_empty() && stage.reads().is_empty());
-    stage.pass(1);
+    stage.advance(1);
     stage.sent();
     let number = stage.reads()[0];
     let row = |sequence, due_at, id| {
@@ -319,8 +319,8 @@ fn delayed_outputs_wait_in_the_store_or_in_memory_and_block_nobody() {
 
 #[test]
 fn memory_is_bounded_and_what_does_not_fit_is_read_later_in_order() {
-    let mut stage = Stage::new();
-    let count = u64::try_from(LANE_ROWS_MAX).expect("small") + 10;
+    let mut stage = Fixture::new();
+    let count = u64::try_from(QUEUE_ROWS_MAX).expect("small") + 10;
     for sequence in 1..=count {
         stage.fresh("a", Some(sequence), vec![call("x", &sequence.to_string())]);
     }
@@ -343,14 +343,14 @@ fn memory_is_bounded_and_what_does_not_fit_is_read_later_in_order() {
             });
             stage.read(Page { number, rows: rows.collect(), ..Page::default() });
         }
-        stage.pass(10);
+        stage.advance(10);
     }
     assert!(delivered.iter().copied().eq(1..=count), "{delivered:?}");
 }
 
 #[test]
-fn lanes_that_wait_make_room_for_others_and_come_back() {
-    let mut stage = Stage::new();
+fn paused_queues_are_evicted_for_new_rows_and_read_again() {
+    let mut stage = Fixture::new();
     let count = u64::try_from(ROWS_HELD_MAX).expect("fits") + 1;
     for sequence in 1..count {
         let id = sequence.to_string();
@@ -363,14 +363,14 @@ fn lanes_that_wait_make_room_for_others_and_come_back() {
     stage.fresh("a", Some(count), vec![call("new", "new")]);
     assert_eq!(stage.ids(), ["new"], "a queue that waits for a host was evicted");
     assert_eq!(stage.machine.stored.rows, ROWS_HELD_MAX);
-    stage.pass(60_000);
+    stage.advance(60_000);
     stage.sent();
     assert_eq!(stage.reads().len(), 1, "the evicted queue is read again");
 }
 
 #[test]
-fn a_shard_that_leaves_takes_its_rows_along_and_an_attempt_under_way_counts_for_nothing() {
-    let mut stage = Stage::new();
+fn closing_a_shard_drops_its_rows_and_ignores_attempts_in_flight() {
+    let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("x", "1"), call("x", "2"), call("y", "3")]);
     stage.fresh("v", None, vec![call("x", "memory")]);
     let sent = stage.sent();
@@ -386,7 +386,7 @@ fn a_shard_that_leaves_takes_its_rows_along_and_an_attempt_under_way_counts_for_
 
 #[test]
 fn without_a_lease_nothing_is_attempted() {
-    let mut stage = Stage::new();
+    let mut stage = Fixture::new();
     stage.machine.pause(true);
     stage.fresh("a", Some(1), vec![call("x", "1")]);
     assert!(stage.sent().is_empty());
@@ -395,9 +395,9 @@ fn without_a_lease_nothing_is_attempted() {
 }
 
 #[test]
-fn messages_of_one_channel_keep_their_order_and_are_confirmed_to_nobody() {
-    let mut stage = Stage::new();
-    let said = |id: &str| {
+fn messages_of_one_channel_keep_their_order_and_need_no_confirmation() {
+    let mut stage = Fixture::new();
+    let broadcast = |id: &str| {
         Item::Broadcast(Box::new(BroadcastItem {
             channel: "news".into(),
             payload: Payload::default(),
@@ -406,7 +406,7 @@ fn messages_of_one_channel_keep_their_order_and_are_confirmed_to_nobody() {
             metadata: Metadata::new(),
         }))
     };
-    stage.fresh("a", Some(1), vec![said("1"), said("2")]);
+    stage.fresh("a", Some(1), vec![broadcast("1"), broadcast("2")]);
     let sent = stage.sent();
     assert_eq!(sent.len(), 1);
     stage.answer(sent[0].0, &ok());

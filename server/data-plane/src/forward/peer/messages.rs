@@ -4,8 +4,8 @@ use callboard_proto::peer::v1::{ForwardedMessage, ForwardedWindow};
 use callboard_types::{CallError, ErrorKind};
 use tokio::sync::mpsc;
 
-use super::{Parcel, Peer};
-use crate::{call::Yielded, convert};
+use super::{Peer, PendingForward};
+use crate::{call::StreamedMessage, convert};
 
 impl Peer {
     /// Passes a message to its reader without waiting. The reader reports its progress through `read`.
@@ -16,15 +16,15 @@ impl Peer {
     ) {
         let ForwardedMessage { forward_id, turn_id, payload, reply_metadata } = message;
         let Some(flight) = self.flights.get_mut(&forward_id) else { return };
-        let Some((parcel, _)) = flight else { return };
-        let Some(outlet) = parcel.routed.call.reply_to.outlet_mut() else { return };
+        let Some((pending, _)) = flight else { return };
+        let Some(sink) = pending.routed.call.reply_to.message_sink_mut() else { return };
         let payload = convert::payload_from_proto(payload);
-        let mut message = Yielded::new(turn_id, payload, reply_metadata, &self.memory);
+        let mut message = StreamedMessage::new(turn_id, payload, reply_metadata, &self.memory);
         message.via = Some(read.clone());
-        if let Err(error) = outlet.pass(message, &self.memory)
-            && let Some((parcel, _)) = flight.take()
+        if let Err(error) = sink.send(message, &self.memory)
+            && let Some((pending, _)) = flight.take()
         {
-            self.answers.refuse(parcel.routed.call.reply_to, error);
+            self.answers.refuse(pending.routed.call.reply_to, error);
             self.cancels.push(forward_id);
         }
     }
@@ -32,7 +32,7 @@ impl Peer {
 
 /// Returns the error for a peer without streaming support. It would run the action without a window and reply as if
 /// there were no messages.
-pub(super) fn too_old(_: &Parcel) -> CallError {
+pub(super) fn too_old(_: &PendingForward) -> CallError {
     CallError::new(
         ErrorKind::ProtocolVersion,
         "the actor's node runs a release without streaming actions, and the call was not sent there. Upgrade every node",

@@ -13,7 +13,7 @@ use super::*;
 use crate::{
     call::{Call, Outcome, ReplyTo},
     convert,
-    forward::{Held, Ticket},
+    forward::{QueueCount, QueueSlot},
     workers::{RoutedCall, Workers},
 };
 
@@ -22,7 +22,7 @@ const PEER: NodeId = NodeId(2);
 /// A peer's task that the test drives manually.
 struct Stream {
     peer: Peer,
-    held: Arc<Held>,
+    held: Arc<QueueCount>,
 }
 
 impl Stream {
@@ -50,9 +50,9 @@ impl Stream {
         let identity = PeerIdentity::new("a secret of many letters");
         let channel = PeerDialer::new(identity).channel(PEER, "127.0.0.1:1");
         let (_, inbox) = mpsc::channel(1);
-        let (custody, _) = mpsc::channel(1);
+        let (forwarder, _) = mpsc::channel(1);
         let mut peer =
-            Peer::new(PEER, Client::new(channel), catalog, inbox, custody, Budget::new(u64::MAX));
+            Peer::new(PEER, Client::new(channel), catalog, inbox, forwarder, Budget::new(u64::MAX));
         peer.credits = limits::FORWARDS_IN_FLIGHT_MAX;
         Self { peer, held: Arc::default() }
     }
@@ -61,7 +61,7 @@ impl Stream {
     fn call(
         &mut self,
         action: &str,
-        change: impl FnOnce(&mut Parcel),
+        change: impl FnOnce(&mut PendingForward),
     ) -> oneshot::Receiver<Outcome> {
         let (to, outcome) = oneshot::channel();
         let activation = Call::activation(ReplyTo::Unary(to), Tick::now());
@@ -71,19 +71,19 @@ impl Stream {
         let (key, key_hash) = ("a".to_owned(), key_hash("a"));
         let routed = RoutedCall { actor_type, key, key_hash, shard: 0, call };
         drop(catalog);
-        let ticket = Ticket::draw(&self.held);
+        let ticket = QueueSlot::acquire(&self.held);
         let not_before = Tick(0);
-        let mut parcel = Parcel {
+        let mut pending = PendingForward {
             routed,
             returns: 0,
             not_before,
             sent: false,
             refreshed: false,
-            patience: Tick::NEVER,
-            ticket,
+            expires_at: Tick::NEVER,
+            slot: ticket,
         };
-        change(&mut parcel);
-        self.peer.take(parcel);
+        change(&mut pending);
+        self.peer.take(pending);
         outcome
     }
 
@@ -95,7 +95,7 @@ impl Stream {
     fn end(&mut self, forward_id: u64, outcome: Ended) {
         let outcome = Some(outcome);
         let end = ForwardedReply { forward_id, outcome, ..ForwardedReply::default() };
-        self.peer.on_end(end);
+        self.peer.on_reply(end);
         self.peer.answers.flush();
     }
 
@@ -105,7 +105,7 @@ impl Stream {
     }
 
     fn breaks(&mut self) {
-        self.peer.take_back(&Status::unavailable("the connection broke"));
+        self.peer.on_stream_closed(&Status::unavailable("the connection broke"));
         self.peer.answers.flush();
     }
 }
@@ -130,21 +130,21 @@ async fn the_number_of_a_call_that_ended_is_never_given_to_another_one() {
 }
 
 #[tokio::test]
-async fn what_the_peer_did_not_run_is_called_unrun_and_what_it_may_have_run_is_not() {
+async fn call_is_marked_as_sent_only_if_the_peer_may_have_run_it() {
     let mut stream = Stream::open(Durability::Durable).await;
     let _waits = (stream.call("add", |_| ()), stream.call("add", |_| ()));
     let ids: Vec<u64> = stream.sent().iter().map(|call| call.forward_id).collect();
     stream.end(ids[0], Ended::Redirect(Redirect::default()));
     stream.refuse(ids[1], ErrorKind::LeaseLost);
-    let sent: Vec<bool> = stream.peer.back.iter().map(|parcel| parcel.sent).collect();
+    let sent: Vec<bool> = stream.peer.to_return.iter().map(|pending| pending.sent).collect();
     assert_eq!(sent, [false, true]);
 }
 
 #[tokio::test]
-async fn an_owner_that_refuses_a_call_does_not_speak_for_the_one_that_had_it_before() {
+async fn rejection_of_a_resent_call_becomes_outcome_unknown() {
     let mut stream = Stream::open(Durability::Durable).await;
     let fresh = stream.call("add", |_| ());
-    let again = stream.call("add", |parcel| parcel.sent = true);
+    let again = stream.call("add", |pending| pending.sent = true);
     for call in stream.sent() {
         stream.refuse(call.forward_id, ErrorKind::MailboxFull);
     }
@@ -160,7 +160,7 @@ async fn after_a_broken_stream_everything_is_sent_again_in_order_that_cannot_be_
     let _unsent = durable.call("add", |_| ());
     durable.breaks();
     let actions = |stream: &Stream| -> Vec<String> {
-        stream.peer.back.iter().map(|parcel| parcel.routed.call.action.clone()).collect()
+        stream.peer.to_return.iter().map(|pending| pending.routed.call.action.clone()).collect()
     };
     assert_eq!(actions(&durable), ["add", "read", "add"]);
     for durability in [Durability::Volatile, Durability::Snapshot] {
@@ -183,24 +183,24 @@ async fn an_answer_that_the_peer_withholds_is_not_computed_twice_if_no_outcome_i
         stream.refuse(call.forward_id, ErrorKind::LeaseLost);
     }
     assert_eq!(kind(change), ErrorKind::OutcomeUnknown);
-    assert_eq!(stream.peer.back.len(), 1, "reading twice does no harm");
+    assert_eq!(stream.peer.to_return.len(), 1, "reading twice does no harm");
 }
 
 #[tokio::test]
 async fn a_call_that_waited_for_newer_descriptors_does_not_wait_for_them_again_after_a_broken_stream()
  {
     let mut stream = Stream::open(Durability::Durable).await;
-    let _waits = stream.call("add", |parcel| parcel.not_before = Tick::NEVER);
+    let _waits = stream.call("add", |pending| pending.not_before = Tick::NEVER);
     stream.sent();
     stream.breaks();
-    assert_eq!(stream.peer.back[0].not_before, Tick(0));
+    assert_eq!(stream.peer.to_return[0].not_before, Tick(0));
 }
 
 #[tokio::test]
-async fn a_reader_is_refused_if_the_peer_has_not_said_that_it_streams() {
+async fn reader_is_rejected_if_the_peer_does_not_support_streaming() {
     let mut stream = Stream::open(Durability::Durable).await;
     let (to, _messages, mut end) = ReplyTo::reader(1, Budget::new(u64::MAX), Default::default());
-    stream.call("add", |parcel| parcel.routed.call.reply_to = to).close();
+    stream.call("add", |pending| pending.routed.call.reply_to = to).close();
     assert_eq!(stream.sent(), []);
     stream.peer.answers.flush();
     let outcome = end.try_recv().expect("answered").remove(0).outcome;

@@ -14,7 +14,7 @@ use super::{Actors, PAGE_MAX, actor, page_size};
 use crate::{
     convert,
     insight::{keep_first, key_of},
-    store::not_read,
+    store::read_error,
 };
 
 /// The timeout for reading the rows of busy actors. The list is needed most when the actors are waiting for a slow
@@ -24,7 +24,7 @@ const ROWS_TIMEOUT: Duration = Duration::from_secs(2);
 const ROWS_AT_ONCE: usize = 8;
 
 /// Rows from the store, and the last key that was scanned if more follow.
-type Stored = (Vec<ActorSummary>, Option<String>);
+type StoredPage = (Vec<ActorSummary>, Option<String>);
 
 impl Actors {
     pub(super) async fn list(
@@ -39,15 +39,15 @@ impl Actors {
         asked.page_size = u32::try_from(limit).expect("a page is small");
         let in_memory = asked.only() != ActorFilter::Unspecified || order == ActorOrder::Mailbox;
         let (mut rows, until) = match in_memory {
-            true => Stored::default(),
-            false => self.stored(&asked).await.map_err(|error| not_read(&error))?,
+            true => StoredPage::default(),
+            false => self.stored(&asked).await.map_err(|error| read_error(&error))?,
         };
         let search = ActorSearch {
             list: Some(asked),
             keys: rows.iter().map(|row| row.id.key.to_string()).collect(),
             until_key: until.clone().unwrap_or_default(),
         };
-        let (found, silent_nodes) = self.surveyor.everywhere(About::Actors(search)).await;
+        let (found, silent_nodes) = self.stats.query_cluster(About::Actors(search)).await;
         let mut actors = found.actors;
         keep_first(&mut actors, order, limit);
         if in_memory {
@@ -70,7 +70,7 @@ impl Actors {
     }
 
     /// Reads the stored actors of a page.
-    async fn stored(&self, asked: &ListActorsRequest) -> Result<Stored, Error> {
+    async fn stored(&self, asked: &ListActorsRequest) -> Result<StoredPage, Error> {
         let limit = asked.page_size as usize;
         let by_size = asked.order() == ActorOrder::State;
         let batch = if by_size || !asked.tags.is_empty() { PAGE_MAX } else { limit };
@@ -140,9 +140,9 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
 fn cut_to_a_page_of_bytes(rows: &mut Vec<ActorSummary>) -> bool {
     let (all, mut bytes) = (rows.len(), 0);
     rows.retain(|row| {
-        let has_room = bytes < limits::PAGE_BYTES as u64;
+        let fits = bytes < limits::PAGE_BYTES as u64;
         bytes += row.state_bytes;
-        has_room
+        fits
     });
     rows.len() < all
 }

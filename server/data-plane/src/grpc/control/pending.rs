@@ -9,7 +9,7 @@ use crate::{
     convert,
     deliveries::Item,
     router::Route,
-    store::not_read,
+    store::read_error,
 };
 
 /// The outbox of one actor, in the order of due times.
@@ -32,12 +32,12 @@ impl Pending {
         }
         let shard = route.actor_type.view.shard_id(route.shard);
         let rows = store.outbox_of(&shard, &route.key, limits::PENDING_READ_MAX).await;
-        let (rows, more) = rows.map_err(|error| not_read(&error))?;
+        let (rows, more) = rows.map_err(|error| read_error(&error))?;
         let mut calls: Vec<_> = rows.iter().filter_map(describe).collect();
         if calls.iter().any(|(_, call)| !call.timer.is_empty()) {
             // Load the actor's row after the outbox rows, so that it lists every timer among them.
             let records =
-                store.load(&[route.actor_id()]).await.map_err(|error| not_read(&error))?;
+                store.load(&[route.actor_id()]).await.map_err(|error| read_error(&error))?;
             let record = records.into_iter().flatten().next().unwrap_or_default();
             if let Ok(Outcomes { timers, .. }) =
                 Outcomes::load(&record.outcomes, record.spilled_until)

@@ -10,9 +10,11 @@ use super::{check_metadata, check_not_internal, check_size, payload_from_proto};
 use crate::{
     activation::{
         machine::TIMER_ENTRY,
-        workflow::{NextCall, Said, SideEffect, TimerChange, Workflow, breaks_a_rule},
+        workflow::{
+            BroadcastOutput, NextCall, SideEffect, TimerChange, Workflow, invalid_side_effects,
+        },
     },
-    call::draw_id,
+    call::generate_id,
 };
 
 /// Converts the workflow of a turn. Returns `None` if it has no side effects.
@@ -27,7 +29,7 @@ pub(super) fn workflow(
     if empty && from.timers.is_empty() && !from.checkpoint && !from.deactivate && !from.delete {
         return None;
     }
-    Some(checked(from, now).map(Box::new).map_err(breaks_a_rule))
+    Some(checked(from, now).map(Box::new).map_err(invalid_side_effects))
 }
 
 fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> {
@@ -50,7 +52,7 @@ fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> 
         broadcasts: from
             .broadcasts
             .into_iter()
-            .map(|from| said(from, now))
+            .map(|from| broadcast(from, now))
             .collect::<Result<_, _>>()?,
         timers: from.timers.into_iter().map(|from| timer(from, now)).collect::<Result<_, _>>()?,
         next,
@@ -63,24 +65,24 @@ fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> 
 fn timer(from: pb_host::TimerChange, now: Millis) -> Result<TimerChange, CallError> {
     let pb_host::TimerChange { name, call } = from;
     if !(1..=limits::NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
-        return Err(wrong("a timer's name must have 1 to 128 bytes and no control characters"));
+        return Err(invalid("a timer's name must have 1 to 128 bytes and no control characters"));
     }
     // The activation replaces this placeholder with its own actor.
-    let nobody = || ActorId { system: "".into(), actor_type: "".into(), key: "".into() };
+    let placeholder = || ActorId { system: "".into(), actor_type: "".into(), key: "".into() };
     let call = call.map(|mut call| {
         call.metadata.insert(TIMER_ENTRY.to_owned(), name.clone());
-        effect(nobody(), call, now)
+        effect(placeholder(), call, now)
     });
     Ok(TimerChange { call: call.transpose()?, name })
 }
 
 fn effect(target: ActorId, from: pb_host::Effect, now: Millis) -> Result<SideEffect, CallError> {
     if from.delay_ms > 0 && from.due_at_ms != 0 {
-        return Err(wrong("an effect may have a delay or a due time, but not both"));
+        return Err(invalid("an effect may have a delay or a due time, but not both"));
     }
     let delay_ms = i64::try_from(from.delay_ms).ok().filter(|delay| *delay <= DELAY_MAX_MS);
     if delay_ms.is_none() || !(0..=DUE_MAX_MS).contains(&from.due_at_ms) {
-        return Err(wrong("an effect's delay or due time is out of range"));
+        return Err(invalid("an effect's delay or due time is out of range"));
     }
     check_action(&from.action)?;
     check_size(from.payload.as_ref().map_or(0, |payload| payload.data.len()))?;
@@ -92,7 +94,7 @@ fn effect(target: ActorId, from: pb_host::Effect, now: Millis) -> Result<SideEff
         delay_ms: from.delay_ms,
         due_at: Millis(from.due_at_ms),
         metadata: from.metadata,
-        request_id: draw_id(now),
+        request_id: generate_id(now),
     })
 }
 
@@ -101,26 +103,26 @@ const DELAY_MAX_MS: i64 = 100 * 366 * 24 * 3_600 * 1_000;
 /// The latest due time: the end of the year 9999.
 const DUE_MAX_MS: i64 = 253_402_300_799_999;
 
-fn said(from: pb_host::Broadcast, now: Millis) -> Result<Said, CallError> {
+fn broadcast(from: pb_host::Broadcast, now: Millis) -> Result<BroadcastOutput, CallError> {
     check_channel(&from.channel)?;
     check_size(from.payload.as_ref().map_or(0, |payload| payload.data.len()))?;
     check_metadata(&from.metadata)?;
-    Ok(Said {
+    Ok(BroadcastOutput {
         channel: from.channel,
         payload: payload_from_proto(from.payload),
         metadata: from.metadata,
-        id: draw_id(now),
+        id: generate_id(now),
     })
 }
 
 fn next_call(from: pb_host::NextCall, forwards: bool, now: Millis) -> Result<NextCall, CallError> {
     check_action(&from.action)?;
     let target = target(from.target)?;
-    Ok(NextCall { target, action: from.action, forwards, request_id: draw_id(now) })
+    Ok(NextCall { target, action: from.action, forwards, request_id: generate_id(now) })
 }
 
 fn target(from: Option<pb::ActorId>) -> Result<ActorId, CallError> {
-    super::target(&from.ok_or_else(|| wrong("an output does not specify an actor"))?)
+    super::target(&from.ok_or_else(|| invalid("an output does not specify an actor"))?)
 }
 
 /// Validates the name of an action that a user calls.
@@ -130,12 +132,12 @@ fn target(from: Option<pb::ActorId>) -> Result<ActorId, CallError> {
 pub fn check_action(action: &str) -> Result<(), CallError> {
     let fits = (1..=limits::ACTION_BYTES_MAX).contains(&action.len());
     if !fits || action.chars().any(char::is_control) {
-        return Err(wrong("an action's name must have 1 to 128 bytes and no control characters"));
+        return Err(invalid("an action's name must have 1 to 128 bytes and no control characters"));
     }
     check_not_internal(action)
 }
 
-fn wrong(text: &str) -> CallError {
+fn invalid(text: &str) -> CallError {
     CallError::new(ErrorKind::InvalidArgument, text)
 }
 
@@ -151,14 +153,14 @@ mod tests {
         pb_host::Effect { target: Some(target), action: action.into(), ..Default::default() }
     }
 
-    fn said_so(from: pb_host::Workflow) -> Result<Box<Workflow>, CallError> {
+    fn convert(from: pb_host::Workflow) -> Result<Box<Workflow>, CallError> {
         workflow(from, NOW).expect("the workflow has side effects")
     }
 
     #[test]
-    fn a_deletion_alone_is_something() {
+    fn workflow_with_only_a_deletion_is_not_empty() {
         let alone = pb_host::Workflow { delete: true, ..Default::default() };
-        assert!(said_so(alone).expect("valid").delete);
+        assert!(convert(alone).expect("valid").delete);
     }
 
     #[test]
@@ -174,30 +176,30 @@ mod tests {
         ];
         for bad in broken {
             let effects = vec![effect(), bad.clone()];
-            let error = said_so(pb_host::Workflow { effects, ..Default::default() });
+            let error = convert(pb_host::Workflow { effects, ..Default::default() });
             assert_eq!(error.expect_err("refused").kind, ErrorKind::InvalidHostAnswer, "{bad:?}");
         }
         let many = vec![effect(); limits::TURN_OUTPUTS_MAX + 1];
-        let error = said_so(pb_host::Workflow { effects: many, ..Default::default() });
+        let error = convert(pb_host::Workflow { effects: many, ..Default::default() });
         assert_eq!(error.expect_err("too many").metadata["limit"], "1024");
         let channel = pb_host::Broadcast { channel: String::new(), ..Default::default() };
-        let said = pb_host::Workflow { broadcasts: vec![channel], ..Default::default() };
-        assert!(said_so(said).is_err());
+        let broadcast = pb_host::Workflow { broadcasts: vec![channel], ..Default::default() };
+        assert!(convert(broadcast).is_err());
     }
 
     #[test]
     fn every_output_has_an_id_of_its_own() {
         let effects = vec![effect_to("Counter", "add"); 3];
-        let flow = said_so(pb_host::Workflow { effects, ..Default::default() }).expect("fits");
+        let flow = convert(pb_host::Workflow { effects, ..Default::default() }).expect("fits");
         let ids: std::collections::BTreeSet<_> =
             flow.effects.iter().map(|effect| effect.request_id.as_str()).collect();
         assert_eq!(ids.len(), 3);
         assert!(flow.effects[0].target.system.is_empty(), "an empty system means the actor's own");
-        assert_eq!(crate::call::drawn_at(&flow.effects[0].request_id), NOW);
+        assert_eq!(crate::call::id_timestamp(&flow.effects[0].request_id), NOW);
     }
 
     #[test]
-    fn a_turn_that_sets_nothing_going_has_no_workflow() {
+    fn turn_without_side_effects_has_no_workflow() {
         assert!(workflow(pb_host::Workflow::default(), NOW).is_none());
     }
 }

@@ -3,12 +3,12 @@
 
 use callboard_proto::control::v1::{ActorData, ExportActorsRequest, ExportActorsResponse};
 use callboard_statestore::{ActorRecord, ActorSummary, Error};
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{ActorId, CallError, Target, actor_id::check_field, limits};
 use futures::future::{OptionFuture, join};
 use prost::Message as _;
 
-use crate::{convert, grpc::control::Actors, store::not_read};
+use crate::{convert, grpc::control::Actors, store::read_error};
 
 /// The maximum number of actors per store listing. Exports share the store's readers with activations.
 const LISTED_MAX: usize = 4 * limits::LOAD_ACTORS_MAX;
@@ -50,7 +50,7 @@ impl Page<'_> {
 impl Actors {
     pub(super) async fn export(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         request: &ExportActorsRequest,
     ) -> Result<ExportActorsResponse, CallError> {
         let ExportActorsRequest { r#type, key_prefix, only_key, after_key, .. } = request;
@@ -59,18 +59,18 @@ impl Actors {
             "" => Target::keys(system, r#type, key_prefix),
             key => Target::actor(system, r#type, key),
         };
-        self.router.admit(visitor, &target)?;
+        self.router.admit(auth, &target)?;
         let known = self.router.catalog().require(system, r#type).map(drop);
-        known.map_err(|unknown| self.router.unless_behind(unknown))?;
+        known.map_err(|unknown| self.router.unless_stale(unknown))?;
         check_field("key_prefix", key_prefix, limits::KEY_BYTES_MAX)?;
         check_field("after_key", after_key, limits::KEY_BYTES_MAX)?;
         self.router.budget().admit()?;
         let mut page = Page { request, response: ExportActorsResponse::default(), bytes: 0 };
         if only_key.is_empty() {
-            self.scan(system, &mut page).await.map_err(|error| not_read(&error))?;
+            self.scan(system, &mut page).await.map_err(|error| read_error(&error))?;
         } else if only_key > after_key && only_key.starts_with(key_prefix) {
             let ids = [ActorId::parse(system, r#type, only_key)?];
-            page.add(&ids, self.store.load(&ids).await.map_err(|error| not_read(&error))?);
+            page.add(&ids, self.store.load(&ids).await.map_err(|error| read_error(&error))?);
         }
         Ok(page.response)
     }
@@ -86,16 +86,16 @@ impl Actors {
             let ids = fitting(listed, &mut bytes);
             let Some(last) = ids.last() else { return Ok(()) };
             rows += ids.len();
-            let room = limits::PAGE_BYTES.saturating_sub(bytes);
-            limit = (room / (bytes / rows) + 1).min(limit * 32).min(LISTED_MAX);
-            let goes_on = room > 0 && !is_last;
+            let remaining = limits::PAGE_BYTES.saturating_sub(bytes);
+            limit = (remaining / (bytes / rows) + 1).min(limit * 32).min(LISTED_MAX);
+            let goes_on = remaining > 0 && !is_last;
             let next =
                 goes_on.then(|| self.store.list(system, r#type, key_prefix, &last.key, limit));
             let (records, next) = join(self.store.load(&ids), OptionFuture::from(next)).await;
             if !page.add(&ids, records?) {
                 return Ok(());
             }
-            if room == 0 {
+            if remaining == 0 {
                 page.response.next_after_key = last.key.to_string();
             }
             listed = next.transpose()?.unwrap_or_default();

@@ -6,8 +6,8 @@ use callboard_proto::control::v1::{DeadLetter, DeadLetterFilter};
 use callboard_statestore::{StateStore, is_full_page};
 use callboard_types::{CallError, Millis};
 
-use super::shown;
-use crate::store::not_read;
+use super::to_proto;
+use crate::store::read_error;
 
 /// The maximum number of store reads per page. After that the page is returned, even if it is empty.
 const READS_MAX: usize = 20;
@@ -54,11 +54,11 @@ impl Scan {
         let mut rows_max = limit;
         for _ in 0..READS_MAX {
             let read = self.store.dead_letters(&self.system, &self.source_type, &after, rows_max);
-            let rows = read.await.map_err(|error| not_read(&error))?;
-            let more = is_full_page(rows_max, rows.iter().map(|row| row.letter.len()));
+            let rows = read.await.map_err(|error| read_error(&error))?;
+            let more = is_full_page(rows_max, rows.iter().map(|row| row.payload.len()));
             let mut next = rows.last().filter(|_| more).map(|last| last.id.clone());
             let mut letters: Vec<_> =
-                rows.into_iter().map(shown).filter(|it| self.matches(it)).collect();
+                rows.into_iter().map(to_proto).filter(|it| self.matches(it)).collect();
             if letters.len() > limit {
                 letters.truncate(limit);
                 next = letters.last().map(|last| last.id.clone());

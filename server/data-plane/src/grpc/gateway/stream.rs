@@ -17,7 +17,7 @@ use std::{
 use callboard_proto::gateway::v1::{
     InvokeResponse, InvokeStreamRequest, InvokeStreamResponse, StreamReply, stream_reply,
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ErrorKind, limits};
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{sync::mpsc, task::AbortHandle};
@@ -25,8 +25,8 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::{Status, Streaming};
 
 use crate::{
-    call::{Concealed, ReplyTo, StreamAnswer, StreamExtras, StreamSink},
-    gateway::{Checked, Gateway, later::Due, respond},
+    call::{ErrorRedaction, ReplyTo, StreamExtras, StreamOutcome, StreamSink},
+    gateway::{CheckedCall, Gateway, delayed::Due, respond},
     grpc::convert,
     quotas::StreamPermits,
     router::Router,
@@ -40,7 +40,7 @@ const MESSAGE_SOFT_BYTES: usize = 256 * 1024;
 const MESSAGE_BATCHES: usize = 64;
 /// The minimum time for which a stopping node keeps reading a stream and rejecting its calls. This gives the caller
 /// time to notice the shutdown, so that few calls are left with an unknown result.
-const LAST_CALLS: Duration = Duration::from_millis(50);
+const SHUTDOWN_GRACE: Duration = Duration::from_millis(50);
 
 /// The state shared by the reading and writing halves of a stream.
 #[derive(Debug, Default)]
@@ -51,11 +51,11 @@ struct Shared {
 /// The replies of a stream.
 #[derive(Debug)]
 pub struct Replies {
-    batches: mpsc::Receiver<Vec<StreamAnswer>>,
+    batches: mpsc::Receiver<Vec<StreamOutcome>>,
     shared: Arc<Shared>,
-    taken: Vec<Vec<StreamAnswer>>,
+    taken: Vec<Vec<StreamOutcome>>,
     /// Replies that did not fit into the last message.
-    rest: Vec<StreamAnswer>,
+    rest: Vec<StreamOutcome>,
     router: Router,
     /// Aborts the reading task and the shutdown task when the caller disconnects.
     _tasks: [AbortOnDropHandle<()>; 2],
@@ -75,7 +75,7 @@ impl Drop for Replies {
 pub(super) fn open(
     gateway: Gateway,
     id: u64,
-    visitor: Visitor,
+    auth: AuthContext,
     calls: Streaming<InvokeStreamRequest>,
 ) -> Replies {
     let (sender, batches) = mpsc::channel(limits::STREAM_IN_FLIGHT_MAX);
@@ -84,19 +84,19 @@ pub(super) fn open(
     let sink = Arc::new(StreamSink { id, peer: false, memory, batches: sender });
     let router = gateway.router.clone();
     let closing = gateway.closing.clone();
-    let reader = Reader { gateway, visitor, sink, shared: Arc::clone(&shared) };
+    let reader = Reader { gateway, auth, sink, shared: Arc::clone(&shared) };
     let reader = tokio::spawn(reader.run(calls));
-    let end = tokio::spawn(see_out(closing, Arc::clone(&shared), reader.abort_handle()));
+    let end = tokio::spawn(close_on_shutdown(closing, Arc::clone(&shared), reader.abort_handle()));
     let tasks = [reader, end].map(AbortOnDropHandle::new);
     Replies { batches, shared, taken: Vec::new(), rest: Vec::new(), router, _tasks: tasks }
 }
 
 /// Stops reading a stream once the node is shutting down and every call has a reply, which also ends the response
 /// stream. This is a separate task because polling a cancellation token takes a lock each time.
-async fn see_out(closing: CancellationToken, shared: Arc<Shared>, reader: AbortHandle) {
+async fn close_on_shutdown(closing: CancellationToken, shared: Arc<Shared>, reader: AbortHandle) {
     closing.cancelled().await;
     loop {
-        tokio::time::sleep(LAST_CALLS).await;
+        tokio::time::sleep(SHUTDOWN_GRACE).await;
         if shared.in_flight.load(Ordering::Acquire) == 0 {
             return reader.abort();
         }
@@ -105,7 +105,7 @@ async fn see_out(closing: CancellationToken, shared: Arc<Shared>, reader: AbortH
 
 struct Reader {
     gateway: Gateway,
-    visitor: Visitor,
+    auth: AuthContext,
     sink: Arc<StreamSink>,
     shared: Arc<Shared>,
 }
@@ -149,20 +149,20 @@ impl Reader {
         &self,
         request: InvokeStreamRequest,
         queues: &mut [Vec<RoutedCall>],
-        later: &mut FuturesUnordered<BoxFuture<'static, StreamAnswer>>,
+        later: &mut FuturesUnordered<BoxFuture<'static, StreamOutcome>>,
         permits: &mut StreamPermits,
     ) -> bool {
         let now = self.gateway.now();
         let catalog = self.gateway.router.catalog();
         let count = request.calls.len();
         let before = self.shared.in_flight.fetch_add(count, Ordering::AcqRel);
-        let room = limits::STREAM_IN_FLIGHT_MAX.saturating_sub(before);
+        let capacity = limits::STREAM_IN_FLIGHT_MAX.saturating_sub(before);
         let closing = self.gateway.refuses.load(Ordering::Acquire);
         let mut refused = Vec::new();
-        let share = count.min(room) / self.gateway.router.workers().count();
+        let share = count.min(capacity) / self.gateway.router.workers().count();
         for (at, call) in request.calls.into_iter().enumerate() {
             let stream_id = call.stream_id;
-            if at >= room {
+            if at >= capacity {
                 refused.push(refusal(stream_id, too_many()));
                 continue;
             }
@@ -172,17 +172,18 @@ impl Reader {
             }
             let request = call.call.unwrap_or_default();
             let nameless = request.request_id.is_empty();
-            let checked = self.gateway.check(&self.visitor, &catalog, request, now);
+            let checked = self.gateway.check(&self.auth, &catalog, request, now);
             let checked = checked.and_then(|checked| {
                 permits.enter(checked.routed.actor_type.usage())?;
                 Ok(checked)
             });
             match checked {
                 Ok(checked) if let Some(due) = checked.due => {
-                    later
-                        .push(Box::pin(self.gateway.clone().answer_later(checked, due, stream_id)));
+                    later.push(Box::pin(
+                        self.gateway.clone().schedule_and_reply(checked, due, stream_id),
+                    ));
                 }
-                Ok(Checked { queue, mut routed, json_for, concealed, .. }) => {
+                Ok(CheckedCall { queue, mut routed, json_for, concealed, .. }) => {
                     let extras =
                         (nameless || json_for.is_some() || concealed.is_some()).then(|| {
                             let made_id = if nameless {
@@ -192,7 +193,7 @@ impl Reader {
                             };
                             Box::new(StreamExtras {
                                 json_for,
-                                made_id,
+                                generated_id: made_id,
                                 concealed,
                                 ..StreamExtras::default()
                             })
@@ -213,19 +214,24 @@ impl Reader {
 }
 
 impl Gateway {
-    async fn answer_later(self, checked: Checked, due: Due, stream_id: u64) -> StreamAnswer {
+    async fn schedule_and_reply(
+        self,
+        checked: CheckedCall,
+        due: Due,
+        stream_id: u64,
+    ) -> StreamOutcome {
         let made_id = checked.routed.call.request_id.clone();
-        let (schedule, outcome) = match self.make_later(checked, due).await {
+        let (schedule, outcome) = match self.schedule_delayed(checked, due).await {
             Ok((schedule, reply)) => (schedule, Ok(reply)),
             Err(error) => (String::new(), Err(error)),
         };
-        let extras = StreamExtras { made_id, schedule, ..StreamExtras::default() };
-        StreamAnswer { stream_id, outcome, extras: Some(Box::new(extras)) }
+        let extras = StreamExtras { generated_id: made_id, schedule, ..StreamExtras::default() };
+        StreamOutcome { stream_id, outcome, extras: Some(Box::new(extras)) }
     }
 }
 
-fn refusal(stream_id: u64, error: CallError) -> StreamAnswer {
-    StreamAnswer { stream_id, outcome: Err(error), extras: None }
+fn refusal(stream_id: u64, error: CallError) -> StreamOutcome {
+    StreamOutcome { stream_id, outcome: Err(error), extras: None }
 }
 
 fn too_many() -> CallError {
@@ -244,15 +250,15 @@ impl Replies {
         let mut bytes = 0;
         let rest = std::mem::take(&mut self.rest);
         let mut waiting = rest.into_iter().chain(self.taken.drain(..).flatten());
-        for StreamAnswer { stream_id, outcome, extras } in waiting.by_ref() {
+        for StreamOutcome { stream_id, outcome, extras } in waiting.by_ref() {
             bytes += 64
                 + match &outcome {
                     Ok(reply) => reply.size(),
                     Err(error) => error.size(),
                 };
             let extras = extras.map(|extras| *extras).unwrap_or_default();
-            let StreamExtras { made_id, json_for, schedule, concealed, .. } = extras;
-            let outcome = outcome.map_err(|error| Concealed::apply(concealed.as_ref(), error));
+            let StreamExtras { generated_id: made_id, json_for, schedule, concealed, .. } = extras;
+            let outcome = outcome.map_err(|error| ErrorRedaction::apply(concealed.as_ref(), error));
             let outcome = outcome.and_then(|reply| {
                 Ok(InvokeResponse { schedule, ..respond(reply, made_id, json_for.as_ref())? })
             });

@@ -6,15 +6,15 @@ use callboard_proto::host::v1::{
     ConnectRequest, Drained, HostFrame, NodeFrame, Ping, Register, Registered, TurnCall,
     TurnCallResult, TurnResult, host_frame::Frame as FromHost, node_frame::Frame, turn_call_result,
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, limits};
 use tokio::time::MissedTickBehavior;
 use tonic::Streaming;
 
-use super::{Hosts, SessionEntry, protocol, reach::Reach, register::Registration};
+use super::{Hosts, SessionEntry, access::HostAccess, protocol_error, register::Registration};
 use crate::{
-    budget::Part,
-    call::Yielded,
+    budget::MemoryCategory,
+    call::StreamedMessage,
     grpc::convert,
     metrics,
     ports::Hosting,
@@ -25,7 +25,7 @@ use crate::{
 /// The reading half of a session. Dropping it notifies the workers that the session has ended.
 pub(super) struct Reader {
     hosts: Hosts,
-    visitor: Visitor,
+    auth: AuthContext,
     link: Arc<SessionLink>,
     /// The registered types, as (system, type).
     offered: HashSet<(String, String)>,
@@ -33,25 +33,25 @@ pub(super) struct Reader {
     pings: u64,
     pongs: u64,
     /// True if the host announced that it will not be replaced.
-    leaves_for_good: bool,
+    permanent_drain: bool,
 }
 
 /// The frames of one message, grouped by worker.
 #[derive(Default)]
-struct Sorted {
+struct FramesByWorker {
     results: Vec<Vec<TurnResult>>,
     calls: Vec<Vec<SessionCall>>,
     /// Streamed messages for all workers. They are not grouped because most sessions never send any.
-    messages: Vec<Yielded>,
+    messages: Vec<StreamedMessage>,
 }
 
 impl Reader {
-    pub(super) fn new(hosts: Hosts, visitor: Visitor, link: Arc<SessionLink>) -> Self {
+    pub(super) fn new(hosts: Hosts, auth: AuthContext, link: Arc<SessionLink>) -> Self {
         let entry =
             SessionEntry { link: Arc::clone(&link), types: Vec::new(), schemas: Arc::default() };
         hosts.sessions.change(|sessions| drop(sessions.insert(link.id.0, entry.clone())));
         let offered = HashSet::new();
-        Self { hosts, visitor, link, offered, pings: 0, pongs: 0, leaves_for_good: false }
+        Self { hosts, auth, link, offered, pings: 0, pongs: 0, permanent_drain: false }
     }
 
     pub(super) async fn run(
@@ -70,7 +70,7 @@ impl Reader {
                 message = stream.message() => match message {
                     Ok(Some(message)) => self.take(message.frames).await,
                     Ok(None) => return,
-                    Err(status) => Err(protocol(status.message())),
+                    Err(status) => Err(protocol_error(status.message())),
                 },
                 _ = ping.tick() => self.ping(),
             };
@@ -89,7 +89,7 @@ impl Reader {
 
     fn ping(&mut self) -> Result<(), CallError> {
         if self.pings > self.pongs + 1 {
-            return Err(protocol("the host did not respond to two pings"));
+            return Err(protocol_error("the host did not respond to two pings"));
         }
         self.pings += 1;
         self.send(Frame::Ping(Ping { nonce: self.pings }));
@@ -102,7 +102,7 @@ impl Reader {
 
     async fn take(&mut self, frames: Vec<HostFrame>) -> Result<(), CallError> {
         let workers = self.hosts.router.workers().clone();
-        let mut sorted = Sorted::default();
+        let mut sorted = FramesByWorker::default();
         sorted.results.resize_with(workers.count(), Vec::new);
         sorted.calls.resize_with(workers.count(), Vec::new);
         let mut answered = 0;
@@ -131,18 +131,22 @@ impl Reader {
                     self.pongs = self.pongs.max(pong.nonce.min(self.pings));
                 }
                 Some(FromHost::Drain(drain)) => {
-                    self.leaves_for_good = drain.permanent;
+                    self.permanent_drain = drain.permanent;
                     self.link.start_draining();
                     // Workers send no more turns to the session once they have processed this message.
-                    self.passed_by_all().await;
+                    self.sync_with_workers().await;
                     self.send(Frame::Drained(Drained {}));
                 }
-                Some(FromHost::Hello(_)) => return Err(protocol("a host may send Hello only once")),
+                Some(FromHost::Hello(_)) => {
+                    return Err(protocol_error("a host may send Hello only once"));
+                }
                 Some(FromHost::StateMissing(_)) => {
-                    return Err(protocol("no state token was sent, so none can be missing"));
+                    return Err(protocol_error("no state token was sent, so none can be missing"));
                 }
                 Some(FromHost::Message(message)) => {
-                    sorted.messages.push(convert::yielded(message, self.hosts.router.budget()));
+                    sorted
+                        .messages
+                        .push(convert::streamed_message(message, self.hosts.router.budget()));
                 }
                 Some(FromHost::Alive(alive)) => self.alive(&alive.turn_ids).await,
                 // A frame of a later minor version.
@@ -168,15 +172,15 @@ impl Reader {
         }
         for (worker, turns) in sorted.into_iter().enumerate().filter(|(_, turns)| !turns.is_empty())
         {
-            workers.send(worker, Message::Alive { session: self.link.id, turns }).await;
+            workers.send(worker, Message::Heartbeat { session: self.link.id, turns }).await;
         }
     }
 
-    async fn flush_results(&self, worker: usize, sorted: &mut Sorted) {
+    async fn flush_results(&self, worker: usize, sorted: &mut FramesByWorker) {
         // A turn's messages come before its result.
         let workers = self.hosts.router.workers();
         let own = sorted.messages.extract_if(.., |one| workers.of_turn(one.turn_id) == worker);
-        let messages: Vec<Yielded> = own.collect();
+        let messages: Vec<StreamedMessage> = own.collect();
         if !messages.is_empty() {
             let session = Arc::clone(&self.link);
             workers.send(worker, Message::Yielded { session, messages }).await;
@@ -188,17 +192,17 @@ impl Reader {
         let (now, budget) = (self.hosts.router.clock().now(), self.hosts.router.budget());
         let results = results.into_iter().map(|result| {
             let turn_id = result.turn_id;
-            let mut end = convert::turn_end(result, now);
+            let mut end = convert::turn_completion(result, now);
             if let Some(Ok(flow)) = &end.workflow
-                && let Err(error) = self.reach().check_all(flow)
+                && let Err(error) = self.host_access().check_all(flow)
             {
                 end.workflow = Some(Err(error));
             }
             if let Some(Ok(reply)) = &mut end.outcome {
-                reply.data = budget.hold(Part::Replies, std::mem::take(&mut reply.data));
+                reply.data = budget.hold(MemoryCategory::Replies, std::mem::take(&mut reply.data));
             }
             if let Some(state) = &mut end.state {
-                state.data = budget.hold(Part::States, std::mem::take(&mut state.data));
+                state.data = budget.hold(MemoryCategory::States, std::mem::take(&mut state.data));
             }
             (turn_id, end)
         });
@@ -207,22 +211,22 @@ impl Reader {
         self.hosts.router.workers().send(worker, Message::Results { session, results }).await;
     }
 
-    fn reach(&self) -> Reach<'_> {
-        Reach { visitor: &self.visitor, offered: &self.offered }
+    fn host_access(&self) -> HostAccess<'_> {
+        HostAccess { auth: &self.auth, offered: &self.offered }
     }
 
-    async fn flush_calls(&self, worker: usize, sorted: &mut Sorted) {
+    async fn flush_calls(&self, worker: usize, sorted: &mut FramesByWorker) {
         let calls = std::mem::take(&mut sorted.calls[worker]);
         let session = Arc::clone(&self.link);
         self.hosts.router.workers().send(worker, Message::SessionCalls { session, calls }).await;
     }
 
     /// Waits until every worker has processed all earlier messages.
-    async fn passed_by_all(&self) {
+    async fn sync_with_workers(&self) {
         let workers = self.hosts.router.workers();
         for worker in 0..workers.count() {
             let (to, passed) = tokio::sync::oneshot::channel();
-            workers.send(worker, Message::Passed(to)).await;
+            workers.send(worker, Message::Barrier(to)).await;
             let _ = passed.await;
         }
     }
@@ -230,13 +234,13 @@ impl Reader {
     fn session_call(&self, call: TurnCall) -> Option<SessionCall> {
         let (turn_id, call_index) = (call.turn_id, call.call_index);
         let made = convert::session_call(call).and_then(|call| {
-            self.reach().check(&call.target, &call.action)?;
+            self.host_access().check(&call.target, &call.action)?;
             Ok(call)
         });
         match made {
             Ok(mut call) => {
                 let budget = self.hosts.router.budget();
-                call.argument.data = budget.hold(Part::Calls, call.argument.data);
+                call.argument.data = budget.hold(MemoryCategory::Calls, call.argument.data);
                 Some(call)
             }
             Err(error) => {
@@ -250,7 +254,7 @@ impl Reader {
 
     async fn register(&mut self, register: Register) {
         let register_id = register.register_id;
-        match self.hosts.register(&self.visitor, &self.link, register).await {
+        match self.hosts.register(&self.auth, &self.link, register).await {
             Ok(Registration { view_version, names, offered }) => {
                 self.offered.extend(names);
                 let registered = Registered { register_id, error: None, view_version };
@@ -277,7 +281,7 @@ impl Drop for Reader {
         self.hosts.sessions.change(|sessions| drop(sessions.remove(&id.0)));
         let hosts = self.hosts.clone();
         let offered: Vec<(String, String)> = self.offered.drain().collect();
-        let now = if self.leaves_for_good { Hosting::NoneForGood } else { Hosting::None };
+        let now = if self.permanent_drain { Hosting::NoneForGood } else { Hosting::None };
         // Spawn a task, because the workers must be notified even if their inboxes are full, and `drop` cannot wait.
         tokio::spawn(async move {
             hosts.router.workers().send_all(|| Message::SessionClosed(id)).await;

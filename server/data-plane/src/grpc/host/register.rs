@@ -12,15 +12,15 @@ use callboard_schema::{
     options,
     registration::{self, Candidate, Plan},
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{
     CallError, ClusterView, ErrorKind, Target, TypeDefinition, actor_id::check_name,
     evolution::Interface, host_settings::HostSettings, limits,
 };
 
 use super::{
-    Hosts, protocol,
-    schemas::{Connected, HostSchema},
+    Hosts, protocol_error,
+    schemas::{ConnectedHosts, HostSchema},
 };
 use crate::{grpc::convert, ports::Hosting, session::SessionLink, workers::Offered};
 
@@ -40,7 +40,7 @@ pub(super) struct Registration {
 }
 
 /// A registration that is valid in itself, before it is compared with the registered types.
-struct Checked {
+struct CheckedRegistration {
     system: String,
     descriptors: Descriptors,
     /// The serialised descriptors; empty if there are none.
@@ -52,14 +52,14 @@ impl Hosts {
     /// Registers the types of a session atomically.
     pub(super) async fn register(
         &self,
-        visitor: &Visitor,
+        auth: &AuthContext,
         link: &SessionLink,
         register: Register,
     ) -> Result<Registration, CallError> {
         let system = convert::system_or_default(&register.system).to_owned();
         check_name("system", &system)?;
         for definition in &register.types {
-            visitor.hold(&Target::of_type(&system, &definition.name))?;
+            auth.hold(&Target::of_type(&system, &definition.name))?;
         }
         let view = self.view();
         let checked = Arc::new(self.off_thread(move || check(&view, system, register)).await?);
@@ -104,7 +104,7 @@ impl Hosts {
     pub(super) async fn commit(
         &self,
         system: &str,
-        plan: impl Fn(&ClusterView, &Connected) -> Result<Plan, CallError> + Send + Sync + 'static,
+        plan: impl Fn(&ClusterView, &ConnectedHosts) -> Result<Plan, CallError> + Send + Sync + 'static,
     ) -> Result<u64, CallError> {
         let (plan, mut attempts) = (Arc::new(plan), 0);
         loop {
@@ -133,7 +133,7 @@ impl Hosts {
         plan: Plan,
     ) -> Result<u64, CallError> {
         let mut version = view.version;
-        if view.keeps_schemas {
+        if view.supports_schema_history {
             version = self.directory.evolve_types(system, plan.groups).await?;
         } else {
             for group in plan.groups {
@@ -168,9 +168,13 @@ impl Hosts {
     }
 }
 
-fn check(view: &ClusterView, system: String, mut register: Register) -> Result<Checked, CallError> {
+fn check(
+    view: &ClusterView,
+    system: String,
+    mut register: Register,
+) -> Result<CheckedRegistration, CallError> {
     if register.types.is_empty() || register.types.len() > limits::REGISTER_TYPES_MAX {
-        let error = protocol("a registration must have 1 to REGISTER_TYPES_MAX types");
+        let error = protocol_error("a registration must have 1 to REGISTER_TYPES_MAX types");
         return Err(error.with("limit", limits::REGISTER_TYPES_MAX));
     }
     let mut descriptors = Descriptors::read(&register.descriptor_set)?;
@@ -180,7 +184,10 @@ fn check(view: &ClusterView, system: String, mut register: Register) -> Result<C
     for given in register.types {
         check_name("type", &given.name)?;
         if !seen.insert(given.name.clone()) {
-            return Err(protocol(format!("type {} appears twice in one registration", given.name)));
+            return Err(protocol_error(format!(
+                "type {} appears twice in one registration",
+                given.name
+            )));
         }
         let settings = convert::host_settings(&given)?;
         let streaming = given.actions.iter().filter(|action| action.streaming);
@@ -202,7 +209,7 @@ fn check(view: &ClusterView, system: String, mut register: Register) -> Result<C
             settings,
         ));
     }
-    Ok(Checked { system, set: descriptors.encode().into(), descriptors, types })
+    Ok(CheckedRegistration { system, set: descriptors.encode().into(), descriptors, types })
 }
 
 /// Keeps the registered state type of a type whose state is versioned.
@@ -216,8 +223,8 @@ fn keep_state_type(view: &ClusterView, system: &str, definition: &mut TypeDefini
     }
 }
 
-impl Checked {
-    fn plan(&self, view: &ClusterView, connected: &Connected) -> Result<Plan, CallError> {
+impl CheckedRegistration {
+    fn plan(&self, view: &ClusterView, connected: &ConnectedHosts) -> Result<Plan, CallError> {
         let candidates = self.types.iter().map(|(candidate, _)| {
             (candidate.clone(), connected.occasion(view, &self.system, candidate))
         });

@@ -14,7 +14,7 @@ use async_recursion::async_recursion as boxed;
 use bytes::Bytes;
 use callboard_schema::{
     descriptors::Descriptors,
-    registration::{self, Candidate, Occasion, Plan},
+    registration::{self, Candidate, Plan, RegistrationReason},
 };
 use callboard_types::{
     CallError, ClusterView, ErrorKind, TypeView, evolution::SchemaHistory, limits,
@@ -34,11 +34,11 @@ pub(super) struct HostSchema {
 }
 
 /// A snapshot of the connected sessions.
-pub(super) struct Connected(Arc<HashMap<u64, SessionEntry>>);
+pub(super) struct ConnectedHosts(Arc<HashMap<u64, SessionEntry>>);
 
 impl Sessions {
-    pub(super) fn connected(&self) -> Connected {
-        Connected(self.all())
+    pub(super) fn connected(&self) -> ConnectedHosts {
+        ConnectedHosts(self.all())
     }
 
     /// Returns another session's copy of the same descriptor bytes if there is one. This saves memory, because most
@@ -50,7 +50,7 @@ impl Sessions {
     }
 }
 
-impl Connected {
+impl ConnectedHosts {
     /// Returns the distinct connected schemas of a type, oldest first. Schemas that are not in its history come last.
     fn schemas(&self, type_id: u32, history: &SchemaHistory) -> Vec<&Arc<HostSchema>> {
         let found = self.0.values().filter_map(|entry| entry.schemas.get(&type_id));
@@ -67,7 +67,7 @@ impl Connected {
         view: &ClusterView,
         system: &str,
         offered: &Candidate,
-    ) -> Occasion {
+    ) -> RegistrationReason {
         let is_newest = || {
             let known =
                 view.type_of(system, &offered.definition.name).filter(|it| decides(view, it))?;
@@ -76,11 +76,15 @@ impl Connected {
             let others = self.schemas(known.id, history);
             Some(others.iter().all(|other| history.rank(other.candidate.schema) <= Some(rank)))
         };
-        if is_newest() == Some(true) { Occasion::Promoted } else { Occasion::Offered }
+        if is_newest() == Some(true) {
+            RegistrationReason::Promoted
+        } else {
+            RegistrationReason::Offered
+        }
     }
 
     /// Returns the schema that should become the type's current one, or `None` if no change is needed.
-    fn overdue(&self, view: &ClusterView, of: &TypeView) -> Option<&Arc<HostSchema>> {
+    fn schema_to_promote(&self, view: &ClusterView, of: &TypeView) -> Option<&Arc<HostSchema>> {
         if !decides(view, of) || of.descriptor_set.is_empty() {
             return None;
         }
@@ -88,15 +92,16 @@ impl Connected {
         let history = &evolution.history;
         // Hosts that registered during a node upgrade are not in the history yet. If the history is full, a missing
         // schema is assumed to be an old one that was dropped.
-        let has_room = history.schemas.len() < limits::SCHEMAS_MAX;
+        let has_capacity = history.schemas.len() < limits::SCHEMAS_MAX;
         let mut schemas = self.schemas(of.id, history).into_iter();
-        let newest = schemas.rfind(|it| has_room || history.rank(it.candidate.schema).is_some())?;
+        let newest =
+            schemas.rfind(|it| has_capacity || history.rank(it.candidate.schema).is_some())?;
         (newest.candidate.schema != history.current).then_some(newest)
     }
 }
 
 fn decides(view: &ClusterView, of: &TypeView) -> bool {
-    view.keeps_schemas && of.shards.first().is_some_and(|owner| owner.node == view.node)
+    view.supports_schema_history && of.shards.first().is_some_and(|owner| owner.node == view.node)
 }
 
 impl Hosts {
@@ -109,7 +114,7 @@ impl Hosts {
             let mut now = HashSet::new();
             let mut due: HashMap<_, Vec<Arc<HostSchema>>> = HashMap::new();
             for of in &view.types {
-                let Some(schema) = connected.overdue(&view, of) else { continue };
+                let Some(schema) = connected.schema_to_promote(&view, of) else { continue };
                 now.insert(of.id);
                 // Act only on the second check in a row, because a newer host may be moving from another node to this
                 // one.
@@ -139,7 +144,7 @@ impl Hosts {
     #[boxed]
     pub async fn prune(self, system: String, name: String) -> Result<(), CallError> {
         let type_id = self.router.catalog().require(&system, &name)?.view.id;
-        let plan = move |view: &ClusterView, connected: &Connected| {
+        let plan = move |view: &ClusterView, connected: &ConnectedHosts| {
             let evolution = view.evolutions.get(&type_id).cloned().unwrap_or_default();
             let schemas = connected.schemas(type_id, &evolution.history);
             if schemas.is_empty() {
@@ -170,7 +175,7 @@ fn promotion(
         let known = view.type_of(system, &candidate.definition.name)?;
         candidate.definition.clone_from(&known.definition);
         candidate.interface.apply_to(&mut candidate.definition);
-        Some((candidate, Occasion::Promoted))
+        Some((candidate, RegistrationReason::Promoted))
     });
     registration::plan(
         view,

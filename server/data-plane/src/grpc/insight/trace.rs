@@ -6,7 +6,7 @@ use callboard_proto::{
     control::v1::{EndedTurn, TraceTurnsRequest, TraceTurnsResponse},
     peer::v1::TraceRequest,
 };
-use callboard_transport::door::Visitor;
+use callboard_transport::auth::AuthContext;
 use callboard_types::{CallError, ErrorKind, NodeId, Tick, limits};
 use futures::{
     StreamExt as _,
@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     convert,
     forward::Client,
-    grpc::survey::{ANSWER_TIMEOUT, Surveyor},
-    insight::Watch,
+    grpc::stats_query::{RESPONSE_TIMEOUT, StatsCollector},
+    insight::LiveTrace,
     transcode,
     workers::Message,
 };
@@ -33,7 +33,7 @@ const DROPPED_EVERY: Duration = Duration::from_secs(1);
 
 type Turns = BoxStream<'static, TraceTurnsResponse>;
 
-impl Surveyor {
+impl StatsCollector {
     /// Starts a trace of this node's actors. Every worker has the trace before any call that is made after this
     /// returns.
     pub(in crate::grpc) async fn trace_here(
@@ -46,8 +46,8 @@ impl Surveyor {
             error.with("limit", limits::TRACES_MAX)
         })?;
         let ends = Instant::now() + Duration::from_millis(asked.lasts_ms);
-        let (watch, watched) = Watch::begin(asked, Tick::now());
-        self.router.workers().send_all(|| Message::Watch(Arc::clone(&watch))).await;
+        let (watch, watched) = LiveTrace::begin(asked, Tick::now());
+        self.router.workers().send_all(|| Message::LiveTrace(Arc::clone(&watch))).await;
         // Release the permit when the trace expires, even if a reader that never reads keeps its stream open.
         let over = CancellationToken::new();
         let reader = over.clone().drop_guard();
@@ -80,7 +80,7 @@ impl Surveyor {
     /// Starts a trace on all nodes and returns the turns that the caller may see. The first message contains no turns.
     pub(super) async fn trace_everywhere(
         &self,
-        visitor: Visitor,
+        auth: AuthContext,
         asked: TraceTurnsRequest,
     ) -> Result<Turns, CallError> {
         let mut all = vec![self.trace_here(asked.clone()).await?];
@@ -93,20 +93,20 @@ impl Surveyor {
             }
         }
         let json_max = 2 * asked.value_bytes.max(limits::TRACE_VALUE_BYTES_DEFAULT) as usize;
-        let state = (stream::select_all(all), asked.count as usize, self.clone(), visitor);
-        let turns = stream::unfold(state, move |(mut all, left, surveyor, visitor)| async move {
+        let state = (stream::select_all(all), asked.count as usize, self.clone(), auth);
+        let turns = stream::unfold(state, move |(mut all, left, stats, auth)| async move {
             if left == 0 {
                 return None;
             }
             let mut message = all.next().await?;
-            message.turns.retain(|turn| surveyor.shows(&visitor, turn));
+            message.turns.retain(|turn| stats.shows(&auth, turn));
             message.turns.truncate(left);
-            message.turns.iter_mut().for_each(|turn| surveyor.add_json(turn, json_max));
+            message.turns.iter_mut().for_each(|turn| stats.add_json(turn, json_max));
             let left = left - message.turns.len();
-            Some((message, (all, left, surveyor, visitor)))
+            Some((message, (all, left, stats, auth)))
         });
         // A frozen node never ends its stream, so apply a timeout.
-        let over = tokio::time::sleep(Duration::from_millis(asked.lasts_ms) + ANSWER_TIMEOUT);
+        let over = tokio::time::sleep(Duration::from_millis(asked.lasts_ms) + RESPONSE_TIMEOUT);
         let stops = self.router.readers_cut_off().cancelled_owned();
         Ok(stream::once(ready(first)).chain(turns).take_until(over).take_until(stops).boxed())
     }
@@ -132,8 +132,10 @@ async fn trace_at(
     asked: &TraceTurnsRequest,
 ) -> Result<Turns, NodeId> {
     let request = TraceRequest { trace: Some(asked.clone()) };
-    let begun = timeout(ANSWER_TIMEOUT, client.ok_or(node)?.trace(request)).await;
+    let begun = timeout(RESPONSE_TIMEOUT, client.ok_or(node)?.trace(request)).await;
     let turns = begun.ok().and_then(Result::ok).ok_or(node)?.into_inner();
     let silent = move |_| TraceTurnsResponse { silent_nodes: vec![node.0], ..Default::default() };
-    Ok(turns.map(move |said| said.map_or_else(silent, |it| it.turns.unwrap_or_default())).boxed())
+    Ok(turns
+        .map(move |response| response.map_or_else(silent, |it| it.turns.unwrap_or_default()))
+        .boxed())
 }

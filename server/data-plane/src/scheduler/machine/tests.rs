@@ -9,7 +9,7 @@ use super::*;
 
 /// A test fixture: the machine and one node's replica of the schedules.
 #[derive(Default)]
-struct Stage {
+struct Fixture {
     due: BTreeMap<DueCursor, Occurrence>,
     firings: Firings,
     now: i64,
@@ -31,7 +31,7 @@ fn occurrence(schedule: u64, due: i64, number: u64) -> Occurrence {
     }
 }
 
-impl Stage {
+impl Fixture {
     fn with(due: &[(u64, i64)]) -> Self {
         let mut stage = Self::default();
         for (schedule, at) in due {
@@ -42,7 +42,7 @@ impl Stage {
 
     fn add(&mut self, one: Occurrence) {
         self.due.insert(one.at, one);
-        self.firings.look_again();
+        self.firings.request_pass();
     }
 
     fn now(&self) -> Now {
@@ -66,11 +66,13 @@ impl Stage {
                 due.take_while(|one| one.at.due <= Millis(millis)).take(most).collect();
             let last = page.len() < most;
             let elsewhere = self.elsewhere;
-            let fires = self.firings.walk(self.now(), page, last, |one| match one.at.schedule {
-                777 if millis < 10_000 => Place::Unknown,
-                666 => Place::Hopeless(CallError::new(ErrorKind::UnknownType, "no such type")),
-                _ if elsewhere => Place::NotMine,
-                _ => Place::Mine,
+            let fires = self.firings.on_page(self.now(), page, last, |one| match one.at.schedule {
+                777 if millis < 10_000 => Assignment::Unknown,
+                666 => {
+                    Assignment::Unfireable(CallError::new(ErrorKind::UnknownType, "no such type"))
+                }
+                _ if elsewhere => Assignment::NotMine,
+                _ => Assignment::Mine,
             });
             fired.extend(fires.iter().map(|fire| (fire.occurrence.at.schedule, fire.ticket)));
             if last || most == 0 {
@@ -84,45 +86,45 @@ impl Stage {
     }
 
     fn over(&mut self, ticket: u64) {
-        self.firings.answered(self.now(), ticket, Ending::Over(None), 0);
+        self.firings.on_result(self.now(), ticket, AttemptResult::Completed(None), 0);
     }
 
     fn again(&mut self, ticket: u64) {
-        self.firings.answered(self.now(), ticket, Ending::Again, 0);
+        self.firings.on_result(self.now(), ticket, AttemptResult::Again, 0);
     }
 
     /// Commits every result. This node's replica reflects that if `shown` is true.
-    fn agree(&mut self, shown: bool) -> Vec<Gone> {
-        let ends = self.firings.take_ends(100);
+    fn agree(&mut self, shown: bool) -> Vec<CompletedFiring> {
+        let ends = self.firings.take_results(100);
         if shown {
-            let ended = |one: &Occurrence| ends.iter().any(|end| Name::from(end) == one.into());
+            let ended = |one: &Occurrence| ends.iter().any(|end| FiringId::from(end) == one.into());
             self.due.retain(|_, one| !ended(one));
         }
-        self.firings.agreed(self.now(), &ends)
+        self.firings.on_committed(self.now(), &ends)
     }
 }
 
 #[test]
-fn what_is_due_is_fired_once_in_order_and_never_early() {
-    let mut stage = Stage::with(&[(1, 100), (2, 50), (3, 100), (4, 101)]);
+fn due_occurrences_are_fired_once_in_order_and_never_early() {
+    let mut stage = Fixture::with(&[(1, 100), (2, 50), (3, 100), (4, 101)]);
     assert!(stage.at(49).is_empty());
     assert_eq!(stage.schedules_at(50), [2]);
     assert_eq!(stage.schedules_at(100), [1, 3]);
-    stage.firings.look_again();
+    stage.firings.request_pass();
     assert!(stage.at(100).is_empty(), "they are in flight");
     assert_eq!(stage.schedules_at(200), [4]);
 }
 
 #[test]
-fn an_end_that_is_agreed_on_but_not_shown_yet_fires_nothing_again() {
-    let mut stage = Stage::with(&[(1, 10)]);
+fn committed_result_that_the_replica_lacks_does_not_fire_again() {
+    let mut stage = Fixture::with(&[(1, 10)]);
     let ticket = stage.at(10)[0].1;
     stage.over(ticket);
     let gone = stage.agree(false);
     assert_eq!((gone.len(), gone[0].request_id.as_str()), (1, "schedule-1-1-1"));
     assert!(stage.at(500).is_empty());
     stage.due.clear();
-    stage.firings.look_again();
+    stage.firings.request_pass();
     stage.at(600);
     assert!(stage.firings.known.is_empty(), "a completed occurrence is forgotten");
     stage.add(occurrence(1, 700, 2));
@@ -131,7 +133,7 @@ fn an_end_that_is_agreed_on_but_not_shown_yet_fires_nothing_again() {
 
 #[test]
 fn an_occurrence_is_tried_again_after_growing_pauses_while_it_is_due() {
-    let mut stage = Stage::with(&[(1, 10)]);
+    let mut stage = Fixture::with(&[(1, 10)]);
     let mut at = 10;
     let mut pauses = Vec::new();
     let mut ticket = stage.at(at)[0].1;
@@ -150,48 +152,51 @@ fn an_occurrence_is_tried_again_after_growing_pauses_while_it_is_due() {
     assert_eq!(pauses[11], 2_500);
     stage.again(ticket);
     stage.due.clear();
-    stage.firings.look_again();
+    stage.firings.request_pass();
     assert!(stage.at(at + 10_000).is_empty(), "its schedule's own policy ended it");
     assert!(stage.firings.known.is_empty() && stage.firings.next_pause() == Tick::NEVER);
 }
 
 #[test]
-fn what_another_node_fires_is_taken_over_when_its_shard_comes_here() {
-    let mut stage = Stage::with(&[(1, 10), (2, 20)]);
+fn occurrence_is_taken_over_when_its_shard_moves_here() {
+    let mut stage = Fixture::with(&[(1, 10), (2, 20)]);
     stage.elsewhere = true;
     assert!(stage.at(30).is_empty());
     stage.elsewhere = false;
     assert!(stage.at(40).is_empty(), "no new pass was requested");
-    stage.firings.look_again();
+    stage.firings.request_pass();
     assert_eq!(stage.schedules_at(50), [1, 2]);
 }
 
 #[test]
-fn an_occurrence_that_can_never_be_fired_ends_with_the_reason_and_holds_nobody_up() {
-    let mut stage = Stage::with(&[(666, 10), (7, 11)]);
+fn unfireable_occurrence_fails_without_blocking_others() {
+    let mut stage = Fixture::with(&[(666, 10), (7, 11)]);
     assert_eq!(stage.schedules_at(20), [7]);
-    let ends = stage.firings.take_ends(10);
+    let ends = stage.firings.take_results(10);
     assert_eq!(ends[0].error.as_ref().map(|error| error.kind), Some(ErrorKind::UnknownType));
-    assert!(stage.firings.agreed(stage.now(), &ends).is_empty(), "no target received it, so there is nothing to confirm");
+    assert!(
+        stage.firings.on_committed(stage.now(), &ends).is_empty(),
+        "no target received it, so there is nothing to confirm"
+    );
 }
 
 #[test]
-fn ends_that_nobody_heard_are_told_again_before_later_ones() {
-    let mut stage = Stage::with(&[(1, 10), (2, 10), (3, 10)]);
+fn uncommitted_results_are_reported_again_before_later_ones() {
+    let mut stage = Fixture::with(&[(1, 10), (2, 10), (3, 10)]);
     let tickets = stage.at(10);
     stage.over(tickets[0].1);
     stage.over(tickets[1].1);
-    let ends = stage.firings.take_ends(10);
+    let ends = stage.firings.take_results(10);
     stage.over(tickets[2].1);
-    stage.firings.not_agreed(ends);
-    let told: Vec<u64> = stage.firings.take_ends(10).iter().map(|end| end.schedule).collect();
+    stage.firings.on_commit_failed(ends);
+    let told: Vec<u64> = stage.firings.take_results(10).iter().map(|end| end.schedule).collect();
     assert_eq!(told, [1, 2, 3]);
 }
 
 #[test]
-fn without_room_the_walk_stops_and_goes_on_where_it_was() {
+fn pass_pauses_at_the_in_flight_limit_and_resumes() {
     let due: Vec<(u64, i64)> = (1..=FIRINGS_MAX as u64 + 10).map(|n| (n + 1_000, 10)).collect();
-    let mut stage = Stage::with(&due);
+    let mut stage = Fixture::with(&due);
     let fired = stage.at(20);
     assert_eq!(fired.len(), FIRINGS_MAX);
     assert!(stage.at(30).is_empty());
@@ -201,21 +206,21 @@ fn without_room_the_walk_stops_and_goes_on_where_it_was() {
 }
 
 #[test]
-fn ends_that_the_cluster_does_not_take_keep_new_occurrences_from_being_fired() {
-    let due: Vec<(u64, i64)> = (1..=ENDS_MAX as u64 + 10).map(|n| (n + 1_000, 10)).collect();
-    let mut stage = Stage::with(&due);
+fn uncommitted_results_block_new_firings() {
+    let due: Vec<(u64, i64)> = (1..=RESULTS_MAX as u64 + 10).map(|n| (n + 1_000, 10)).collect();
+    let mut stage = Fixture::with(&due);
     let fired = stage.at(20);
     fired.iter().for_each(|(_, ticket)| stage.over(*ticket));
     assert!(stage.at(30).is_empty());
-    let ends = stage.firings.take_ends(20);
+    let ends = stage.firings.take_results(20);
     assert!(stage.at(30).is_empty(), "the results are not committed yet");
-    stage.firings.agreed(stage.now(), &ends);
+    stage.firings.on_committed(stage.now(), &ends);
     assert_eq!(stage.at(40).len(), 10);
 }
 
 #[test]
-fn a_clock_that_was_set_back_fires_what_was_walked_past_when_its_time_comes() {
-    let mut stage = Stage::with(&[(1, 1_000)]);
+fn skipped_occurrence_fires_after_the_clock_was_set_back() {
+    let mut stage = Fixture::with(&[(1, 1_000)]);
     assert_eq!(stage.schedules_at(5_000), [1]);
     stage.add(occurrence(2, 3_000, 1));
     stage.firings.stale = false;
@@ -226,16 +231,16 @@ fn a_clock_that_was_set_back_fires_what_was_walked_past_when_its_time_comes() {
 
 #[test]
 fn attempts_carry_the_due_time_until_it_is_too_old_and_say_so() {
-    let stage = Stage::with(&[(1, 0)]);
+    let stage = Fixture::with(&[(1, 0)]);
     let created = |at: i64| {
         let mut firings = Firings::default();
         let now = Now { tick: Tick(0), wall: Millis(at) };
         firings.begin_pass(now);
         let page = vec![stage.due.values().next().expect("one").clone()];
-        let fire = firings.walk(now, page, true, |_| Place::Mine).remove(0);
-        firings.answered(now, fire.ticket, Ending::Over(None), 0);
-        let ends = firings.take_ends(1);
-        (fire.created_at.0, firings.agreed(now, &ends)[0].restamped)
+        let fire = firings.on_page(now, page, true, |_| Assignment::Mine).remove(0);
+        firings.on_result(now, fire.ticket, AttemptResult::Completed(None), 0);
+        let ends = firings.take_results(1);
+        (fire.created_at.0, firings.on_committed(now, &ends)[0].restamped)
     };
     assert_eq!(created(RESTAMPED_AGE_MS), (0, false));
     assert_eq!(created(RESTAMPED_AGE_MS + 1), (0, true));
@@ -244,9 +249,9 @@ fn attempts_carry_the_due_time_until_it_is_too_old_and_say_so() {
 
 #[test]
 fn an_occurrence_of_an_unknown_type_is_looked_at_again_until_it_is_known() {
-    let mut stage = Stage::with(&[(777, 1_000)]);
+    let mut stage = Fixture::with(&[(777, 1_000)]);
     assert!(stage.at(1_000).is_empty());
-    assert!(!stage.firings.has_ends(), "a view may lag");
+    assert!(!stage.firings.has_results(), "a view may lag");
     for _ in 0..9 {
         let wake = stage.firings.next_pause();
         assert!(wake > stage.now().tick && wake < Tick::NEVER);
@@ -256,27 +261,27 @@ fn an_occurrence_of_an_unknown_type_is_looked_at_again_until_it_is_known() {
         }
     }
     assert_eq!(
-        (stage.now, stage.firings.has_ends()),
+        (stage.now, stage.firings.has_results()),
         (10_000, false),
         "it is fired once it is known"
     );
 }
 
 #[test]
-fn an_action_that_nobody_knows_yet_is_tried_for_a_while() {
-    let mut stage = Stage::with(&[(1, 10)]);
+fn unknown_action_is_retried_for_a_while() {
+    let mut stage = Fixture::with(&[(1, 10)]);
     let mut tried = 0;
     let mut at = 10;
-    while stage.firings.ends.is_empty() {
+    while stage.firings.results.is_empty() {
         for (_, ticket) in stage.at(at) {
             let error = CallError::new(ErrorKind::UnknownAction, "no such action");
-            stage.firings.answered(stage.now(), ticket, Ending::Unknown(Some(error)), 0);
+            stage.firings.on_result(stage.now(), ticket, AttemptResult::Unknown(Some(error)), 0);
             tried += 1;
         }
         at += 100;
     }
     let waited = stage.now - 10;
     assert!(tried > 3 && (10_000..20_000).contains(&waited), "{tried} times in {waited} ms");
-    let error = stage.firings.take_ends(1).remove(0).error.expect("it never ran");
+    let error = stage.firings.take_results(1).remove(0).error.expect("it never ran");
     assert_eq!(error.kind, ErrorKind::UnknownAction);
 }

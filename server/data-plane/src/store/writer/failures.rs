@@ -13,14 +13,14 @@ const RETRY_MS: (u64, u64) = (10, 500);
 /// The number of consecutive failures after which new calls wait for the store instead of running.
 pub(super) const FAILURES_UNTIL_DOWN: u32 = 3;
 /// The duration after which a commit without a response also makes new calls wait.
-const SILENCE_UNTIL_DOWN: Duration = Duration::from_secs(5);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) const UNCONFIRMED: &str = "the database has not confirmed a commit";
 
 /// The consecutive failures of one transaction, and the delay before its next retry.
 pub(super) struct Failures<'a> {
     shared: &'a Shared,
-    lane: usize,
+    partition: usize,
     pub(super) count: u32,
     pause: u64,
     /// True if this commit is counted in [`Shared::failing`].
@@ -28,15 +28,15 @@ pub(super) struct Failures<'a> {
 }
 
 impl<'a> Failures<'a> {
-    pub(super) fn none(shared: &'a Shared, lane: usize) -> Self {
-        Self { shared, lane, count: 0, pause: RETRY_MS.0, failing: false }
+    pub(super) fn none(shared: &'a Shared, partition: usize) -> Self {
+        Self { shared, partition, count: 0, pause: RETRY_MS.0, failing: false }
     }
 
-    pub(super) async fn one_more(&mut self, why: &str) {
+    pub(super) async fn record_and_back_off(&mut self, why: &str) {
         self.add_cause(why);
         self.count += 1;
         if self.count >= FAILURES_UNTIL_DOWN {
-            self.shared.set_down(self.lane, true);
+            self.shared.set_down(self.partition, true);
         }
         metrics::commit_failed();
         tokio::time::sleep(Duration::from_millis(self.pause)).await;
@@ -46,17 +46,17 @@ impl<'a> Failures<'a> {
     /// Waits for a commit, and marks the store as down if that takes too long. A commit whose response was lost neither
     /// fails nor completes while the store looks up its status.
     pub(super) async fn watch<T>(&mut self, mut commit: impl Future<Output = T> + Unpin) -> T {
-        if let Ok(answer) = tokio::time::timeout(SILENCE_UNTIL_DOWN, &mut commit).await {
+        if let Ok(answer) = tokio::time::timeout(UNRESPONSIVE_AFTER, &mut commit).await {
             return answer;
         }
         tracing::warn!("{UNCONFIRMED}; calls are waiting for it");
         self.add_cause(UNCONFIRMED);
-        self.shared.set_down(self.lane, true);
+        self.shared.set_down(self.partition, true);
         commit.await
     }
 
-    pub(super) fn over(self) {
-        self.shared.set_down(self.lane, false);
+    pub(super) fn finish(self) {
+        self.shared.set_down(self.partition, false);
         if self.failing {
             self.shared.failing.fetch_sub(1, Ordering::Relaxed);
         }

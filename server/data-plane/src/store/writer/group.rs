@@ -2,24 +2,24 @@
 
 use std::collections::HashMap;
 
-use callboard_statestore::{ActorCommit, CommitBatch, Forget, Verdict};
+use callboard_statestore::{ActorCommit, CommitBatch, CommitResult, HistoryCutoff};
 use callboard_types::ActorId;
 
-use super::{Payload, WriteJob};
-use crate::workers::{Slot, WriteVerdict, Written};
+use super::{WriteJob, WritePayload};
+use crate::workers::{Slot, WriteKind, WriteResult};
 
 /// The recipient of a commit result: (worker, activation, kind of write).
-type Told = (usize, Slot, Written);
+type Recipient = (usize, Slot, WriteKind);
 
 /// One transaction and the recipients of its results.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) batch: CommitBatch,
     /// For each actor in the batch, the jobs that were merged into its row.
-    of_actor: Vec<Vec<Told>>,
-    of_inbox: Vec<Told>,
-    of_done: Vec<Told>,
-    of_broadcasts: Vec<Told>,
+    of_actor: Vec<Vec<Recipient>>,
+    of_inbox: Vec<Recipient>,
+    of_done: Vec<Recipient>,
+    of_broadcasts: Vec<Recipient>,
 }
 
 impl Group {
@@ -31,9 +31,9 @@ impl Group {
         job: &WriteJob,
         at_actor: &HashMap<ActorId, usize>,
     ) -> bool {
-        let Payload::Actor(commit) = &job.payload else { return true };
+        let WritePayload::Actor(commit) = &job.payload else { return true };
         at_actor.get(&commit.id).is_none_or(|at| {
-            let same = |(of, slot, _): &Told| (*of, *slot) == (worker, job.slot);
+            let same = |(of, slot, _): &Recipient| (*of, *slot) == (worker, job.slot);
             let follows = commit.previous == self.batch.actors[*at].record.revision;
             follows && self.of_actor[*at].last().is_some_and(same)
         })
@@ -45,30 +45,30 @@ impl Group {
         job: WriteJob,
         at_actor: &mut HashMap<ActorId, usize>,
     ) {
-        let told = (worker, job.slot, job.what);
+        let recipients = (worker, job.slot, job.what);
         match job.payload {
-            Payload::StartedOver => {}
-            Payload::Inbox(row) => {
+            WritePayload::Restarted => {}
+            WritePayload::Inbox(row) => {
                 self.batch.inbox.push(*row);
-                self.of_inbox.push(told);
+                self.of_inbox.push(recipients);
             }
-            Payload::Done(done) => {
+            WritePayload::Done(done) => {
                 self.batch.outbox_done.push(*done);
-                self.of_done.push(told);
+                self.of_done.push(recipients);
             }
-            Payload::Broadcast(change) => {
+            WritePayload::Broadcast(change) => {
                 self.batch.broadcasts.push(*change);
-                self.of_broadcasts.push(told);
+                self.of_broadcasts.push(recipients);
             }
-            Payload::Actor(commit) => match at_actor.get(&commit.id) {
+            WritePayload::Actor(commit) => match at_actor.get(&commit.id) {
                 Some(at) => {
                     merge(&mut self.batch.actors[*at], *commit);
-                    self.of_actor[*at].push(told);
+                    self.of_actor[*at].push(recipients);
                 }
                 None => {
                     at_actor.insert(commit.id.clone(), self.batch.actors.len());
                     self.batch.actors.push(*commit);
-                    self.of_actor.push(vec![told]);
+                    self.of_actor.push(vec![recipients]);
                 }
             },
         }
@@ -83,28 +83,29 @@ impl Group {
     /// Iterates over the activations whose commits were not applied, or whose result is unknown.
     pub(super) fn discarded<'a>(
         &'a self,
-        verdicts: &'a [Option<Verdict>],
+        results: &'a [Option<CommitResult>],
     ) -> impl Iterator<Item = (usize, Slot)> + 'a {
-        let actors = self.of_actor.iter().zip(verdicts);
-        let lost = actors.filter(|(_, verdict)| **verdict != Some(Verdict::Committed));
-        lost.flat_map(|(told, _)| told.iter().map(|(worker, slot, _)| (*worker, *slot)))
+        let actors = self.of_actor.iter().zip(results);
+        let lost = actors.filter(|(_, result)| **result != Some(CommitResult::Committed));
+        lost.flat_map(|(recipients, _)| recipients.iter().map(|(worker, slot, _)| (*worker, *slot)))
     }
 
     /// Groups the commit results by worker.
-    pub(super) fn news(
+    pub(super) fn results_by_worker(
         &self,
         workers: usize,
-        verdicts: &[Option<Verdict>],
-    ) -> Vec<Vec<WriteVerdict>> {
-        let mut per_worker: Vec<Vec<WriteVerdict>> = Vec::new();
+        results: &[Option<CommitResult>],
+    ) -> Vec<Vec<WriteResult>> {
+        let mut per_worker: Vec<Vec<WriteResult>> = Vec::new();
         per_worker.resize_with(workers, Vec::new);
-        let (actors, others) = verdicts.split_at(self.of_actor.len());
+        let (actors, others) = results.split_at(self.of_actor.len());
         let of_actors = self.of_actor.iter().zip(actors);
-        let told = of_actors.flat_map(|(told, verdict)| told.iter().map(move |one| (one, verdict)));
+        let recipients = of_actors
+            .flat_map(|(recipients, result)| recipients.iter().map(move |one| (one, result)));
         let of_others = self.of_inbox.iter().chain(&self.of_done).chain(&self.of_broadcasts);
-        for ((worker, slot, what), verdict) in told.chain(of_others.zip(others)) {
-            let (slot, what, verdict) = (*slot, *what, *verdict);
-            per_worker[*worker].push(WriteVerdict { slot, what, verdict });
+        for ((worker, slot, what), result) in recipients.chain(of_others.zip(others)) {
+            let (slot, what, result) = (*slot, *what, *result);
+            per_worker[*worker].push(WriteResult { slot, what, result });
         }
         per_worker
     }
@@ -117,12 +118,13 @@ fn merge(earlier: &mut ActorCommit, later: ActorCommit) {
     earlier.inbox_done.extend(later.inbox_done);
     earlier.spill.extend(later.spill);
     earlier.outbox.extend(later.outbox);
-    earlier.letters.extend(later.letters);
+    earlier.dead_letters.extend(later.dead_letters);
     earlier.history.extend(later.history);
-    earlier.forget = match (earlier.forget, later.forget) {
-        (Some(one), Some(other)) => {
-            Some(Forget { below: one.below.max(other.below), before: one.before.max(other.before) })
-        }
+    earlier.history_cutoff = match (earlier.history_cutoff, later.history_cutoff) {
+        (Some(one), Some(other)) => Some(HistoryCutoff {
+            below: one.below.max(other.below),
+            before: one.before.max(other.before),
+        }),
         (one, other) => one.or(other),
     };
 }

@@ -7,7 +7,7 @@ use callboard_statestore::CommitBatch;
 pub(super) struct Part {
     pub(super) batch: CommitBatch,
     /// The index of each item in the results of the whole batch.
-    pub(super) places: Vec<usize>,
+    pub(super) indexes: Vec<usize>,
 }
 
 /// Splits a batch into two parts that must be committed in order. Returns `None` if the batch has a single item.
@@ -34,9 +34,9 @@ pub(super) fn halve(batch: &CommitBatch) -> Option<[Part; 2]> {
     macro_rules! share_out {
         ($($kind:ident),*) => {$(
             for item in &batch.$kind {
-                let (part, place) = next();
+                let (part, index) = next();
                 parts[part].batch.$kind.push(item.clone());
-                parts[part].places.push(place);
+                parts[part].indexes.push(index);
             }
         )*};
     }
@@ -53,10 +53,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_item_comes_once_and_accepted_calls_come_before_what_may_answer_them() {
+    fn every_item_appears_once_with_its_index() {
         let shard = ShardId { system: "default".into(), actor_type: "Counter".into(), number: 0 };
-        let done =
-            |sequence| OutboxDone { shard: shard.clone(), epoch: Epoch(1), sequence, dead: None };
+        let done = |sequence| OutboxDone {
+            shard: shard.clone(),
+            epoch: Epoch(1),
+            sequence,
+            dead_letter: None,
+        };
         let change = BroadcastChange {
             shard: shard.clone(),
             epoch: Epoch(1),
@@ -69,7 +73,7 @@ mod tests {
             ..CommitBatch::default()
         };
         let [first, second] = halve(&batch).expect("there are two halves");
-        assert_eq!((first.places, second.places), (vec![0, 1], vec![2, 3, 4]));
+        assert_eq!((first.indexes, second.indexes), (vec![0, 1], vec![2, 3, 4]));
         assert_eq!(second.batch.outbox_done, [done(2), done(3)]);
         assert_eq!(second.batch.broadcasts, batch.broadcasts);
         let one = CommitBatch { outbox_done: vec![done(1)], ..CommitBatch::default() };

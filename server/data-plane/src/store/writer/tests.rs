@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{failures::FAILURES_UNTIL_DOWN, *};
-use crate::workers::WriteVerdict;
+use crate::workers::WriteResult;
 
 /// A memory store with two write partitions. The first can be blocked and made to fail.
-struct TwoLanes {
+struct TwoPartitions {
     store: MemoryStore,
     first: Semaphore,
     /// The error that commits in the first partition fail with, if any.
@@ -21,16 +21,16 @@ struct TwoLanes {
     attempts: Semaphore,
 }
 
-callboard_statestore::state_store_front!(TwoLanes, store, {
-    fn lanes(&self) -> usize {
+callboard_statestore::state_store_front!(TwoPartitions, store, {
+    fn write_partitions(&self) -> usize {
         2
     }
 
-    fn lane(&self, shard: &ShardId) -> usize {
+    fn write_partition(&self, shard: &ShardId) -> usize {
         shard.number as usize
     }
 
-    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<Claimed>, Error> {
+    async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
         self.attempts.add_permits(1);
         if self.claims_fail.load(Ordering::Acquire) {
             return Err(unavailable());
@@ -38,17 +38,17 @@ callboard_statestore::state_store_front!(TwoLanes, store, {
         self.store.claim(claims).await
     }
 
-    async fn commit(&self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
-        let lanes: HashSet<u32> = batch.actors.iter().map(|commit| commit.shard).collect();
-        assert_eq!(lanes.len(), 1, "a batch stays within one partition");
-        if lanes.contains(&0) {
+    async fn commit(&self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
+        let partitions: HashSet<u32> = batch.actors.iter().map(|commit| commit.shard).collect();
+        assert_eq!(partitions.len(), 1, "a batch stays within one partition");
+        if partitions.contains(&0) {
             self.attempts.add_permits(1);
             if let Some(error) = *self.commits_fail.lock() {
                 return Err(error());
             }
             self.first.acquire().await.expect("never closed").forget();
         }
-        if batch.actors.iter().any(|commit| &*commit.id.key == HARD) {
+        if batch.actors.iter().any(|commit| &*commit.id.key == REJECTED_KEY) {
             return Err(Error::Rejected("an invalid byte sequence".into()));
         }
         self.store.commit(batch).await
@@ -56,24 +56,24 @@ callboard_statestore::state_store_front!(TwoLanes, store, {
 });
 
 /// The key of an actor whose commits the store always rejects.
-const HARD: &str = "hard";
+const REJECTED_KEY: &str = "hard";
 
 struct Bench {
-    store: Arc<TwoLanes>,
+    store: Arc<TwoPartitions>,
     queue: WriteQueue,
-    told: mpsc::Receiver<Message>,
+    inbox_rx: mpsc::Receiver<Message>,
     _task: tokio_util::task::AbortOnDropHandle<()>,
 }
 
 impl Bench {
     /// Starts a writer with claimed shards. The first partition lets this many transactions pass.
-    async fn new(first_lane: usize) -> Self {
+    async fn new(first_partition: usize) -> Self {
         let memory = MemoryStore::new();
         let claim = |number| ShardClaim { shard: shard(number), epoch: Epoch(1), node: NodeId(1) };
         memory.claim(&[claim(0), claim(1)]).await.expect("claimed");
-        let store = Arc::new(TwoLanes {
+        let store = Arc::new(TwoPartitions {
             store: memory,
-            first: Semaphore::new(first_lane),
+            first: Semaphore::new(first_partition),
             commits_fail: Mutex::default(),
             claims_fail: AtomicBool::new(false),
             attempts: Semaphore::new(0),
@@ -81,9 +81,9 @@ impl Bench {
         let (fatal, _) = watch::channel(None);
         let shared: Arc<dyn StateStore> = Arc::clone(&store) as _;
         let (build, queue) = Writer::new(shared, NodeId(1), 16, fatal);
-        let (inbox, told) = mpsc::channel(16);
+        let (inbox, inbox_rx) = mpsc::channel(16);
         let task = tokio::spawn(build(Workers::new(vec![inbox])).run());
-        Self { store, queue, told, _task: tokio_util::task::AbortOnDropHandle::new(task) }
+        Self { store, queue, inbox_rx, _task: tokio_util::task::AbortOnDropHandle::new(task) }
     }
 
     fn send(&self, jobs: impl IntoIterator<Item = WriteJob>) {
@@ -103,11 +103,13 @@ impl Bench {
         self.queue.cause().to_string()
     }
 
-    async fn verdicts(&mut self) -> Vec<(u32, Option<Verdict>)> {
-        let message = soon(self.told.recv()).await.expect("the writer runs");
-        let Message::Written(verdicts) = message else { panic!("expected commit results: {message:?}") };
-        let of = |one: WriteVerdict| (one.slot.index, one.verdict);
-        verdicts.into_iter().map(of).collect()
+    async fn results(&mut self) -> Vec<(u32, Option<CommitResult>)> {
+        let message = soon(self.inbox_rx.recv()).await.expect("the writer runs");
+        let Message::WriteResults(results) = message else {
+            panic!("expected commit results: {message:?}")
+        };
+        let of = |one: WriteResult| (one.slot.index, one.result);
+        results.into_iter().map(of).collect()
     }
 }
 
@@ -138,40 +140,40 @@ fn turns(slot: u32, (key, shard): (&str, u32), (from, to): (u64, u64)) -> WriteJ
         spill: vec![],
         inbox_done: vec![],
         outbox: Vec::new(),
-        letters: Vec::new(),
+        dead_letters: Vec::new(),
         history: Vec::new(),
-        forget: None,
+        history_cutoff: None,
     };
     WriteJob::turns(Slot { index: slot, generation: 1 }, to, commit)
 }
 
-const DONE: Option<Verdict> = Some(Verdict::Committed);
+const DONE: Option<CommitResult> = Some(CommitResult::Committed);
 
-fn mismatch(stored: u64) -> Option<Verdict> {
-    Some(Verdict::RevisionMismatch { stored: Revision(stored) })
+fn mismatch(stored: u64) -> Option<CommitResult> {
+    Some(CommitResult::RevisionMismatch { stored: Revision(stored) })
 }
 
 #[tokio::test]
-async fn a_lane_that_is_held_up_does_not_hold_up_the_others() {
+async fn blocked_partition_does_not_block_the_others() {
     let mut bench = Bench::new(0).await;
     bench.send([turns(1, ("a", 0), (0, 1)), turns(2, ("b", 1), (0, 1))]);
-    assert_eq!(bench.verdicts().await, [(2, DONE)]);
+    assert_eq!(bench.results().await, [(2, DONE)]);
     bench.send([turns(2, ("b", 1), (1, 2))]);
-    assert_eq!(bench.verdicts().await, [(2, DONE)]);
+    assert_eq!(bench.results().await, [(2, DONE)]);
     bench.store.first.add_permits(1);
-    assert_eq!(bench.verdicts().await, [(1, DONE)]);
+    assert_eq!(bench.results().await, [(1, DONE)]);
 }
 
 #[tokio::test]
-async fn a_discarded_commit_takes_along_what_came_after_it_until_the_actor_has_started_over() {
+async fn commits_after_a_discarded_one_are_dropped_until_the_actor_restarts() {
     let mut bench = Bench::new(9).await;
     // The second commit matches the stored revision, but lacks the changes of the first.
     bench.send([turns(1, ("a", 0), (5, 6)), turns(1, ("a", 0), (0, 1))]);
-    assert_eq!(bench.verdicts().await, [(1, mismatch(0))]);
+    assert_eq!(bench.results().await, [(1, mismatch(0))]);
     let slot = Slot { index: 1, generation: 1 };
     bench.send([turns(1, ("a", 0), (0, 2))]);
-    bench.send([WriteJob::started_over(slot), turns(1, ("a", 0), (0, 3))]);
-    assert_eq!(bench.verdicts().await, [(1, DONE)]);
+    bench.send([WriteJob::restarted(slot), turns(1, ("a", 0), (0, 3))]);
+    assert_eq!(bench.results().await, [(1, DONE)]);
     let id = ActorId::parse("default", "Counter", "a").expect("a valid name");
     let rows = bench.store.load(&[id]).await.expect("loaded");
     assert_eq!(rows[0].as_ref().map(|row| row.revision), Some(Revision(3)));
@@ -186,8 +188,8 @@ async fn commits_of_one_activation_share_a_row_and_those_of_two_do_not() {
         turns(1, ("a", 0), (1, 2)),
         turns(2, ("a", 0), (0, 1)),
     ]);
-    assert_eq!(bench.verdicts().await, [(1, DONE), (1, DONE)]);
-    assert_eq!(bench.verdicts().await, [(2, mismatch(2))]);
+    assert_eq!(bench.results().await, [(1, DONE), (1, DONE)]);
+    assert_eq!(bench.results().await, [(2, mismatch(2))]);
 }
 
 #[tokio::test]
@@ -201,7 +203,7 @@ async fn a_store_that_goes_away_after_a_lost_answer_is_down_until_it_comes_back(
     assert!(bench.queue.is_down(), "new calls must not wait for it");
     assert_eq!(*bench.queue.cause(), format!("{UNCONFIRMED}; earlier: nobody answers"));
     bench.store.claims_fail.store(false, Ordering::Release);
-    assert_eq!(bench.verdicts().await, [(1, None)]);
+    assert_eq!(bench.results().await, [(1, None)]);
     assert!(!bench.queue.is_down());
 }
 
@@ -212,10 +214,10 @@ async fn the_first_cause_of_an_outage_is_reported_until_the_outage_ends() {
     bench.send([turns(1, ("a", 0), (0, 1))]);
     assert_eq!(bench.cause_after(full).await, "the disk is full");
     bench.send([turns(2, ("b", 1), (0, 1))]);
-    assert_eq!(bench.verdicts().await, [(2, DONE)]);
+    assert_eq!(bench.results().await, [(2, DONE)]);
     assert_eq!(bench.cause_after(unavailable).await, "nobody answers; earlier: the disk is full");
     *bench.store.commits_fail.lock() = None;
-    assert_eq!(bench.verdicts().await, [(1, DONE)]);
+    assert_eq!(bench.results().await, [(1, DONE)]);
     bench.send([turns(1, ("a", 0), (1, 2))]);
     assert_eq!(bench.cause_after(unavailable).await, "nobody answers");
 }
@@ -223,25 +225,26 @@ async fn the_first_cause_of_an_outage_is_reported_until_the_outage_ends() {
 #[test]
 fn an_outage_lasts_until_its_last_failing_commit_ends() {
     let shared = Shared::default();
-    let [mut first, mut second, mut third] = [0, 1, 0].map(|lane| Failures::none(&shared, lane));
+    let [mut first, mut second, mut third] =
+        [0, 1, 0].map(|partition| Failures::none(&shared, partition));
     first.add_cause("full");
     second.add_cause("busy");
-    first.over();
+    first.finish();
     third.add_cause("gone");
     assert_eq!(shared.causes.load().to_string(), "gone; earlier: full; busy");
 }
 
 #[tokio::test]
-async fn a_lane_that_works_does_not_hide_that_another_one_fails() {
+async fn healthy_partition_does_not_hide_a_failing_one() {
     let mut bench = Bench::new(9).await;
     *bench.store.commits_fail.lock() = Some(unavailable);
     bench.send([turns(1, ("a", 0), (0, 1))]);
     bench.attempts(FAILURES_UNTIL_DOWN + 1).await;
     bench.send([turns(2, ("b", 1), (0, 1))]);
-    assert_eq!(bench.verdicts().await, [(2, DONE)]);
+    assert_eq!(bench.results().await, [(2, DONE)]);
     assert!(bench.queue.is_down());
     *bench.store.commits_fail.lock() = None;
-    assert_eq!(bench.verdicts().await, [(1, DONE)]);
+    assert_eq!(bench.results().await, [(1, DONE)]);
     assert!(!bench.queue.is_down());
 }
 
@@ -249,18 +252,18 @@ async fn a_lane_that_works_does_not_hide_that_another_one_fails() {
 async fn a_commit_that_the_store_rejects_is_found_among_the_others_and_they_are_made() {
     let mut bench = Bench::new(999).await;
     let commit = |at: u32| {
-        let key = if at == 5 { HARD.to_owned() } else { format!("a{at}") };
+        let key = if at == 5 { REJECTED_KEY.to_owned() } else { format!("a{at}") };
         turns(at, (&key, 1), (0, 1))
     };
     bench.send((0..9).map(commit));
-    let mut verdicts = Vec::new();
-    while verdicts.len() < 9 {
-        verdicts.extend(bench.verdicts().await);
+    let mut results = Vec::new();
+    while results.len() < 9 {
+        results.extend(bench.results().await);
     }
-    verdicts.sort_unstable_by_key(|(at, _)| *at);
-    for (at, verdict) in verdicts {
-        let expected = if at == 5 { Verdict::Rejected } else { Verdict::Committed };
-        assert_eq!(verdict, Some(expected), "{at}");
+    results.sort_unstable_by_key(|(at, _)| *at);
+    for (at, result) in results {
+        let expected = if at == 5 { CommitResult::Rejected } else { CommitResult::Committed };
+        assert_eq!(result, Some(expected), "{at}");
     }
     assert!(!bench.queue.is_down(), "new calls are admitted");
 }

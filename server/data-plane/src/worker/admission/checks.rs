@@ -46,7 +46,7 @@ fn check_draining(routed: &RoutedCall) -> Result<(), CallError> {
 /// this actor, so it may name another actor.
 fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
     let call = &routed.call;
-    if call.hops.is_some() || matches!(call.reply_to, ReplyTo::Walk(_)) {
+    if call.hops.is_some() || matches!(call.reply_to, ReplyTo::Scan(_)) {
         return Ok(());
     }
     crate::key_field::check(&routed.actor_type, &call.action, &call.argument, &routed.key)
@@ -58,7 +58,7 @@ fn check_public(shards: &Shards, routed: &RoutedCall) -> Result<(), CallError> {
     let Some(actor_type) = shards.actor_type(view.id) else { return Ok(()) };
     actor_type.internal_at_hosts.check_public(&view.name, &call.action).or_else(|error| {
         let is_internal = call.lineage.is_some()
-            || matches!(call.reply_to, ReplyTo::Walk(_))
+            || matches!(call.reply_to, ReplyTo::Scan(_))
             || is_firing_id(&call.request_id);
         if is_internal { Ok(()) } else { Err(error) }
     })
@@ -96,7 +96,7 @@ fn would_join_backlog(executor: &Executor, routed: &RoutedCall) -> bool {
 pub(super) fn charge_quota(routed: &RoutedCall, now: Tick) -> Result<(), CallError> {
     let usage = routed.actor_type.usage();
     if routed.call.delivery {
-        return usage.take_up(now);
+        return usage.admit_accepted(now);
     }
     if routed.call.lineage.is_some() {
         usage.charge(now);

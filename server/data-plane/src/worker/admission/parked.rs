@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use crate::{catalog::Place, workers::RoutedCall};
+use crate::{catalog::TypeShard, workers::RoutedCall};
 
 #[derive(Debug, Default)]
 pub(super) struct ParkedCalls {
-    by_shard: HashMap<Place, Vec<RoutedCall>>,
+    by_shard: HashMap<TypeShard, Vec<RoutedCall>>,
     len: usize,
 }
 
@@ -15,11 +15,11 @@ impl ParkedCalls {
         self.len
     }
 
-    pub(super) fn contains(&self, shard: Place) -> bool {
+    pub(super) fn contains(&self, shard: TypeShard) -> bool {
         self.by_shard.contains_key(&shard)
     }
 
-    pub(super) fn shards(&self) -> Vec<Place> {
+    pub(super) fn shards(&self) -> Vec<TypeShard> {
         self.by_shard.keys().copied().collect()
     }
 
@@ -29,7 +29,7 @@ impl ParkedCalls {
     }
 
     /// Removes and returns the calls of one shard.
-    pub(super) fn take_shard(&mut self, shard: Place) -> Vec<RoutedCall> {
+    pub(super) fn take_shard(&mut self, shard: TypeShard) -> Vec<RoutedCall> {
         let taken = self.by_shard.remove(&shard).unwrap_or_default();
         self.len -= taken.len();
         taken

@@ -36,7 +36,7 @@ pub(super) struct Row {
 #[derive(Debug, Default)]
 struct Count {
     rows: usize,
-    nameless: usize,
+    unknown_ids: usize,
 }
 
 /// The next range of rows to read from the store.
@@ -60,19 +60,19 @@ impl ShardBacklog {
         count.rows += 1;
         match row.id_hash {
             Some(id) => drop(self.ids.insert((row.key_hash, id))),
-            None => count.nameless += 1,
+            None => count.unknown_ids += 1,
         }
     }
 
     /// Returns the number of an actor's calls in the backlog.
-    pub(super) fn of(&self, key_hash: u64) -> usize {
+    pub(super) fn count_for(&self, key_hash: u64) -> usize {
         self.actors.get(&key_hash).map_or(0, |count| count.rows)
     }
 
     /// Returns true if the backlog definitely has no call with this request id for the actor.
     pub(super) fn is_new(&self, key_hash: u64, id_hash: u64) -> bool {
-        let nameless = self.actors.get(&key_hash).map_or(0, |count| count.nameless);
-        nameless == 0 && !self.ids.contains(&(key_hash, id_hash))
+        let unknown_ids = self.actors.get(&key_hash).map_or(0, |count| count.unknown_ids);
+        unknown_ids == 0 && !self.ids.contains(&(key_hash, id_hash))
     }
 
     /// Returns the number of calls in the backlog.
@@ -82,14 +82,14 @@ impl ShardBacklog {
 
     /// Returns the next page that fits in `capacity` bytes. A page always has at least one call. Returns `None` if the
     /// backlog is empty or a page is already being read.
-    pub(super) fn next_page(&mut self, room: u64) -> Option<Page> {
+    pub(super) fn next_page(&mut self, capacity: u64) -> Option<Page> {
         let first = *self.rows.first_key_value()?.0;
         if self.reading.is_some() {
             return None;
         }
         let mut page = Page { after: first - 1, limit: 0, bytes: 0 };
         for (sequence, row) in self.rows.iter().take(PAGE_ROWS) {
-            if page.limit > 0 && page.bytes + row.bytes > room.min(PAGE_BYTES) {
+            if page.limit > 0 && page.bytes + row.bytes > capacity.min(PAGE_BYTES) {
                 break;
             }
             page.limit += 1;
@@ -109,7 +109,7 @@ impl ShardBacklog {
         let later = self.rows.split_off(&(until + 1));
         let mut read = std::mem::replace(&mut self.rows, later);
         for row in read.values() {
-            self.forget(row);
+            self.unindex(row);
         }
         let mut known = |row: &InboxRow| {
             // The store may also return rows that are in memory already, or that lie beyond the page.
@@ -118,13 +118,13 @@ impl ShardBacklog {
         found.into_iter().filter(|row| known(row)).collect()
     }
 
-    fn forget(&mut self, row: &Row) {
+    fn unindex(&mut self, row: &Row) {
         if let Some(id) = row.id_hash {
             self.ids.remove(&(row.key_hash, id));
         }
         if let Some(count) = self.actors.get_mut(&row.key_hash) {
             count.rows -= 1;
-            count.nameless -= usize::from(row.id_hash.is_none());
+            count.unknown_ids -= usize::from(row.id_hash.is_none());
             if count.rows == 0 {
                 self.actors.remove(&row.key_hash);
             }
@@ -152,38 +152,38 @@ mod tests {
         sequences.iter().map(of).collect()
     }
 
-    fn places(rows: &[InboxRow]) -> Vec<u64> {
+    fn sequences_of(rows: &[InboxRow]) -> Vec<u64> {
         rows.iter().map(|row| row.sequence).collect()
     }
 
     #[test]
-    fn calls_are_read_in_their_order_as_far_as_there_is_room_and_one_in_any_case() {
+    fn calls_are_read_in_order_up_to_the_capacity_and_at_least_one() {
         let mut backlog = ShardBacklog::default();
         (5..10).for_each(|at| backlog.add(at, row(1, Some(at), 100)));
         assert_eq!(backlog.next_page(250), Some(Page { after: 4, limit: 2, bytes: 200 }));
         assert_eq!(backlog.next_page(250), None, "one page at a time");
-        assert_eq!(places(&backlog.take(2, read(&[5, 6]))), [5, 6]);
+        assert_eq!(sequences_of(&backlog.take(2, read(&[5, 6]))), [5, 6]);
         assert_eq!(backlog.next_page(0), Some(Page { after: 6, limit: 1, bytes: 100 }));
-        assert_eq!(places(&backlog.take(1, read(&[7]))), [7]);
-        assert_eq!((backlog.len(), backlog.of(1)), (2, 2));
+        assert_eq!(sequences_of(&backlog.take(1, read(&[7]))), [7]);
+        assert_eq!((backlog.len(), backlog.count_for(1)), (2, 2));
     }
 
     #[test]
-    fn what_is_in_memory_is_not_taken_twice_and_what_was_answered_is_forgotten() {
+    fn calls_in_memory_are_not_loaded_twice_and_completed_calls_are_dropped() {
         let mut backlog = ShardBacklog::default();
         [3, 5, 6].into_iter().for_each(|at| backlog.add(at, row(at, None, 1)));
         assert_eq!(backlog.next_page(100).map(|page| page.limit), Some(3));
         // Row 4 is in memory, row 5 has completed, and row 6 did not fit into the page.
-        assert_eq!(places(&backlog.take(2, read(&[3, 4]))), [3]);
+        assert_eq!(sequences_of(&backlog.take(2, read(&[3, 4]))), [3]);
         assert_eq!(backlog.len(), 2);
         assert_eq!(backlog.next_page(100).map(|page| page.after), Some(4));
-        assert_eq!(places(&backlog.take(2, read(&[6]))), [6]);
-        assert_eq!((backlog.len(), backlog.of(5)), (0, 0));
+        assert_eq!(sequences_of(&backlog.take(2, read(&[6]))), [6]);
+        assert_eq!((backlog.len(), backlog.count_for(5)), (0, 0));
         assert_eq!(backlog.next_page(100), None);
     }
 
     #[test]
-    fn a_repetition_is_told_from_a_new_call_unless_ids_are_not_known() {
+    fn a_retry_is_distinguished_from_a_new_call_unless_ids_are_unknown() {
         let mut backlog = ShardBacklog::default();
         backlog.add(1, row(7, Some(70), 1));
         assert!(backlog.is_new(7, 71) && !backlog.is_new(7, 70));

@@ -6,14 +6,19 @@ use callboard_types::{Kind, limits, settings::Deliver, shard::key_hash};
 
 use crate::{
     call::{Call, Lineage, ReplyTo},
-    catalog::Place,
-    channels::{Said, message::subscriptions},
+    catalog::TypeShard,
+    channels::{Publication, message::subscriptions},
     transcode,
     worker::{actor_type::ShardStatus, context::Context, shards::Shards, table::Table},
     workers::Slot,
 };
 
-pub(super) fn deliver(cx: &mut Context, table: &Table, message: &Said, shards: &[Place]) {
+pub(super) fn deliver(
+    cx: &mut Context,
+    table: &Table,
+    message: &Publication,
+    shards: &[TypeShard],
+) {
     if cx.round.is_paused() {
         return;
     }
@@ -26,7 +31,7 @@ pub(super) fn deliver(cx: &mut Context, table: &Table, message: &Said, shards: &
         let runtime = &actor_type.runtime;
         for subscription in subscriptions(runtime, &message.channel, Deliver::Active) {
             let action = &subscription.action;
-            let Ok(argument) = transcode::heard(runtime, action, &message.payload) else {
+            let Ok(argument) = transcode::to_argument(runtime, action, &message.payload) else {
                 tracing::debug!(channel = %message.channel, id = %message.id, %action,
                     "skipping a channel message that does not match the subscribed action's argument type");
                 continue;
@@ -38,7 +43,7 @@ pub(super) fn deliver(cx: &mut Context, table: &Table, message: &Said, shards: &
                 metadata: message.metadata_for_actors(),
                 lineage: lineage.clone(),
                 deadline: cx.round.now.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS),
-                reply_to: ReplyTo::Walk(None),
+                reply_to: ReplyTo::Scan(None),
                 ..Call::of(action.as_str())
             };
             cx.out.local_calls.push_back(entry.routed(Arc::clone(runtime), call));
@@ -47,10 +52,10 @@ pub(super) fn deliver(cx: &mut Context, table: &Table, message: &Said, shards: &
 }
 
 /// Returns the activations of those `wanted` shards that are being served.
-fn activations(shards: &Shards, table: &Table, wanted: &[Place]) -> Vec<Slot> {
+fn activations(shards: &Shards, table: &Table, wanted: &[TypeShard]) -> Vec<Slot> {
     let served = wanted.iter().filter(|shard| shards.status(**shard) == ShardStatus::Serving);
     let (mut slots, mut keyed) = (Vec::new(), BTreeSet::new());
-    for shard in served.copied().collect::<BTreeSet<Place>>() {
+    for shard in served.copied().collect::<BTreeSet<TypeShard>>() {
         let Some(view) = shards.actor_type(shard.0).map(|it| &it.runtime.view) else { continue };
         if view.definition.kind == Kind::Named {
             // A lookup avoids scanning the whole table for one actor.

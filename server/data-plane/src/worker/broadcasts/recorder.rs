@@ -18,10 +18,10 @@ use super::{
     writes::{Write, Writes},
 };
 use crate::{
-    catalog::Place,
-    channels::Said,
+    catalog::TypeShard,
+    channels::Publication,
     worker::{actor_type::ShardStatus, claims, context::Context},
-    workers::HeardHere,
+    workers::BroadcastReceipt,
 };
 
 /// The most messages that wait for the claim of one shard.
@@ -31,19 +31,19 @@ const UNCLAIMED_MAX: usize = 64;
 pub(super) struct Recorder {
     requests: Slab<Request>,
     /// Messages for shards that are being claimed, each with the index of its request.
-    unclaimed: HashMap<Place, Vec<(usize, Arc<Said>)>>,
+    unclaimed: HashMap<TypeShard, Vec<(usize, Arc<Publication>)>>,
     /// The rows that are being written, as (shard, message id).
-    writing: HashSet<(Place, String)>,
+    writing: HashSet<(TypeShard, String)>,
     /// The most recently encoded message, which the rows of all its shards share.
-    encoded: Option<(Arc<Said>, Bytes)>,
+    encoded: Option<(Arc<Publication>, Bytes)>,
 }
 
 /// A request to record one message in several shards.
 #[derive(Debug)]
 struct Request {
     pending_shards: usize,
-    result: HeardHere,
-    reply_to: oneshot::Sender<HeardHere>,
+    result: BroadcastReceipt,
+    reply_to: oneshot::Sender<BroadcastReceipt>,
 }
 
 /// The result for one shard.
@@ -61,11 +61,11 @@ impl Recorder {
         &mut self,
         cx: &mut Context,
         (scans, writes): (&Scans, &mut Writes),
-        message: &Arc<Said>,
-        shards: Vec<Place>,
-        reply_to: oneshot::Sender<HeardHere>,
+        message: &Arc<Publication>,
+        shards: Vec<TypeShard>,
+        reply_to: oneshot::Sender<BroadcastReceipt>,
     ) {
-        let result = HeardHere::default();
+        let result = BroadcastReceipt::default();
         if shards.is_empty() {
             return drop(reply_to.send(result));
         }
@@ -93,7 +93,7 @@ impl Recorder {
         &mut self,
         cx: &mut Context,
         (scans, writes): (&Scans, &mut Writes),
-        shard: Place,
+        shard: TypeShard,
     ) {
         for (request, message) in self.unclaimed.remove(&shard).unwrap_or_default() {
             self.record(cx, (scans, writes), (request, shard), &message);
@@ -101,13 +101,13 @@ impl Recorder {
     }
 
     /// Declines the messages that wait for a shard which this worker has stopped serving.
-    pub(super) fn forget(&mut self, shard: Place) {
+    pub(super) fn forget(&mut self, shard: TypeShard) {
         for (request, _) in self.unclaimed.remove(&shard).unwrap_or_default() {
             self.complete(request, shard, ShardResult::Declined);
         }
     }
 
-    pub(super) fn on_written(&mut self, request: usize, shard: Place, id: &str, durable: bool) {
+    pub(super) fn on_written(&mut self, request: usize, shard: TypeShard, id: &str, durable: bool) {
         self.writing.remove(&(shard, id.to_owned()));
         let result = if durable { ShardResult::Recorded } else { ShardResult::Declined };
         self.complete(request, shard, result);
@@ -117,8 +117,8 @@ impl Recorder {
         &mut self,
         cx: &mut Context,
         (scans, writes): (&Scans, &mut Writes),
-        (request, shard): (usize, Place),
-        message: &Arc<Said>,
+        (request, shard): (usize, TypeShard),
+        message: &Arc<Publication>,
     ) {
         if scans.is_full(shard) {
             return self.complete(request, shard, ShardResult::Full);
@@ -141,7 +141,7 @@ impl Recorder {
         writes.submit(cx, shard, (id, step), write);
     }
 
-    fn encode(&mut self, message: &Arc<Said>) -> Bytes {
+    fn encode(&mut self, message: &Arc<Publication>) -> Bytes {
         match &self.encoded {
             Some((cached, row)) if Arc::ptr_eq(cached, message) => row.clone(),
             _ => {
@@ -153,7 +153,7 @@ impl Recorder {
     }
 
     /// Notes the result for one shard, and replies once all shards have a result.
-    fn complete(&mut self, index: usize, shard: Place, result: ShardResult) {
+    fn complete(&mut self, index: usize, shard: TypeShard, result: ShardResult) {
         let Some(request) = self.requests.get_mut(index) else { return };
         match result {
             ShardResult::Recorded => request.result.recorded.push(shard),

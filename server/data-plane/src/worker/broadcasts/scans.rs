@@ -8,24 +8,24 @@ use std::{
 };
 
 use ::metrics::{Counter, counter};
-use callboard_statestore::{BroadcastRow, BroadcastStep, Verdict};
+use callboard_statestore::{BroadcastRow, BroadcastStep, CommitResult};
 use callboard_types::{ErrorKind, Kind, Retry, Tick, limits, settings::Deliver, shard::key_hash};
 
 use super::writes::{Progress, Write, Writes};
 use crate::{
-    budget::{Budget, Part},
-    call::{Call, Lineage, Metadata, Outcome, Payload, ReplyTo, Stop, WalkTicket},
-    catalog::Place,
+    budget::{Budget, MemoryCategory},
+    call::{Call, Lineage, Metadata, Outcome, Payload, ReplyTo, ScanStep, ScanTicket},
+    catalog::TypeShard,
     channels::{
-        Said,
-        machine_walk::{Ask, Row, Walker},
+        Publication,
+        machine_scan::{MessageRow, ScanEffect, Scanner},
         message::subscriptions,
     },
     metrics,
-    store::{ReadJob, WalkRead},
+    store::{ReadJob, ScanRead},
     transcode,
     worker::{context::Context, executor::Executor},
-    workers::{RoutedCall, WalkFound, WalkNews},
+    workers::{RoutedCall, ScanPage, ScanReadResult},
 };
 
 /// After this many failures of an actor's `init`, the scan skips the actor, since no call can reach it.
@@ -34,12 +34,12 @@ const INIT_TRIES_MAX: u32 = 8;
 /// The scans of all shards of a worker.
 #[derive(Debug)]
 pub(super) struct Scans {
-    shards: BTreeMap<Place, ShardScan>,
+    shards: BTreeMap<TypeShard, ShardScan>,
     /// The shard of each scanner number. Results carry the number, so results of a forgotten scanner are ignored.
-    by_number: HashMap<u64, Place>,
+    by_number: HashMap<u64, TypeShard>,
     last_number: u64,
     /// The shards whose scans can make progress.
-    ready: BTreeSet<Place>,
+    ready: BTreeSet<TypeShard>,
     calls_in_flight: usize,
     /// Whether some scan has reached the limit of calls in flight.
     throttled: bool,
@@ -51,9 +51,9 @@ pub(super) struct Scans {
 /// The scanner of one shard.
 #[derive(Debug)]
 struct ShardScan {
-    shard: Place,
+    shard: TypeShard,
     number: u64,
-    machine: Walker<Arc<Said>>,
+    machine: Scanner<Arc<Publication>>,
     /// The ids of undelivered messages that were recorded while this scanner existed.
     recorded: HashSet<String>,
     calls_in_flight: usize,
@@ -80,8 +80,8 @@ impl Scans {
             calls_in_flight: 0,
             throttled: false,
             retry_at: Tick::NEVER,
-            done_total: counter!(metrics::WALKED_TOTAL, "end" => "done"),
-            retried_total: counter!(metrics::WALKED_TOTAL, "end" => "again"),
+            done_total: counter!(metrics::CHANNEL_DELIVERIES_TOTAL, "end" => "done"),
+            retried_total: counter!(metrics::CHANNEL_DELIVERIES_TOTAL, "end" => "again"),
         }
     }
 
@@ -90,14 +90,14 @@ impl Scans {
     }
 
     /// Returns true if the shard has as many undelivered messages as it may have.
-    pub(super) fn is_full(&self, shard: Place) -> bool {
+    pub(super) fn is_full(&self, shard: TypeShard) -> bool {
         self.shards.get(&shard).is_some_and(|scan| {
             scan.recorded.len().max(scan.machine.waiting()) >= limits::BROADCASTS_PER_SHARD_MAX
         })
     }
 
     /// Reads the undelivered messages of a claimed shard. A type without subscriptions costs no read.
-    pub(super) fn open(&mut self, cx: &Context, shard: Place) {
+    pub(super) fn open(&mut self, cx: &Context, shard: TypeShard) {
         let Some(actor_type) = cx.shards.actor_type(shard.0) else { return };
         let subscriptions = &actor_type.runtime.definition.settings.subscriptions;
         if subscriptions.iter().any(|it| it.deliver == Deliver::Every) {
@@ -106,7 +106,7 @@ impl Scans {
         }
     }
 
-    pub(super) fn forget(&mut self, shard: Place) {
+    pub(super) fn forget(&mut self, shard: TypeShard) {
         if let Some(scan) = self.shards.remove(&shard) {
             self.by_number.remove(&scan.number);
             self.calls_in_flight -= scan.calls_in_flight;
@@ -114,7 +114,7 @@ impl Scans {
         self.ready.remove(&shard);
     }
 
-    fn forget_if_idle(&mut self, shard: Place) {
+    fn forget_if_idle(&mut self, shard: TypeShard) {
         let is_idle = |scan: &ShardScan| scan.machine.is_idle() && scan.calls_in_flight == 0;
         if self.shards.get(&shard).is_some_and(is_idle) {
             self.forget(shard);
@@ -122,7 +122,7 @@ impl Scans {
     }
 
     /// Returns the shard's scanner and marks it ready. A new scanner begins by reading the shard's rows.
-    fn start(&mut self, shard: Place) -> &mut ShardScan {
+    fn start(&mut self, shard: TypeShard) -> &mut ShardScan {
         self.ready.insert(shard);
         self.shards.entry(shard).or_insert_with(|| {
             self.last_number += 1;
@@ -130,7 +130,7 @@ impl Scans {
             ShardScan {
                 shard,
                 number: self.last_number,
-                machine: Walker::new(),
+                machine: Scanner::new(),
                 recorded: HashSet::new(),
                 calls_in_flight: 0,
                 template: CallTemplate::default(),
@@ -146,17 +146,17 @@ impl Scans {
         self.shards.get_mut(&shard)
     }
 
-    pub(super) fn on_recorded(&mut self, shard: Place, id: String) {
+    pub(super) fn on_recorded(&mut self, shard: TypeShard, id: String) {
         let scan = self.start(shard);
         scan.recorded.insert(id);
         scan.machine.on_recorded();
     }
 
-    pub(super) fn on_read(&mut self, cx: &Context, read: WalkNews) {
-        let Some(scan) = self.wake(read.walker) else { return };
+    pub(super) fn on_read(&mut self, cx: &Context, read: ScanReadResult) {
+        let Some(scan) = self.wake(read.scanner) else { return };
         match read.found {
-            WalkFound::Keys(number, keys) => scan.machine.on_keys(number, keys),
-            WalkFound::Rows(rows, more) => {
+            ScanPage::Keys(number, keys) => scan.machine.on_keys(number, keys),
+            ScanPage::Rows(rows, more) => {
                 let Some(actor_type) = cx.shards.actor_type(scan.shard.0) else { return };
                 let system = &actor_type.runtime.view.system;
                 let last = rows.last().map_or(0, |row| row.sequence);
@@ -172,10 +172,10 @@ impl Scans {
         executor: &mut Executor,
         writes: &mut Writes,
         progress: Progress,
-        result: Option<Verdict>,
-    ) -> Option<Place> {
+        result: Option<CommitResult>,
+    ) -> Option<TypeShard> {
         let scan = self.wake(progress.scanner)?;
-        let durable = result == Some(Verdict::Committed);
+        let durable = result == Some(CommitResult::Committed);
         let mut effects = Vec::new();
         if durable || result.is_none() {
             scan.machine.on_written(progress.scan, durable, &mut effects);
@@ -207,7 +207,7 @@ impl Scans {
     }
 
     /// Returns true if the shard has not read its messages yet, and another shard is making progress with its own.
-    fn can_defer(&self, shard: Place) -> bool {
+    fn can_defer(&self, shard: TypeShard) -> bool {
         self.shards.get(&shard).is_some_and(|scan| scan.machine.is_unread())
             && self.shards.values().any(|scan| !scan.machine.is_unread())
     }
@@ -215,14 +215,14 @@ impl Scans {
     fn take_results(&mut self, cx: &mut Context) {
         while let Some((ticket, outcome)) = cx.out.scan_results.pop_front() {
             let mut is_final = is_final(&outcome);
-            if let Some(scan) = self.wake(ticket.walker) {
+            if let Some(scan) = self.wake(ticket.scanner) {
                 if matches!(&outcome, Err(error) if error.kind == ErrorKind::InitFailed) {
-                    let failures = scan.init_failures.entry(ticket.stop.actor).or_default();
+                    let failures = scan.init_failures.entry(ticket.step.actor).or_default();
                     *failures += 1;
                     is_final = *failures >= INIT_TRIES_MAX;
                 }
                 scan.calls_in_flight -= 1;
-                scan.machine.on_ended(ticket.stop, is_final, cx.round.now);
+                scan.machine.on_ended(ticket.step, is_final, cx.round.now);
                 self.calls_in_flight -= 1;
             }
             if is_final { &self.done_total } else { &self.retried_total }.increment(1);
@@ -237,7 +237,7 @@ impl Scans {
         }
     }
 
-    fn advance_shard(&mut self, executor: &mut Executor, writes: &mut Writes, shard: Place) {
+    fn advance_shard(&mut self, executor: &mut Executor, writes: &mut Writes, shard: TypeShard) {
         let Some(scan) = self.shards.get_mut(&shard) else { return };
         let mut effects = Vec::new();
         loop {
@@ -258,30 +258,35 @@ impl Scans {
 }
 
 impl ShardScan {
-    fn apply(&mut self, executor: &mut Executor, writes: &mut Writes, effect: Ask<Arc<Said>>) {
+    fn apply(
+        &mut self,
+        executor: &mut Executor,
+        writes: &mut Writes,
+        effect: ScanEffect<Arc<Publication>>,
+    ) {
         let cx = &mut executor.cx;
         let progress =
             |scan, completed| Write::Progress(Progress { scanner: self.number, scan, completed });
         match effect {
-            Ask::Rows(after) => self.read(cx, WalkRead::Rows(after)),
-            Ask::Begin(message) => self.begin(cx, &message),
-            Ask::Keys(scan, after) => self.read_keys(cx, scan, after),
-            Ask::Deliver(position, key, _) => self.call(cx, position, &key),
-            Ask::Advance(scan, id, cursor) => {
+            ScanEffect::Rows(after) => self.read(cx, ScanRead::Rows(after)),
+            ScanEffect::Begin(message) => self.begin(cx, &message),
+            ScanEffect::Keys(scan, after) => self.read_keys(cx, scan, after),
+            ScanEffect::Deliver(position, key, _) => self.call(cx, position, &key),
+            ScanEffect::Advance(scan, id, cursor) => {
                 let step = BroadcastStep::Advance { cursor };
                 writes.submit(cx, self.shard, (id, step), progress(scan, None));
             }
-            Ask::Done(scan, id) => {
+            ScanEffect::Done(scan, id) => {
                 let write = progress(scan, Some(id.clone()));
                 writes.submit(cx, self.shard, (id, BroadcastStep::Done), write);
             }
-            Ask::Confirm(_, keys) => self.confirm(executor, &keys),
+            ScanEffect::Confirm(_, keys) => self.confirm(executor, &keys),
         }
     }
 
-    fn read(&self, cx: &mut Context, read: WalkRead) {
+    fn read(&self, cx: &mut Context, read: ScanRead) {
         if let Some(shard) = cx.shards.id(self.shard) {
-            cx.out.read(ReadJob::Walk { walker: self.number, shard, read });
+            cx.out.read(ReadJob::Scan { scanner: self.number, shard, read });
         }
     }
 
@@ -289,21 +294,21 @@ impl ShardScan {
         let actor_type = cx.shards.actor_type(self.shard.0);
         let named = actor_type.filter(|it| it.runtime.definition.kind == Kind::Named);
         let Some(name) = named.map(|it| it.runtime.view.name.to_string()) else {
-            return self.read(cx, WalkRead::Keys(scan, after));
+            return self.read(cx, ScanRead::Keys(scan, after));
         };
         // A NAMED type has exactly one actor, even if that actor has no row yet.
         self.machine.on_keys(scan, if after < name { vec![name] } else { Vec::new() });
     }
 
     /// Finds the subscribed actions and converts the message to the argument of each.
-    fn begin(&mut self, cx: &Context, message: &Said) {
+    fn begin(&mut self, cx: &Context, message: &Publication) {
         let Some(runtime) = cx.shards.actor_type(self.shard.0).map(|it| &it.runtime) else {
             return;
         };
         let mut actions = Vec::new();
         for subscription in subscriptions(runtime, &message.channel, Deliver::Every) {
             let action = &subscription.action;
-            match transcode::heard(runtime, action, &message.payload) {
+            match transcode::to_argument(runtime, action, &message.payload) {
                 Ok(argument) => {
                     actions.push((action.clone(), argument, message.request_id(action)))
                 }
@@ -325,11 +330,11 @@ impl ShardScan {
         self.template = CallTemplate { actions, metadata: message.metadata_for_actors(), lineage };
     }
 
-    fn call(&self, cx: &mut Context, position: Stop, key: &str) {
+    fn call(&self, cx: &mut Context, position: ScanStep, key: &str) {
         let Some(actor_type) = cx.shards.actor_type(self.shard.0) else { return };
         let subscribed = self.template.actions.get(usize::from(position.action));
         let Some((action, argument, request_id)) = subscribed else { return };
-        let ticket = WalkTicket { walker: self.number, stop: position };
+        let ticket = ScanTicket { scanner: self.number, step: position };
         let call = Call {
             argument: argument.clone(),
             request_id: request_id.clone(),
@@ -337,7 +342,7 @@ impl ShardScan {
             metadata: self.template.metadata.clone(),
             lineage: self.template.lineage.clone(),
             delivery: true,
-            reply_to: ReplyTo::Walk(Some(Box::new(ticket))),
+            reply_to: ReplyTo::Scan(Some(Box::new(ticket))),
             ..Call::of(action.as_str())
         };
         cx.out.local_calls.push_back(RoutedCall {
@@ -373,12 +378,16 @@ fn is_final(outcome: &Outcome) -> bool {
     error.retry() == Retry::Never && !transient.contains(&error.kind)
 }
 
-fn decode(system: &Arc<str>, row: BroadcastRow, budget: &Budget) -> Option<Row<Arc<Said>>> {
-    match Said::decode(system, &row.item) {
+fn decode(
+    system: &Arc<str>,
+    row: BroadcastRow,
+    budget: &Budget,
+) -> Option<MessageRow<Arc<Publication>>> {
+    match Publication::decode(system, &row.item) {
         Ok(mut message) => {
-            message.payload.data = budget.hold(Part::Messages, message.payload.data);
+            message.payload.data = budget.hold(MemoryCategory::Messages, message.payload.data);
             let BroadcastRow { id, sequence, cursor, .. } = row;
-            Some(Row { id, sequence, cursor, message: Arc::new(message) })
+            Some(MessageRow { id, sequence, cursor, message: Arc::new(message) })
         }
         Err(error) => {
             tracing::error!(id = %row.id, row.sequence, %error,

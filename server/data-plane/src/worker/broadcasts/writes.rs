@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use callboard_statestore::{BroadcastChange, BroadcastStep};
 use callboard_types::Epoch;
 
-use crate::{catalog::Place, store::WriteJob, worker::context::Context};
+use crate::{catalog::TypeShard, store::WriteJob, worker::context::Context};
 
 /// The purpose of a pending write.
 #[derive(Debug)]
 pub(super) enum Write {
     /// Records the message `id` for the recorder's pending request with the index `request`.
-    Record { shard: Place, epoch: Epoch, request: usize, id: String },
+    Record { shard: TypeShard, epoch: Epoch, request: usize, id: String },
     /// Stores the progress of a scan.
     Progress(Progress),
 }
@@ -38,7 +38,7 @@ impl Writes {
     pub(super) fn submit(
         &mut self,
         cx: &mut Context,
-        shard: Place,
+        shard: TypeShard,
         (id, step): (String, BroadcastStep),
         write: Write,
     ) {

@@ -11,7 +11,7 @@ use crate::{
 
 /// The requirements that a run places on a host session.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wanted<'a> {
+pub(super) struct RunRequirements<'a> {
     /// The actor's key.
     pub(super) key: &'a str,
     /// The action of the first turn.
@@ -26,7 +26,7 @@ pub(super) struct Wanted<'a> {
 
 /// The credits reserved on the chosen session.
 #[derive(Debug)]
-pub(super) struct Reserved {
+pub(super) struct Reservation {
     pub(super) link: Arc<SessionLink>,
     pub(super) credits: u32,
     /// The host's own type definition. Set if the host supports only some of the type's actions.
@@ -35,7 +35,7 @@ pub(super) struct Reserved {
 
 /// The reason that no session can take a run now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unserved {
+pub(super) enum ReserveError {
     /// No host supports the action.
     NoHost,
     /// No session that could run the action has credit.
@@ -56,16 +56,16 @@ pub(super) enum Unserved {
 /// version, unless the actor is pinned.
 pub(super) fn reserve(
     actor_type: &TypeState,
-    wanted: Wanted<'_>,
+    wanted: RunRequirements<'_>,
     is_overdue: impl FnOnce() -> bool,
-) -> Result<Reserved, Unserved> {
+) -> Result<Reservation, ReserveError> {
     let able = actor_type
         .offers
         .iter()
         .filter(|offer| !offer.differs || offer.definition.actions.contains_key(wanted.action));
     let mut offers: Vec<&HostOffer> = able.collect();
     if offers.is_empty() {
-        return Err(Unserved::NoHost);
+        return Err(ReserveError::NoHost);
     }
     if offers.len() > 1 {
         prefer(&mut offers, |offer| offer.settings.state_version >= wanted.state_version);
@@ -74,7 +74,7 @@ pub(super) fn reserve(
     }
     let rollout = &actor_type.runtime.evolution.rollout;
     if rollout.is_empty() {
-        return take(&offers, wanted.turns);
+        return reserve_first(&offers, wanted.turns);
     }
     let assignment = rollout.assignment(wanted.key);
     let fits = |offer: &HostOffer| {
@@ -87,15 +87,18 @@ pub(super) fn reserve(
         let lacks = |offer: &HostOffer| {
             fits(offer) && !offer.definition.actions.contains_key(wanted.action)
         };
-        return take(&others, if actor_type.offers.iter().any(lacks) { 1 } else { wanted.turns });
+        return reserve_first(
+            &others,
+            if actor_type.offers.iter().any(lacks) { 1 } else { wanted.turns },
+        );
     }
-    take(&fitting, wanted.turns).or_else(|full| {
+    reserve_first(&fitting, wanted.turns).or_else(|full| {
         if !matches!(assignment, Assignment::Pinned(_)) && is_overdue() {
-            return take(&others, wanted.turns);
+            return reserve_first(&others, wanted.turns);
         }
         let has_credit =
             |it: &&HostOffer| takes_turns(it) && it.link.in_flight() < it.link.credits();
-        Err(if others.iter().any(has_credit) { Unserved::VersionFull } else { full })
+        Err(if others.iter().any(has_credit) { ReserveError::VersionFull } else { full })
     })
 }
 
@@ -104,18 +107,18 @@ fn takes_turns(HostOffer { link, .. }: &HostOffer) -> bool {
 }
 
 /// Reserves credits on the first session that has any.
-fn take(offers: &[&HostOffer], turns: u32) -> Result<Reserved, Unserved> {
+fn reserve_first(offers: &[&HostOffer], turns: u32) -> Result<Reservation, ReserveError> {
     let found = offers.iter().find_map(|offer| {
         let credits = offer.link.reserve(turns);
         let only = offer.differs.then(|| Arc::clone(&offer.definition));
-        (credits > 0).then(|| Reserved { link: Arc::clone(&offer.link), credits, only })
+        (credits > 0).then(|| Reservation { link: Arc::clone(&offer.link), credits, only })
     });
-    found.ok_or(Unserved::Full)
+    found.ok_or(ReserveError::Full)
 }
 
 /// Keeps only the offers that match the predicate. Keeps all offers if none matches.
-fn prefer(offers: &mut Vec<&HostOffer>, is_so: impl Fn(&HostOffer) -> bool) {
-    if offers.iter().any(|offer| is_so(offer)) {
-        offers.retain(|offer| is_so(offer));
+fn prefer(offers: &mut Vec<&HostOffer>, predicate: impl Fn(&HostOffer) -> bool) {
+    if offers.iter().any(|offer| predicate(offer)) {
+        offers.retain(|offer| predicate(offer));
     }
 }

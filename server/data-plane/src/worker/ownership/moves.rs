@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use callboard_types::{Epoch, ShardId, Tick};
 
 use crate::{
-    catalog::Place,
+    catalog::TypeShard,
     ports::Directory,
     worker::{actor_type::ClaimState, commits, context::Context, executor::Executor},
     workers::Slot,
@@ -32,11 +32,11 @@ const _: () = assert!(TURNS_TIMEOUT_MS < WRITES_TIMEOUT_MS);
 #[derive(Debug)]
 pub(super) struct Moves {
     directory: Arc<dyn Directory>,
-    moving: BTreeMap<Place, Move>,
+    moving: BTreeMap<TypeShard, Move>,
     /// Released shards, each with the epoch that was released.
-    released: BTreeMap<Place, Epoch>,
+    released: BTreeMap<TypeShard, Epoch>,
     /// Shards whose fence row is ahead of the cluster view, each with the stored epoch.
-    epoch_too_low: BTreeMap<Place, Epoch>,
+    epoch_too_low: BTreeMap<TypeShard, Epoch>,
     next_poll: Tick,
     next_report: Tick,
 }
@@ -66,14 +66,14 @@ impl Moves {
     }
 
     /// Forgets a shard whose epoch has ended.
-    pub(super) fn forget(&mut self, shard: Place) {
+    pub(super) fn forget(&mut self, shard: TypeShard) {
         self.moving.remove(&shard);
         self.released.remove(&shard);
         self.epoch_too_low.remove(&shard);
     }
 
     /// Starts moving a shard with these activations. Returns false if it has already been released.
-    pub(super) fn begin(&mut self, cx: &mut Context, shard: Place, slots: Vec<Slot>) -> bool {
+    pub(super) fn begin(&mut self, cx: &mut Context, shard: TypeShard, slots: Vec<Slot>) -> bool {
         if self.released.contains_key(&shard) {
             return false;
         }
@@ -92,7 +92,7 @@ impl Moves {
     ///
     /// A release is final: that epoch is not served again. The control plane raises the epoch when it receives the report,
     /// whichever node gets the shard.
-    pub(super) fn cancel(&mut self, executor: &mut Executor, shard: Place, slots: &[Slot]) {
+    pub(super) fn cancel(&mut self, executor: &mut Executor, shard: TypeShard, slots: &[Slot]) {
         if self.released.contains_key(&shard) {
             return;
         }
@@ -136,7 +136,7 @@ impl Moves {
     }
 
     /// Asks the control plane for an epoch above the one that the store holds.
-    pub(super) fn report_epoch_too_low(&mut self, shard: Place, id: ShardId, stored: Epoch) {
+    pub(super) fn report_epoch_too_low(&mut self, shard: TypeShard, id: ShardId, stored: Epoch) {
         self.epoch_too_low.insert(shard, stored);
         self.directory.epoch_too_low(vec![(id, stored)]);
     }
@@ -147,7 +147,7 @@ impl Moves {
             return;
         }
         self.next_report = cx.round.now.plus_millis(REPORT_INTERVAL_MS);
-        let with_ids = |shards: &BTreeMap<Place, Epoch>| -> Vec<(ShardId, Epoch)> {
+        let with_ids = |shards: &BTreeMap<TypeShard, Epoch>| -> Vec<(ShardId, Epoch)> {
             shards.iter().filter_map(|(at, epoch)| Some((cx.shards.id(*at)?, *epoch))).collect()
         };
         let (released, too_low) = (with_ids(&self.released), with_ids(&self.epoch_too_low));
@@ -172,7 +172,7 @@ fn try_evict(executor: &mut Executor, slot: Slot, since: Tick) -> bool {
     });
     commits::save_snapshot(executor, slot, true);
     let Some(entry) = executor.table.get(slot) else { return true };
-    if !entry.activation.may_leave() {
+    if !entry.activation.can_hand_over() {
         if now < since.plus_millis(WRITES_TIMEOUT_MS) {
             return false;
         }

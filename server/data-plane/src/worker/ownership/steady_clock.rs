@@ -15,7 +15,7 @@ const TRUSTED_AFTER_MS: u64 = 10 * 60_000;
 #[derive(Debug)]
 pub(super) struct SteadyClock {
     /// The monotonic time of the last update.
-    seen: Tick,
+    updated_at: Tick,
     /// The monotonic time at which the wall clock first became available.
     since: Option<Tick>,
     time: Millis,
@@ -23,7 +23,7 @@ pub(super) struct SteadyClock {
 
 impl SteadyClock {
     pub(super) fn new(now: Tick) -> Self {
-        Self { seen: now, since: None, time: Millis(0) }
+        Self { updated_at: now, since: None, time: Millis(0) }
     }
 
     /// Advances the clock and returns its time, which is never ahead of `wall`. Returns 0 until the wall clock is
@@ -36,9 +36,9 @@ impl SteadyClock {
         if now < since.plus_millis(TRUSTED_AFTER_MS) {
             return self.time;
         }
-        let passed = now.micros_since(self.seen) / 1_000;
+        let passed = now.micros_since(self.updated_at) / 1_000;
         // Carry the fraction of a millisecond over to the next update.
-        self.seen = self.seen.plus_millis(passed);
+        self.updated_at = self.updated_at.plus_millis(passed);
         let passed = i64::try_from(passed).unwrap_or(i64::MAX);
         let begins = self.time == Millis(0);
         self.time = if begins { wall } else { wall.min(self.time.plus(passed.saturating_mul(2))) };
@@ -60,7 +60,7 @@ mod tests {
 
     /// Returns a clock that already trusts the wall clock.
     fn trusted() -> SteadyClock {
-        SteadyClock { seen: START, since: Some(Tick(0)), time: Millis(BEGIN) }
+        SteadyClock { updated_at: START, since: Some(Tick(0)), time: Millis(BEGIN) }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use callboard_proto::control::v1::{ActionActivity, EndedTurn};
 use callboard_types::limits;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::insight::{Histogram, OTHER, beginning};
+use crate::insight::{Histogram, OTHER, truncate};
 
 /// The length to which a failure reason is truncated, because the reason becomes a metric label.
 const REASON_BYTES_MAX: usize = 128;
@@ -14,7 +14,7 @@ const REASON_BYTES_MAX: usize = 128;
 /// The turn statistics of one actor type.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
-    places: hashbrown::HashMap<Box<str>, usize>,
+    indexes: hashbrown::HashMap<Box<str>, usize>,
     actions: Vec<ActionCounts>,
 }
 
@@ -29,12 +29,12 @@ pub(super) struct ActionCounts {
 impl Counts {
     /// Returns the statistics of an action, and creates them if necessary. `counted` is the number of actions that the
     /// worker tracks across all types. Actions beyond the limit share one entry.
-    pub(super) fn of(&mut self, action: &str, counted: &mut usize) -> &mut ActionCounts {
-        if let Some(place) = self.places.get(action) {
+    pub(super) fn for_action(&mut self, action: &str, counted: &mut usize) -> &mut ActionCounts {
+        if let Some(place) = self.indexes.get(action) {
             return &mut self.actions[*place];
         }
         let name = if *counted < limits::ACTIONS_COUNTED_MAX { action } else { OTHER };
-        let place = *self.places.entry_ref(name).or_insert(self.actions.len());
+        let place = *self.indexes.entry_ref(name).or_insert(self.actions.len());
         if place == self.actions.len() {
             self.actions.push(ActionCounts::default());
             *counted += 1;
@@ -47,7 +47,7 @@ impl Counts {
     }
 
     pub(super) fn to_proto(&self) -> Vec<ActionActivity> {
-        let named = self.places.iter().map(|(name, place)| (name, &self.actions[*place]));
+        let named = self.indexes.iter().map(|(name, place)| (name, &self.actions[*place]));
         let shown = named.map(|(name, counts)| ActionActivity {
             action: name.to_string(),
             wait: Some(counts.wait.to_proto()),
@@ -60,8 +60,8 @@ impl Counts {
 }
 
 impl ActionCounts {
-    pub(super) fn failed(&mut self, reason: &str) {
-        let reason = beginning(reason, REASON_BYTES_MAX);
+    pub(super) fn record_failure(&mut self, reason: &str) {
+        let reason = truncate(reason, REASON_BYTES_MAX);
         let has_room = self.failures.len() < limits::REASONS_COUNTED_MAX;
         let reason = if has_room || self.failures.contains_key(reason) { reason } else { OTHER };
         *self.failures.entry(reason.to_owned()).or_default() += 1;
@@ -102,8 +102,8 @@ mod tests {
     fn actions_and_reasons_beyond_the_limits_are_counted_together() {
         let (mut counts, mut counted) = (Counts::default(), 0);
         for number in 0..limits::ACTIONS_COUNTED_MAX + 7 {
-            counts.of(&format!("action{number}"), &mut counted).host.record(1);
-            counts.of("action0", &mut counted).failed(&format!("REASON_{number}"));
+            counts.for_action(&format!("action{number}"), &mut counted).host.record(1);
+            counts.for_action("action0", &mut counted).record_failure(&format!("REASON_{number}"));
         }
         let all = counts.to_proto();
         let named = |name: &str| all.iter().find(|it| it.action == name).expect("it is counted");

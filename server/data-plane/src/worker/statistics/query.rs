@@ -13,7 +13,7 @@ use callboard_types::{Durability, limits, shard::key_hash};
 
 use super::{Statistics, counts::Counts, running_host, turn_record::error_summary};
 use crate::{
-    activation::machine::{Condition, Held},
+    activation::machine::{CallView, Condition},
     convert, insight,
     worker::{backlog::Backlog, context::Context, table::Entry, table::Table},
     workers::{ActorStats, Slot},
@@ -73,8 +73,8 @@ impl Query<'_> {
             revision: entry.activation.revision(),
             state: state.cloned(),
             tags: tags.clone(),
-            trouble: entry.activation.trouble().cloned(),
-            doing: self.describe(entry, limits::WAITING_SHOWN_MAX),
+            blocking_error: entry.activation.blocking_error().cloned(),
+            activity: self.describe(entry, limits::WAITING_SHOWN_MAX),
         }
     }
 
@@ -102,7 +102,7 @@ impl Query<'_> {
         }
         for entry in busy.into_iter().filter_map(|slot| self.table.get(slot)) {
             if let Some(activity) = types.get_mut(&entry.type_id) {
-                activity.busy += u64::from(entry.activation.held() > 0);
+                activity.busy += u64::from(entry.activation.call_count() > 0);
                 activity.stuck += u64::from(entry.activation.is_stuck(self.cx.round.now));
                 activity.mailbox_calls += entry.activation.depth() as u64;
             }
@@ -162,10 +162,10 @@ impl Query<'_> {
         let activation = &entry.activation;
         let (state, tags) = activation.state();
         let passes_filter = match request.only() {
-            ActorFilter::Unspecified => activation.held() > 0 || state.is_some(),
-            ActorFilter::Busy => activation.held() > 0,
+            ActorFilter::Unspecified => activation.call_count() > 0 || state.is_some(),
+            ActorFilter::Busy => activation.call_count() > 0,
             ActorFilter::Stuck => activation.is_stuck(self.cx.round.now),
-            ActorFilter::Failing => activation.trouble().is_some(),
+            ActorFilter::Failing => activation.blocking_error().is_some(),
         };
         passes_filter && convert::has_tags(tags, &request.tags)
     }
@@ -180,7 +180,7 @@ impl Query<'_> {
         let Context { round, shards, .. } = self.cx;
         let actor_type = shards.actor_type(entry.type_id)?;
         let (activation, env) = (&entry.activation, actor_type.env(round, entry.shard, &entry.key));
-        let call = |held: Held<'_>| HeldCall {
+        let call = |held: CallView<'_>| HeldCall {
             action: held.call.action.clone(),
             request_id: held.call.request_id.clone(),
             since_ms: round.micros_at(held.since) / 1_000,
@@ -207,7 +207,7 @@ impl Query<'_> {
             mailbox_depth: u32::try_from(self.depth(entry)).unwrap_or(u32::MAX),
             shard: Some(owner),
             updated_at_ms: 0,
-            trouble: activation.trouble().map(error_summary),
+            trouble: activation.blocking_error().map(error_summary),
             condition: condition.into(),
             stuck: activation.is_stuck(round.now),
             running: activation.running().map(|(.., held)| HeldCall { host, ..call(held) }),

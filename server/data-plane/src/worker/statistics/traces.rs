@@ -9,13 +9,13 @@ use prost::Message as _;
 use super::turn_record::TurnRecord;
 use crate::{
     call::{Call, ReplyTo},
-    insight::{SampledTurn, Sampler, SpanIds, Watch},
+    insight::{LiveTrace, SampledTurn, Sampler, SpanIds},
     workers::Slot,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Traces {
-    live: Vec<Arc<Watch>>,
+    live: Vec<Arc<LiveTrace>>,
     sampler: Option<Sampler>,
     /// The captures of the turn that is completing.
     current: Vec<Capture>,
@@ -35,9 +35,9 @@ struct Capture {
 #[derive(Debug)]
 enum Recipient {
     /// A live trace that has accepted the turn.
-    Live(Arc<Watch>),
+    Live(Arc<LiveTrace>),
     /// A live trace that wants the turn only if the commit pushes it over the duration threshold.
-    LiveIfSlow(Arc<Watch>),
+    LiveIfSlow(Arc<LiveTrace>),
     Exporter {
         ids: SpanIds,
         awaited: bool,
@@ -51,7 +51,7 @@ impl Capture {
 }
 
 impl Traces {
-    pub(super) fn add_live(&mut self, trace: Arc<Watch>) {
+    pub(super) fn add_live(&mut self, trace: Arc<LiveTrace>) {
         self.live.push(trace);
     }
 
@@ -65,7 +65,7 @@ impl Traces {
 
     pub(super) fn sample(&mut self, call: &mut Call) {
         if let Some(sampler) = &mut self.sampler {
-            sampler.consider(call);
+            sampler.maybe_start_trace(call);
         }
     }
 
@@ -80,7 +80,7 @@ impl Traces {
         let now = record.cx.round.now;
         for trace in &self.live {
             let names = [&*view.system, &*view.name, &**key, &*call.action];
-            if !trace.is_about(names, record.error.is_some()) {
+            if !trace.matches(names, record.error.is_some()) {
                 continue;
             }
             let commits = record.actor_type.definition.durability == Durability::Durable;
@@ -97,7 +97,7 @@ impl Traces {
             self.current.push(Capture { turn, ended: now, recipient });
         }
         let ids = self.span_ids(call, record.turn.attempts, [&view.name, key])?;
-        let is_one_way = call.asynchronous || matches!(call.reply_to, ReplyTo::Walk(_));
+        let is_one_way = call.asynchronous || matches!(call.reply_to, ReplyTo::Scan(_));
         let awaited = call.hops.is_some() || !(is_one_way || call.delivery);
         let recipient = Recipient::Exporter { ids, awaited };
         self.current.push(Capture { turn: record.to_proto(), ended: now, recipient });

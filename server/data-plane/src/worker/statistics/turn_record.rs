@@ -9,11 +9,11 @@ use callboard_statestore::StateBlob;
 use callboard_types::{CallError, limits};
 
 use crate::{
-    activation::machine::{Held, TurnEnd},
+    activation::machine::{CallView, TurnCompletion},
     call::Payload,
     catalog::TypeRuntime,
     convert,
-    insight::{self, beginning},
+    insight::{self, truncate},
     session::SessionLink,
     worker::{context::Context, table::Entry},
 };
@@ -23,10 +23,10 @@ pub(super) struct TurnRecord<'a> {
     pub(super) cx: &'a Context,
     pub(super) actor_type: &'a TypeRuntime,
     pub(super) entry: &'a Entry,
-    pub(super) turn: Held<'a>,
+    pub(super) turn: CallView<'a>,
     pub(super) host: Option<&'a SessionLink>,
     pub(super) error: Option<&'a pb::CallError>,
-    pub(super) end: &'a TurnEnd,
+    pub(super) end: &'a TurnCompletion,
 }
 
 impl TurnRecord<'_> {
@@ -46,7 +46,7 @@ impl TurnRecord<'_> {
             caller: caller.map(convert::actor_id_to_proto),
             trace_id: insight::trace_id_of(turn.call),
             error: error.cloned(),
-            stack_trace: beginning(&end.stack_trace, limits::STACK_TRACE_BYTES_MAX).to_owned(),
+            stack_trace: truncate(&end.stack_trace, limits::STACK_TRACE_BYTES_MAX).to_owned(),
             ..EndedTurn::default()
         }
     }
@@ -86,8 +86,8 @@ impl TurnRecord<'_> {
 pub(super) fn error_summary(error: &CallError) -> pb::CallError {
     pb::CallError {
         code: error.code(),
-        reason: beginning(error.reason(), limits::ERROR_SHOWN_BYTES_MAX).to_owned(),
-        message: beginning(&error.message, limits::ERROR_SHOWN_BYTES_MAX).to_owned(),
+        reason: truncate(error.reason(), limits::ERROR_SHOWN_BYTES_MAX).to_owned(),
+        message: truncate(&error.message, limits::ERROR_SHOWN_BYTES_MAX).to_owned(),
         from_actor: error.from_actor.is_some(),
         crashed: error.is_crash(),
         ..pb::CallError::default()

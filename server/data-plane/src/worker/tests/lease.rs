@@ -3,125 +3,123 @@
 use super::*;
 use crate::workers::{Message, SessionCall};
 
-fn lapse(stage: &Stage) {
-    stage.lease.revoke();
+fn lapse(harness: &Harness) {
+    harness.lease.revoke();
 }
 
-fn renew(stage: &Stage) {
-    stage.lease.extend_to(Tick::NEVER);
+fn renew(harness: &Harness) {
+    harness.lease.extend_to(Tick::NEVER);
 }
 
-async fn added(durability: Durability) -> Stage {
-    let mut stage = Stage::serving(counter(durability));
-    let mut waiter = stage.call("1", "add");
-    let turns = stage.run().await;
-    stage.answer(&turns[0], "one");
-    stage.outcome(&mut waiter).await.expect("ok");
-    stage
+async fn added(durability: Durability) -> Harness {
+    let mut harness = Harness::serving(counter(durability));
+    let mut waiter = harness.call("1", "add");
+    let turns = harness.run().await;
+    harness.answer(&turns[0], "one");
+    harness.outcome(&mut waiter).await.expect("ok");
+    harness
 }
 
 #[tokio::test]
 async fn a_read_that_was_computed_before_the_lease_lapsed_is_not_answered_after_it() {
-    let mut stage = added(Durability::Durable).await;
-    let mut read = stage.call("2", "read");
-    let turns = stage.run().await;
-    lapse(&stage);
-    stage.answer(&turns[0], "ignored");
-    assert_eq!(kind(stage.outcome(&mut read).await), ErrorKind::LeaseLost);
-    let mut from_memory = stage.call("3", "get");
-    assert_eq!(kind(stage.outcome(&mut from_memory).await), ErrorKind::LeaseLost);
-    renew(&stage);
-    let mut again = stage.call("3", "get");
-    assert_eq!(stage.outcome(&mut again).await.expect("ok").payload.data, "one");
+    let mut harness = added(Durability::Durable).await;
+    let mut read = harness.call("2", "read");
+    let turns = harness.run().await;
+    lapse(&harness);
+    harness.answer(&turns[0], "ignored");
+    assert_eq!(kind(harness.outcome(&mut read).await), ErrorKind::LeaseLost);
+    let mut from_memory = harness.call("3", "get");
+    assert_eq!(kind(harness.outcome(&mut from_memory).await), ErrorKind::LeaseLost);
+    renew(&harness);
+    let mut again = harness.call("3", "get");
+    assert_eq!(harness.outcome(&mut again).await.expect("ok").payload.data, "one");
 }
 
 #[tokio::test]
-async fn a_lease_that_comes_back_before_the_view_does_lets_nobody_see_the_state_of_the_lost_epoch()
-{
-    let mut stage = added(Durability::Durable).await;
-    let mut running = stage.call("2", "read");
-    let turns = stage.run().await;
-    lapse(&stage);
+async fn a_lease_renewed_before_the_view_arrives_does_not_expose_state_of_the_lost_epoch() {
+    let mut harness = added(Durability::Durable).await;
+    let mut running = harness.call("2", "read");
+    let turns = harness.run().await;
+    lapse(&harness);
     // Another node owned the shard in the meantime, and this node owns it again. The new lease requires the next view
     // version.
-    let next = stage.catalog.view.version + 1;
-    stage.lease.grant(Tick::NEVER, Tick::now(), next);
-    stage.pass(1);
-    let mut early = stage.call("3", "get");
-    assert_eq!(kind(stage.outcome(&mut early).await), ErrorKind::LeaseLost);
+    let next = harness.catalog.view.version + 1;
+    harness.lease.grant(Tick::NEVER, Tick::now(), next);
+    harness.advance(1);
+    let mut early = harness.call("3", "get");
+    assert_eq!(kind(harness.outcome(&mut early).await), ErrorKind::LeaseLost);
     let (to, mut stats) = oneshot::channel();
-    stage.round(vec![Message::Inspect { type_id: 0, key: "a".into(), to }]);
+    harness.round(vec![Message::Inspect { type_id: 0, key: "a".into(), to }]);
     assert!(stats.try_recv().is_err(), "in-memory state cannot be inspected either");
-    stage.answer(&turns[0], "ignored");
-    assert_eq!(kind(stage.outcome(&mut running).await), ErrorKind::LeaseLost);
-    stage.agree(ShardOwner::new(ME, Epoch(2)));
-    let mut read = stage.call("4", "get");
-    assert_eq!(stage.outcome(&mut read).await.expect("ok").payload.data, "one");
+    harness.answer(&turns[0], "ignored");
+    assert_eq!(kind(harness.outcome(&mut running).await), ErrorKind::LeaseLost);
+    harness.set_owner(ShardOwner::new(ME, Epoch(2)));
+    let mut read = harness.call("4", "get");
+    assert_eq!(harness.outcome(&mut read).await.expect("ok").payload.data, "one");
 }
 
 #[tokio::test]
-async fn what_was_computed_in_the_lost_epoch_is_withheld_even_if_the_view_comes_in_the_same_round()
-{
-    let mut stage = added(Durability::Volatile).await;
-    let mut waiter = stage.call("2", "add");
-    let turns = stage.run().await;
-    lapse(&stage);
-    let next = stage.catalog.view.version + 1;
-    stage.lease.grant(Tick::NEVER, Tick::now(), next);
-    let answered = stage.answered(&turns[0], "two");
-    let news = stage.agreed(ShardOwner::new(ME, Epoch(2)));
-    stage.round(vec![answered, news]);
-    assert_eq!(kind(stage.outcome(&mut waiter).await), ErrorKind::LeaseLost);
+async fn a_result_from_the_lost_epoch_is_withheld_even_if_the_view_arrives_in_the_same_round() {
+    let mut harness = added(Durability::Volatile).await;
+    let mut waiter = harness.call("2", "add");
+    let turns = harness.run().await;
+    lapse(&harness);
+    let next = harness.catalog.view.version + 1;
+    harness.lease.grant(Tick::NEVER, Tick::now(), next);
+    let answered = harness.result_message(&turns[0], "two");
+    let news = harness.owner_message(ShardOwner::new(ME, Epoch(2)));
+    harness.round(vec![answered, news]);
+    assert_eq!(kind(harness.outcome(&mut waiter).await), ErrorKind::LeaseLost);
 }
 
 #[tokio::test]
-async fn a_committed_outcome_is_told_without_a_lease_and_so_is_its_repetition_later() {
-    let mut stage = added(Durability::Durable).await;
-    let mut waiter = stage.call("2", "add");
-    let turns = stage.run().await;
-    lapse(&stage);
-    stage.answer(&turns[0], "two");
-    assert_eq!(stage.outcome(&mut waiter).await.expect("it is durable").revision.0, 2);
-    renew(&stage);
-    let mut again = stage.call("2", "add");
-    assert_eq!(stage.outcome(&mut again).await.expect("ok").revision.0, 2);
-    assert!(stage.frame().is_none(), "nothing is run again");
+async fn a_committed_outcome_is_returned_without_a_lease_and_again_on_retry() {
+    let mut harness = added(Durability::Durable).await;
+    let mut waiter = harness.call("2", "add");
+    let turns = harness.run().await;
+    lapse(&harness);
+    harness.answer(&turns[0], "two");
+    assert_eq!(harness.outcome(&mut waiter).await.expect("it is durable").revision.0, 2);
+    renew(&harness);
+    let mut again = harness.call("2", "add");
+    assert_eq!(harness.outcome(&mut again).await.expect("ok").revision.0, 2);
+    assert!(harness.frame().is_none(), "nothing is run again");
 }
 
 #[tokio::test]
-async fn a_volatile_reply_is_withheld_and_a_peer_is_told_to_look_elsewhere() {
-    let mut stage = added(Durability::Volatile).await;
-    let mut here = stage.call("2", "add");
-    stage.call_of_peer("3", "add", 3);
-    let turns = stage.run().await;
-    lapse(&stage);
-    stage.answer(&turns[0], "two");
-    assert_eq!(kind(stage.outcome(&mut here).await), ErrorKind::LeaseLost);
-    stage.call_of_peer("4", "add", 4);
-    let (stream_id, outcome) = stage.peer_answer().expect("a reply");
+async fn a_volatile_reply_is_withheld_and_a_peer_is_redirected() {
+    let mut harness = added(Durability::Volatile).await;
+    let mut here = harness.call("2", "add");
+    harness.call_of_peer("3", "add", 3);
+    let turns = harness.run().await;
+    lapse(&harness);
+    harness.answer(&turns[0], "two");
+    assert_eq!(kind(harness.outcome(&mut here).await), ErrorKind::LeaseLost);
+    harness.call_of_peer("4", "add", 4);
+    let (stream_id, outcome) = harness.peer_answer().expect("a reply");
     assert_eq!((stream_id, kind(outcome)), (4, ErrorKind::NotOwner));
 }
 
 #[tokio::test]
-async fn a_peer_whose_call_was_run_but_may_not_be_answered_is_not_told_that_it_was_not_run() {
-    let mut stage = added(Durability::Volatile).await;
-    stage.call_of_peer("2", "add", 2);
-    let turns = stage.run().await;
-    lapse(&stage);
-    stage.answer(&turns[0], "two");
-    let (stream_id, outcome) = stage.peer_answer().expect("a reply");
+async fn a_peer_call_that_ran_without_a_lease_fails_with_lease_lost() {
+    let mut harness = added(Durability::Volatile).await;
+    harness.call_of_peer("2", "add", 2);
+    let turns = harness.run().await;
+    lapse(&harness);
+    harness.answer(&turns[0], "two");
+    let (stream_id, outcome) = harness.peer_answer().expect("a reply");
     assert_eq!((stream_id, kind(outcome)), (2, ErrorKind::LeaseLost));
 }
 
 #[tokio::test]
-async fn without_a_lease_nobody_is_shown_what_is_in_memory() {
-    let mut stage = added(Durability::Volatile).await;
+async fn in_memory_state_cannot_be_inspected_without_a_lease() {
+    let mut harness = added(Durability::Volatile).await;
     let mut ask = |leased: bool| {
         let (to, mut stats) = oneshot::channel();
         if !leased {
-            lapse(&stage);
+            lapse(&harness);
         }
-        stage.round(vec![Message::Inspect { type_id: 0, key: "a".into(), to }]);
+        harness.round(vec![Message::Inspect { type_id: 0, key: "a".into(), to }]);
         stats.try_recv()
     };
     assert!(ask(true).expect("a reply").active);
@@ -130,41 +128,41 @@ async fn without_a_lease_nobody_is_shown_what_is_in_memory() {
 
 #[tokio::test]
 async fn waiting_calls_are_kept_and_run_once_the_lease_is_back() {
-    let mut stage = added(Durability::Durable).await;
-    let _first = stage.call("2", "add");
-    let turns = stage.run().await;
-    let mut second = stage.call("3", "add");
-    lapse(&stage);
-    stage.answer(&turns[0], "two");
-    stage.pass(500);
-    assert!(stage.frame().is_none(), "no turn begins without a lease");
-    renew(&stage);
-    stage.pass(1);
-    let turns = stage.run().await;
+    let mut harness = added(Durability::Durable).await;
+    let _first = harness.call("2", "add");
+    let turns = harness.run().await;
+    let mut second = harness.call("3", "add");
+    lapse(&harness);
+    harness.answer(&turns[0], "two");
+    harness.advance(500);
+    assert!(harness.frame().is_none(), "no turn begins without a lease");
+    renew(&harness);
+    harness.advance(1);
+    let turns = harness.run().await;
     assert_eq!(turns[0].request_id, "3");
-    stage.answer(&turns[0], "three");
-    assert_eq!(stage.outcome(&mut second).await.expect("ok").revision.0, 3);
+    harness.answer(&turns[0], "three");
+    assert_eq!(harness.outcome(&mut second).await.expect("ok").revision.0, 3);
 }
 
 #[tokio::test]
 async fn a_call_of_a_turn_waits_for_the_lease_instead_of_failing_the_turn() {
-    let mut stage = added(Durability::Durable).await;
-    lapse(&stage);
-    let session = Arc::clone(&stage.session);
+    let mut harness = added(Durability::Durable).await;
+    lapse(&harness);
+    let session = Arc::clone(&harness.session);
     let to = ReplyTo::Turn { session, turn_id: 99, call_index: 0 };
-    stage.call_with("in a turn", "add", |call| call.reply_to = to);
-    stage.pass(500);
-    assert!(stage.frame().is_none());
-    renew(&stage);
-    stage.pass(1);
-    let turns = stage.run().await;
+    harness.call_with("in a turn", "add", |call| call.reply_to = to);
+    harness.advance(500);
+    assert!(harness.frame().is_none());
+    renew(&harness);
+    harness.advance(1);
+    let turns = harness.run().await;
     assert_eq!(turns[0].request_id, "in a turn");
-    stage.answer(&turns[0], "two");
-    let result = stage.until("the result", Stage::frame).await;
+    harness.answer(&turns[0], "two");
+    let result = harness.until("the result", Harness::frame).await;
     assert!(matches!(result, Frame::CallResult(TurnCallResult { turn_id: 99, .. })));
 }
 
-fn made(turn_id: u64, target: ActorId, request_id: &str) -> SessionCall {
+fn session_call(turn_id: u64, target: ActorId, request_id: &str) -> SessionCall {
     SessionCall {
         turn_id,
         call_index: 0,
@@ -179,26 +177,26 @@ fn made(turn_id: u64, target: ActorId, request_id: &str) -> SessionCall {
 
 #[tokio::test]
 async fn a_call_of_a_turn_without_a_system_is_for_an_actor_of_the_calling_actors_system() {
-    let mut stage = Stage::serving(counter(Durability::Durable));
-    let _caller = stage.call("1", "add");
-    let turns = stage.run().await;
+    let mut harness = Harness::serving(counter(Durability::Durable));
+    let _caller = harness.call("1", "add");
+    let turns = harness.run().await;
     let mut target = ActorId::parse("other", "Counter", "b").expect("a valid name");
     target.system = "".into();
-    let session = Arc::clone(&stage.session);
-    let calls = vec![made(turns[0].turn_id, target, "")];
-    stage.round(vec![Message::SessionCalls { session, calls }]);
-    assert_eq!(stage.run().await[0].action, "add");
+    let session = Arc::clone(&harness.session);
+    let calls = vec![session_call(turns[0].turn_id, target, "")];
+    harness.round(vec![Message::SessionCalls { session, calls }]);
+    assert_eq!(harness.run().await[0].action, "add");
 }
 
 #[tokio::test]
 async fn a_call_of_a_turn_runs_under_the_id_that_the_turn_gave_it() {
-    let mut stage = Stage::serving(counter(Durability::Durable));
-    let _caller = stage.call("1", "add");
-    let turns = stage.run().await;
+    let mut harness = Harness::serving(counter(Durability::Durable));
+    let _caller = harness.call("1", "add");
+    let turns = harness.run().await;
     let target = ActorId::parse("default", "Counter", "b").expect("a valid name");
-    let session = Arc::clone(&stage.session);
-    let calls = vec![made(turns[0].turn_id, target, "saga/charge/0")];
-    stage.round(vec![Message::SessionCalls { session, calls }]);
-    let called = stage.run().await;
+    let session = Arc::clone(&harness.session);
+    let calls = vec![session_call(turns[0].turn_id, target, "saga/charge/0")];
+    harness.round(vec![Message::SessionCalls { session, calls }]);
+    let called = harness.run().await;
     assert_eq!((called[0].request_id.as_str(), called[0].created_at_ms), ("saga/charge/0", 0));
 }

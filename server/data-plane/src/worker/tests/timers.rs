@@ -15,11 +15,11 @@ fn ticking(idle_timeout_ms: u64) -> TypeDefinition {
     definition
 }
 
-impl Stage {
+impl Harness {
     /// Activates actors with `get` calls, which need no host.
     fn wake(&mut self, actors: usize) {
         let calls = (0..actors).map(|number| {
-            let mut routed = self.routed("", "get", ReplyTo::Nobody, |_| ());
+            let mut routed = self.routed("", "get", ReplyTo::Discard, |_| ());
             routed.key = format!("actor-{number}");
             routed.key_hash = key_hash(&routed.key);
             routed
@@ -36,7 +36,8 @@ impl Stage {
             while let Some(frame) = self.frame() {
                 let Frame::Run(run) = frame else { continue };
                 let reply = |turn: Turn| {
-                    let end = TurnEnd { outcome: Some(Ok(Payload::default())), ..no_change() };
+                    let end =
+                        TurnCompletion { outcome: Some(Ok(Payload::default())), ..no_change() };
                     (turn.turn_id, end)
                 };
                 results.extend(run.turns.into_iter().map(reply));
@@ -52,38 +53,38 @@ impl Stage {
     }
 }
 
-fn no_change() -> TurnEnd {
-    TurnEnd::default()
+fn no_change() -> TurnCompletion {
+    TurnCompletion::default()
 }
 
 #[tokio::test]
 async fn timers_of_many_actors_fire_at_their_rate_in_bounded_memory() {
-    let mut stage = Stage::serving(ticking(60_000));
-    stage.wake(ACTORS);
+    let mut harness = Harness::serving(ticking(60_000));
+    harness.wake(ACTORS);
     let (mut fired, mut most) = (0, 0);
     for _ in 0..50 {
-        stage.pass(10);
-        fired += stage.answer_everything();
-        most = most.max(stage.worker.executor.timer_count());
+        harness.advance(10);
+        fired += harness.answer_everything();
+        most = most.max(harness.worker.executor.timer_count());
     }
     assert_eq!(fired, 50 * ACTORS);
     assert!(most <= 3 * ACTORS, "{most} wake-ups for {ACTORS} actors");
 }
 
 #[tokio::test]
-async fn actors_with_timers_leave_memory_when_nobody_calls_them_and_their_timers_with_them() {
-    let mut stage = Stage::serving(ticking(200));
-    stage.wake(ACTORS);
+async fn idle_actors_with_timers_are_deactivated_and_their_timers_stop() {
+    let mut harness = Harness::serving(ticking(200));
+    harness.wake(ACTORS);
     let mut fired = 0;
     for _ in 0..100 {
-        stage.pass(10);
-        fired += stage.answer_everything();
+        harness.advance(10);
+        fired += harness.answer_everything();
     }
     assert!((15 * ACTORS..=21 * ACTORS).contains(&fired), "{fired}");
-    assert_eq!(stage.worker.executor.table.len(), 0);
-    stage.pass(30_000);
+    assert_eq!(harness.worker.executor.table.len(), 0);
+    harness.advance(30_000);
     assert_eq!(
-        stage.worker.executor.timer_count(),
+        harness.worker.executor.timer_count(),
         0,
         "the deadline timers of their first calls are removed too"
     );
@@ -91,45 +92,45 @@ async fn actors_with_timers_leave_memory_when_nobody_calls_them_and_their_timers
 
 #[tokio::test]
 async fn no_timer_fires_while_the_shard_is_to_move_or_the_node_drains() {
-    let mut stage = Stage::serving(ticking(60_000));
-    stage.wake(1);
-    let mut running = stage.call("1", "add");
-    let turn = stage.run().await.remove(0);
-    stage.agree_on_move(1);
+    let mut harness = Harness::serving(ticking(60_000));
+    harness.wake(1);
+    let mut running = harness.call("1", "add");
+    let turn = harness.run().await.remove(0);
+    harness.begin_move(1);
     for _ in 0..5 {
-        stage.pass(10);
-        assert_eq!(stage.answer_everything(), 0);
+        harness.advance(10);
+        assert_eq!(harness.answer_everything(), 0);
     }
-    stage.answer(&turn, "one");
-    stage.outcome(&mut running).await.expect("a running turn may complete");
+    harness.answer(&turn, "one");
+    harness.outcome(&mut running).await.expect("a running turn may complete");
 
-    let mut stage = Stage::serving(ticking(60_000));
-    stage.wake(1);
-    stage.pass(10);
-    assert_eq!(stage.answer_everything(), 1);
+    let mut harness = Harness::serving(ticking(60_000));
+    harness.wake(1);
+    harness.advance(10);
+    assert_eq!(harness.answer_everything(), 1);
     let (to, drained) = oneshot::channel();
-    stage.round(vec![Message::Drain(to)]);
+    harness.round(vec![Message::Drain(to)]);
     for _ in 0..20 {
-        stage.pass(10);
-        assert_eq!(stage.answer_everything(), 0);
+        harness.advance(10);
+        assert_eq!(harness.answer_everything(), 0);
     }
     drained.await.expect("timers do not keep the node from stopping");
 }
 
 #[tokio::test]
 async fn no_timer_fires_while_the_lease_has_lapsed() {
-    let mut stage = Stage::serving(ticking(60_000));
+    let mut harness = Harness::serving(ticking(60_000));
     let lease = Lease::lapsed();
-    lease.extend_to(stage.now.plus_millis(25));
-    stage.worker.executor.cx.round.set_lease(lease.clone());
-    stage.wake(1);
+    lease.extend_to(harness.now.plus_millis(25));
+    harness.worker.executor.cx.round.set_lease(lease.clone());
+    harness.wake(1);
     let mut fired = Vec::new();
     for step in 0..6 {
-        stage.pass(10);
+        harness.advance(10);
         if step == 3 {
-            lease.extend_to(stage.now.plus_millis(1_000));
+            lease.extend_to(harness.now.plus_millis(1_000));
         }
-        fired.push(stage.answer_everything());
+        fired.push(harness.answer_everything());
     }
     assert_eq!(fired, [1, 1, 0, 0, 1, 1]);
 }

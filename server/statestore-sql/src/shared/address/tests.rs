@@ -52,7 +52,7 @@ fn every_way_to_list_hosts_gives_the_same() {
 }
 
 #[test]
-fn a_wish_for_tls_is_never_passed_over() {
+fn a_request_for_tls_is_never_ignored() {
     for query in
         ["ssl-mode=VERIFY_IDENTITY&ssl-ca=ca", "sslmode=verify-full&sslrootcert=ca", "ssl_ca=ca"]
     {
@@ -66,7 +66,7 @@ fn a_wish_for_tls_is_never_passed_over() {
 }
 
 #[test]
-fn what_cannot_work_is_named() {
+fn errors_name_the_invalid_part() {
     for (url, named) in [
         ("mysql://db/jobs?useSSL=true", "usessl"),
         ("postgres://db/jobs?ssl=true", "sslmode"),

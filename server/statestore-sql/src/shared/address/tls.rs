@@ -2,7 +2,7 @@
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::{FILES, Family, Said, decoded, unwrapped};
+use super::{FILES, Family, QueryParameters, decoded, trim_quotes};
 
 /// A TLS mode, as its names in libpq and in MySQL.
 pub(super) type SslMode = (&'static str, &'static str);
@@ -23,12 +23,12 @@ const SYSTEM: &str = "system";
 /// `PGSSLROOTCERT`.
 pub(super) fn ssl_mode(
     family: Family,
-    parameters: &mut Said,
+    parameters: &mut QueryParameters,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<SslMode, String> {
     let variable = |name: &str| {
         let value = env(name).filter(|_| family == Family::Postgres)?;
-        Some(unwrapped(&value).to_owned()).filter(|value| !value.is_empty())
+        Some(trim_quotes(&value).to_owned()).filter(|value| !value.is_empty())
     };
     let mut take = |name: &str, fallback: &str| {
         let value = parameters.remove(name).map(|value| decoded(&value));

@@ -7,7 +7,7 @@ use super::Reader;
 use crate::{
     columns::{self, Columns},
     counter::signed,
-    jobs::{Deliveries, Letters},
+    requests::{DeadLetterQuery, OutboxQuery},
     shared::{
         dialect::Failure,
         rows::Parameters,
@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Reader {
-    pub(super) async fn outbox(&mut self, asked: &Deliveries) -> Result<Vec<OutboxRow>, Failure> {
+    pub(super) async fn outbox(&mut self, asked: &OutboxQuery) -> Result<Vec<OutboxRow>, Failure> {
         let parameters = of_shard(&asked.shard)
             .and(asked.after.0.0)
             .and(signed(asked.after.1))
@@ -41,13 +41,13 @@ impl Reader {
         rows.iter().map(|row| Ok(columns::delivery(row)?)).collect()
     }
 
-    pub(super) async fn outbox_ends(
+    pub(super) async fn outbox_bounds(
         &mut self,
         shard: &ShardId,
         after: Millis,
     ) -> Result<(Option<Millis>, u64), Failure> {
-        let rows = self.link.rows(sql::ENDS, of_shard(shard).and(after.0)).await?;
-        Ok(rows.first().map_or(Ok((None, 0)), columns::ends)?)
+        let rows = self.link.rows(sql::OUTBOX_BOUNDS, of_shard(shard).and(after.0)).await?;
+        Ok(rows.first().map_or(Ok((None, 0)), columns::outbox_bounds)?)
     }
 
     pub(super) async fn broadcasts(
@@ -82,9 +82,9 @@ impl Reader {
         limit: usize,
     ) -> Result<Vec<HistoryRow>, Failure> {
         let (text, bound, most) = match at {
-            HistoryAt::Below(revision) => (sql::PAST_BELOW, signed(revision.0), limit),
-            HistoryAt::Revision(revision) => (sql::PAST_REVISION, signed(revision.0), 1),
-            HistoryAt::Time(time) => (sql::PAST_TIME, time.0, 1),
+            HistoryAt::Below(revision) => (sql::HISTORY_BELOW, signed(revision.0), limit),
+            HistoryAt::Revision(revision) => (sql::HISTORY_AT_REVISION, signed(revision.0), 1),
+            HistoryAt::Time(time) => (sql::HISTORY_AT_TIME, time.0, 1),
         };
         let parameters = Parameters::default()
             .and(&*id.system)
@@ -94,7 +94,7 @@ impl Reader {
             .and(signed(most.min(limit) as u64));
         let rows = self.link.rows(text, parameters).await?;
         let row = match at {
-            HistoryAt::Below(_) => columns::past_line,
+            HistoryAt::Below(_) => columns::history_entry,
             HistoryAt::Revision(_) | HistoryAt::Time(_) => columns::past_state,
         };
         rows.iter().map(|of| Ok(row(of)?)).collect()
@@ -102,7 +102,7 @@ impl Reader {
 
     pub(super) async fn dead_letters(
         &mut self,
-        asked: &Letters,
+        asked: &DeadLetterQuery,
     ) -> Result<Vec<DeadLetterRow>, Failure> {
         let parameters = Parameters::default()
             .and(&*asked.system)
@@ -110,15 +110,17 @@ impl Reader {
             .and(signed(asked.limit as u64))
             .and(signed(limits::PAGE_BYTES as u64));
         let rows = match &*asked.source_type {
-            "" => self.link.rows(Statement::Letters, parameters).await?,
-            of_type => self.link.rows(Statement::LettersOfType, parameters.and(of_type)).await?,
+            "" => self.link.rows(Statement::DeadLetters, parameters).await?,
+            of_type => {
+                self.link.rows(Statement::DeadLettersOfType, parameters.and(of_type)).await?
+            }
         };
-        rows.iter().map(|row| Ok(columns::letter(row)?)).collect()
+        rows.iter().map(|row| Ok(columns::dead_letter(row)?)).collect()
     }
 
     pub(super) async fn dead_letter(&mut self, id: &str) -> Result<Option<DeadLetterRow>, Failure> {
-        let rows = self.link.rows(sql::LETTER, Parameters::default().and(id)).await?;
-        Ok(rows.first().map(columns::letter).transpose()?)
+        let rows = self.link.rows(sql::DEAD_LETTER, Parameters::default().and(id)).await?;
+        Ok(rows.first().map(columns::dead_letter).transpose()?)
     }
 }
 

@@ -10,21 +10,21 @@ use super::Reader;
 use crate::{
     columns::{self, Columns},
     counter::signed,
-    jobs::{Deliveries, Letters},
+    requests::{DeadLetterQuery, OutboxQuery},
     sqlite::{
-        lane::Parameters,
+        connection::Parameters,
         sql::{Flow, Shape},
     },
 };
 
 impl Reader {
-    pub(super) async fn outbox(&mut self, asked: &Deliveries) -> Result<Vec<OutboxRow>, Error> {
-        let Deliveries { shard, after, until, limit } = asked;
+    pub(super) async fn outbox(&mut self, asked: &OutboxQuery) -> Result<Vec<OutboxRow>, Error> {
+        let OutboxQuery { shard, after, until, limit } = asked;
         let mut rows = vec![];
         if after.0 <= Millis(0) && *until >= Millis(0) {
             let mut parameters = of_shard(shard);
             parameters.number(signed(after.1)).number(signed(*limit as u64));
-            rows = self.flow(Flow::AtOnce, parameters).await?;
+            rows = self.flow(Flow::Immediate, parameters).await?;
         }
         let mut found: Vec<OutboxRow> =
             rows.iter().map(columns::delivery).collect::<Result<_, _>>()?;
@@ -53,7 +53,7 @@ impl Reader {
         self.flow(Flow::OfActor, parameters).await?.iter().map(columns::delivery).collect()
     }
 
-    pub(super) async fn outbox_ends(
+    pub(super) async fn outbox_bounds(
         &mut self,
         shard: &ShardId,
         after: Millis,
@@ -61,8 +61,8 @@ impl Reader {
         let mut parameters = of_shard(shard);
         parameters.number(after.0);
         parameters.text(&shard.system).text(&shard.actor_type).number(i64::from(shard.number));
-        let rows = self.flow(Flow::Ends, parameters).await?;
-        rows.first().map_or(Ok((None, 0)), columns::ends)
+        let rows = self.flow(Flow::OutboxBounds, parameters).await?;
+        rows.first().map_or(Ok((None, 0)), columns::outbox_bounds)
     }
 
     pub(super) async fn broadcasts(
@@ -100,7 +100,7 @@ impl Reader {
             HistoryAt::Revision(revision) => (Flow::PastRevision, signed(revision.0), 1),
             HistoryAt::Time(time) => (Flow::PastTime, time.0, 1),
         };
-        let mut parameters = Parameters::with_room(5);
+        let mut parameters = Parameters::with_capacity(5);
         parameters
             .text(&id.system)
             .text(&id.actor_type)
@@ -109,7 +109,7 @@ impl Reader {
             .number(signed(most.min(limit) as u64));
         let rows = self.flow(flow, parameters).await?;
         match at {
-            HistoryAt::Below(_) => rows.iter().map(columns::past_line).collect(),
+            HistoryAt::Below(_) => rows.iter().map(columns::history_entry).collect(),
             HistoryAt::Revision(_) | HistoryAt::Time(_) => {
                 rows.iter().map(columns::past_state).collect()
             }
@@ -118,35 +118,35 @@ impl Reader {
 
     pub(super) async fn dead_letters(
         &mut self,
-        asked: Letters,
+        asked: DeadLetterQuery,
     ) -> Result<Vec<DeadLetterRow>, Error> {
-        let mut parameters = Parameters::with_room(4);
+        let mut parameters = Parameters::with_capacity(4);
         parameters.text(&asked.system);
         let of_type = !asked.source_type.is_empty();
         if of_type {
             parameters.text(&asked.source_type);
         }
         parameters.string(asked.after).number(signed(asked.limit as u64));
-        let rows = self.flow(Flow::Letters { of_type }, parameters).await?;
-        rows.iter().map(columns::letter).collect()
+        let rows = self.flow(Flow::DeadLetters { of_type }, parameters).await?;
+        rows.iter().map(columns::dead_letter).collect()
     }
 
     pub(super) async fn dead_letter(&mut self, id: String) -> Result<Option<DeadLetterRow>, Error> {
-        let mut parameters = Parameters::with_room(1);
+        let mut parameters = Parameters::with_capacity(1);
         parameters.string(id);
-        let rows = self.flow(Flow::Letter, parameters).await?;
-        rows.first().map(columns::letter).transpose()
+        let rows = self.flow(Flow::DeadLetter, parameters).await?;
+        rows.first().map(columns::dead_letter).transpose()
     }
 
     async fn flow(&mut self, flow: Flow, parameters: Parameters) -> Result<Vec<SqliteRow>, Error> {
         let text = self.statements.get(Shape::Flow(flow));
-        self.lane.rows(text, parameters).await
+        self.connection.rows(text, parameters).await
     }
 }
 
 /// Starts a parameter list with the three values that identify a shard.
 fn of_shard(shard: &ShardId) -> Parameters {
-    let mut parameters = Parameters::with_room(8);
+    let mut parameters = Parameters::with_capacity(8);
     parameters.text(&shard.system).text(&shard.actor_type).number(i64::from(shard.number));
     parameters
 }

@@ -1,7 +1,7 @@
 //! Tests the text of the statements and their query plans.
 
 use super::*;
-use crate::{columns::Columns, sqlite::lane::Parameters};
+use crate::{columns::Columns, sqlite::connection::Parameters};
 
 #[test]
 fn any_number_of_rows_is_split_without_rest() {
@@ -23,13 +23,13 @@ fn the_upsert_expects_the_previous_revision_and_does_not_keep_it() {
 
 /// Returns a statement's query plan in a new database.
 async fn plan(shape: Shape) -> Vec<String> {
-    let folder = tempfile::TempDir::new().expect("a directory");
-    let options = crate::SqliteOptions::new(folder.path());
-    let folder = crate::sqlite::folder::Folder::hold(folder.path()).expect("hold");
-    let pool = crate::sqlite::connect::open(&folder, &options).await.expect("open");
-    let mut lane = crate::sqlite::connect::lane(&pool, 64).await.expect("connect");
+    let dir = tempfile::TempDir::new().expect("a directory");
+    let options = crate::SqliteOptions::new(dir.path());
+    let dir = crate::sqlite::data_dir::DataDir::lock(dir.path()).expect("hold");
+    let pool = crate::sqlite::connect::open(&dir, &options).await.expect("open");
+    let mut connection = crate::sqlite::connect::connection(&pool, 64).await.expect("connect");
     let text = format!("EXPLAIN QUERY PLAN {}", build(shape));
-    let rows = lane.rows(text.into(), Parameters::default()).await.expect("plan");
+    let rows = connection.rows(text.into(), Parameters::default()).await.expect("plan");
     rows.iter().map(|row| row.text(3).expect("a step").to_owned()).collect()
 }
 
@@ -39,28 +39,28 @@ async fn no_statement_reads_a_whole_table_or_sorts() {
         Shape::UpdateOne,
         Shape::Load { keys: 32 },
         Shape::Revisions { keys: 32 },
-        Shape::Answered { sequences: 8 },
+        Shape::DeleteInbox { sequences: 8 },
         Shape::Inbox,
-        Shape::Spilled { slot: 3, queries: 2 },
+        Shape::FindPacks { slot: 3, queries: 2 },
         Shape::List { after_is_excluded: true },
         Shape::List { after_is_excluded: false },
         Shape::Flow(Flow::Tombstones { rows: 32, deleted: true }),
-        Shape::Flow(Flow::End { rows: 128 }),
-        Shape::Flow(Flow::Advance),
-        Shape::Flow(Flow::Finish { rows: 32 }),
-        Shape::Flow(Flow::Clear { rows: 32 }),
-        Shape::Flow(Flow::ForgetBelow { rows: 128 }),
-        Shape::Flow(Flow::ForgetBefore { rows: 32 }),
-        Shape::Flow(Flow::AtOnce),
+        Shape::Flow(Flow::DeleteOutbox { rows: 128 }),
+        Shape::Flow(Flow::AdvanceBroadcast),
+        Shape::Flow(Flow::FinishBroadcast { rows: 32 }),
+        Shape::Flow(Flow::DeleteBroadcast { rows: 32 }),
+        Shape::Flow(Flow::PruneHistoryByRevision { rows: 128 }),
+        Shape::Flow(Flow::PruneHistoryByTime { rows: 32 }),
+        Shape::Flow(Flow::Immediate),
         Shape::Flow(Flow::Delayed),
-        Shape::Flow(Flow::Ends),
+        Shape::Flow(Flow::OutboxBounds),
         Shape::Flow(Flow::Keys),
         Shape::Flow(Flow::PastBelow),
         Shape::Flow(Flow::PastRevision),
         Shape::Flow(Flow::PastTime),
-        Shape::Flow(Flow::Letters { of_type: false }),
-        Shape::Flow(Flow::Letters { of_type: true }),
-        Shape::Flow(Flow::Letter),
+        Shape::Flow(Flow::DeadLetters { of_type: false }),
+        Shape::Flow(Flow::DeadLetters { of_type: true }),
+        Shape::Flow(Flow::DeadLetter),
     ] {
         let plan = plan(shape).await;
         let whole = |step: &String| {
@@ -72,7 +72,7 @@ async fn no_statement_reads_a_whole_table_or_sorts() {
         };
         assert!(!plan.iter().any(whole), "{shape:?}: {plan:#?}");
     }
-    let spilled = plan(Shape::Spilled { slot: 3, queries: 1 }).await;
+    let spilled = plan(Shape::FindPacks { slot: 3, queries: 1 }).await;
     let by_time = |step: &&String| step.contains("wide=? AND until_ms");
     assert_eq!(spilled.iter().filter(by_time).count(), 2, "{spilled:#?}");
 }

@@ -24,7 +24,7 @@ const OUTBOX: [Outbox; 7] = [
 /// The columns that are read from an outbox row.
 const DELIVERY: [Outbox; 4] = [Outbox::Key, Outbox::Sequence, Outbox::DueAt, Outbox::Item];
 /// Parameters of a dead letter.
-const LETTER: [DeadLetter; 6] = [
+const DEAD_LETTER: [DeadLetter; 6] = [
     DeadLetter::Id,
     DeadLetter::System,
     DeadLetter::Type,
@@ -54,33 +54,33 @@ pub(crate) enum Flow {
     /// Marks actor rows as deleted, or clears that mark.
     Tombstones { rows: usize, deleted: bool },
     /// Inserts outbox rows.
-    Send { rows: usize },
+    InsertOutbox { rows: usize },
     /// Removes outbox rows.
-    End { rows: usize },
+    DeleteOutbox { rows: usize },
     /// Inserts dead letters, skipping existing ids.
-    Bury { rows: usize },
+    InsertDeadLetters { rows: usize },
     /// Inserts broadcast messages, skipping any that exist or are done.
-    Record { rows: usize },
+    RecordBroadcast { rows: usize },
     /// Updates a message's delivery cursor.
-    Advance,
+    AdvanceBroadcast,
     /// Records the ids of messages as done.
-    Finish { rows: usize },
+    FinishBroadcast { rows: usize },
     /// Removes messages.
-    Clear { rows: usize },
+    DeleteBroadcast { rows: usize },
     /// Inserts past states.
-    Keep { rows: usize },
+    InsertHistory { rows: usize },
     /// Removes past states below a revision.
-    ForgetBelow { rows: usize },
+    PruneHistoryByRevision { rows: usize },
     /// Removes past states older than a time.
-    ForgetBefore { rows: usize },
+    PruneHistoryByTime { rows: usize },
     /// Reads a shard's outbox rows that are due immediately.
-    AtOnce,
+    Immediate,
     /// Reads a shard's delayed outbox rows that are due.
     Delayed,
     /// Reads one actor's outbox rows. Parameters: system, type, shard, key, limit.
     OfActor,
     /// Reads an outbox's next due time and highest sequence number.
-    Ends,
+    OutboxBounds,
     /// Reads a shard's pending messages.
     Broadcasts,
     /// Lists the keys of a shard's actors, skipping deleted ones.
@@ -92,44 +92,44 @@ pub(crate) enum Flow {
     /// Reads the newest past state at or before a time.
     PastTime,
     /// Reads the dead letters of a system, or of one of its types.
-    Letters { of_type: bool },
+    DeadLetters { of_type: bool },
     /// Reads one dead letter.
-    Letter,
+    DeadLetter,
     /// Removes a dead letter.
-    DropLetter,
+    DropDeadLetter,
     /// Counts expired message ids, up to a limit.
-    OldCount,
+    CountExpiredIds,
     /// Deletes expired message ids, up to a limit.
-    DropOld,
+    ExpireBroadcastIds,
 }
 
 pub(super) fn build(flow: Flow) -> String {
     match flow {
         Flow::Tombstones { rows, deleted } => tombstones(rows, deleted),
-        Flow::Send { rows } => text(&insert(Outbox::Table, OUTBOX, rows)),
-        Flow::End { rows } => {
+        Flow::InsertOutbox { rows } => text(&insert(Outbox::Table, OUTBOX, rows)),
+        Flow::DeleteOutbox { rows } => {
             let key = [Outbox::System, Outbox::Type, Outbox::Shard, Outbox::Sequence];
             delete(Outbox::Table, any_of(key, rows))
         }
-        Flow::Bury { rows } => {
+        Flow::InsertDeadLetters { rows } => {
             let known = OnConflict::column(DeadLetter::Id).do_nothing().to_owned();
-            text(insert(DeadLetter::Table, LETTER, rows).on_conflict(known))
+            text(insert(DeadLetter::Table, DEAD_LETTER, rows).on_conflict(known))
         }
-        Flow::Record { rows } => record(rows),
-        Flow::Advance => advance(),
-        Flow::Finish { rows } => finish(rows),
-        Flow::Clear { rows } => delete(Broadcast::Table, any_of(MESSAGE, rows)),
-        Flow::Keep { rows } => {
+        Flow::RecordBroadcast { rows } => record(rows),
+        Flow::AdvanceBroadcast => advance(),
+        Flow::FinishBroadcast { rows } => finish(rows),
+        Flow::DeleteBroadcast { rows } => delete(Broadcast::Table, any_of(MESSAGE, rows)),
+        Flow::InsertHistory { rows } => {
             let key = [History::System, History::Type, History::Key, History::Revision];
             let known = OnConflict::columns(key).do_nothing().to_owned();
             text(insert(History::Table, PAST, rows).on_conflict(known))
         }
-        Flow::ForgetBelow { rows } => forget(History::Revision, rows),
-        Flow::ForgetBefore { rows } => forget(History::SettledAt, rows),
-        Flow::AtOnce => at_once(),
+        Flow::PruneHistoryByRevision { rows } => forget(History::Revision, rows),
+        Flow::PruneHistoryByTime { rows } => forget(History::SettledAt, rows),
+        Flow::Immediate => immediate(),
         Flow::Delayed => delayed(),
         Flow::OfActor => of_actor(),
-        Flow::Ends => ends(),
+        Flow::OutboxBounds => outbox_bounds(),
         Flow::Broadcasts => broadcasts(),
         Flow::Keys => keys(),
         Flow::PastBelow => {
@@ -147,18 +147,20 @@ pub(super) fn build(flow: Flow) -> String {
             newest.order_by(History::SettledAt, Order::Desc);
             text(&limited(newest.order_by(History::Revision, Order::Desc).take()))
         }
-        Flow::Letters { of_type } => letters(of_type),
-        Flow::Letter => {
+        Flow::DeadLetters { of_type } => dead_letters(of_type),
+        Flow::DeadLetter => {
             let id = Expr::col(DeadLetter::Id).eq(bound());
-            text(&Query::select().columns(LETTER).from(DeadLetter::Table).and_where(id).take())
+            text(&Query::select().columns(DEAD_LETTER).from(DeadLetter::Table).and_where(id).take())
         }
-        Flow::DropLetter => {
+        Flow::DropDeadLetter => {
             let id = Condition::all().add(Expr::col(DeadLetter::Id).eq(bound()));
             delete(DeadLetter::Table, id)
         }
         // SQLite's DELETE has no LIMIT, so a subquery selects the rows by rowid.
-        Flow::OldCount => format!("SELECT count(*) FROM ({})", old()),
-        Flow::DropOld => format!("DELETE FROM \"broadcast_done\" WHERE \"rowid\" IN ({})", old()),
+        Flow::CountExpiredIds => format!("SELECT count(*) FROM ({})", old()),
+        Flow::ExpireBroadcastIds => {
+            format!("DELETE FROM \"broadcast_done\" WHERE \"rowid\" IN ({})", old())
+        }
     }
 }
 
@@ -275,7 +277,7 @@ fn forget(column: History, rows: usize) -> String {
 }
 
 /// Reads immediate rows by primary key. Parameters: system, type, shard, the sequence to start after, limit.
-fn at_once() -> String {
+fn immediate() -> String {
     let select = Query::select()
         .columns(DELIVERY)
         .from(Outbox::Table)
@@ -316,7 +318,7 @@ fn of_actor() -> String {
 }
 
 /// Parameters: system, type, shard, the due time to start after, system, type, shard.
-fn ends() -> String {
+fn outbox_bounds() -> String {
     let of = |end: Expr| {
         Query::select()
             .expr(end)
@@ -346,7 +348,7 @@ fn broadcasts() -> String {
 }
 
 /// Returns a condition that excludes deleted actors.
-pub(super) fn lives() -> Expr {
+pub(super) fn is_not_deleted() -> Expr {
     Expr::col(Actors::Deleted).ne(Expr::cust("\"revision\" + 1"))
 }
 
@@ -357,7 +359,7 @@ fn keys() -> String {
         .from(Actors::Table)
         .cond_where(any_of([Actors::System, Actors::Type, Actors::Shard], 1))
         .and_where(Expr::col(Actors::Key).gt(bound()))
-        .and_where(lives())
+        .and_where(is_not_deleted())
         .order_by(Actors::Key, Order::Asc)
         .take();
     // Without the index hint, the planner sometimes scans the keys of all shards.
@@ -380,9 +382,9 @@ fn past_states() -> SelectStatement {
 }
 
 /// Parameters: system, type (only if `of_type`), the id to start after, limit.
-fn letters(of_type: bool) -> String {
+fn dead_letters(of_type: bool) -> String {
     let mut select = Query::select()
-        .columns(LETTER)
+        .columns(DEAD_LETTER)
         .from(DeadLetter::Table)
         .and_where(Expr::col(DeadLetter::System).eq(bound()))
         .take();

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 
 use callboard_statestore::{
-    ActorCommit, BroadcastChange, CommitBatch, Error, HistoryInsert, InboxInsert, OutboxDone,
-    SpillPack, StateBlob, Verdict,
+    ActorCommit, BroadcastChange, CommitBatch, CommitResult, Error, HistoryInsert, InboxInsert,
+    OutboxDone, SpillPack, StateBlob,
 };
 use callboard_types::{ActorId, Millis, Revision, shard::key_hash};
 
@@ -14,10 +14,10 @@ use crate::{
     counter::{signed, unsigned},
     ring,
     sqlite::{
-        lane::{Lane, Parameters},
+        connection::{Parameters, StoreConnection},
         sql::{ACTOR_COLUMNS, BEGIN, Shape, Statements, chunks, padded},
     },
-    workflow::letters,
+    workflow::dead_letters,
 };
 
 /// The maximum number of actor rows per statement. Each row has 13 parameters, and a statement can have 32,766.
@@ -33,7 +33,7 @@ enum Attempt {
 }
 
 /// The part of a batch that goes into the transaction.
-struct Included<'a> {
+struct IncludedItems<'a> {
     actors: Vec<&'a ActorCommit>,
     inbox: Vec<&'a InboxInsert>,
     outbox_done: Vec<&'a OutboxDone>,
@@ -46,30 +46,30 @@ struct Included<'a> {
 
 impl Writer {
     /// Commits the items that pass the fence and revision checks. Returns a result for every item.
-    pub(super) async fn commit(&mut self, batch: CommitBatch) -> Result<Vec<Verdict>, Error> {
-        let mut verdicts = self.fences.verdicts(&batch);
-        if self.commit_alone(&batch, &verdicts).await? {
-            return Ok(verdicts);
+    pub(super) async fn commit(&mut self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
+        let mut results = self.fences.check_batch(&batch);
+        if self.commit_alone(&batch, &results).await? {
+            return Ok(results);
         }
         // Sorting by id writes adjacent B-tree rows together.
         let mut order: Vec<usize> = (0..batch.actors.len()).collect();
         order.sort_unstable_by(|a, b| batch.actors[*a].id.cmp(&batch.actors[*b].id));
         let mut mismatched = false;
         loop {
-            let included = self.include(&batch, &order, &verdicts);
-            if !verdicts.contains(&Verdict::Committed) {
-                return Ok(verdicts);
+            let included = self.include(&batch, &order, &results);
+            if !results.contains(&CommitResult::Committed) {
+                return Ok(results);
             }
             let attempt = self.attempt(&included).await;
             match self.close_attempt(attempt, &included).await? {
-                Attempt::Committed => return Ok(verdicts),
+                Attempt::Committed => return Ok(results),
                 Attempt::Mismatch if mismatched => {
                     return Err(Error::Fatal(
                         "a row changed between two transactions of the only writer".into(),
                     ));
                 }
                 Attempt::Mismatch => {
-                    self.find_mismatches(&batch, &mut verdicts).await?;
+                    self.find_mismatches(&batch, &mut results).await?;
                     mismatched = true;
                 }
             }
@@ -82,15 +82,15 @@ impl Writer {
     async fn commit_alone(
         &mut self,
         batch: &CommitBatch,
-        verdicts: &[Verdict],
+        results: &[CommitResult],
     ) -> Result<bool, Error> {
-        let ([item], [Verdict::Committed]) = (&batch.actors[..], verdicts) else {
+        let ([item], [CommitResult::Committed]) = (&batch.actors[..], results) else {
             return Ok(false);
         };
         if item.previous == Revision::ZERO || !is_only_a_row(item) {
             return Ok(false);
         }
-        let mut parameters = Parameters::with_room(13);
+        let mut parameters = Parameters::with_capacity(13);
         parameters.number(signed(item.record.revision.0));
         rest_of_row(&mut parameters, item);
         parameters
@@ -100,7 +100,7 @@ impl Writer {
             .number(signed(item.previous.0))
             .number(signed(self.epoch));
         let text = self.statements.get(Shape::UpdateOne);
-        let updated = self.lane.execute(text, parameters).await?;
+        let updated = self.connection.execute(text, parameters).await?;
         self.count(row_bytes(item) as u64);
         Ok(updated == 1)
     }
@@ -109,13 +109,13 @@ impl Writer {
         &self,
         batch: &'a CommitBatch,
         order: &[usize],
-        verdicts: &[Verdict],
-    ) -> Included<'a> {
-        let committed = |at: usize| verdicts[at] == Verdict::Committed;
+        results: &[CommitResult],
+    ) -> IncludedItems<'a> {
+        let committed = |at: usize| results[at] == CommitResult::Committed;
         let actors: Vec<&ActorCommit> =
             order.iter().filter(|at| committed(**at)).map(|at| &batch.actors[*at]).collect();
         // The remaining results are in the same order as the batch's other items.
-        let mut rest = (batch.actors.len()..verdicts.len()).map(committed);
+        let mut rest = (batch.actors.len()..results.len()).map(committed);
         let mut next = || rest.next().unwrap_or(false);
         let inbox = batch.inbox.iter().filter(|_| next()).collect();
         let outbox_done = batch.outbox_done.iter().filter(|_| next()).collect();
@@ -137,14 +137,14 @@ impl Writer {
             self.ring.extend(*slot, *end);
         }
         let slots = ends.into_iter().collect();
-        Included { actors, inbox, outbox_done, broadcasts, spill, slots }
+        IncludedItems { actors, inbox, outbox_done, broadcasts, spill, slots }
     }
 
     /// Writes everything inside a transaction and leaves it open. Returns false if a row's revision does not match.
-    async fn attempt(&mut self, included: &Included<'_>) -> Result<bool, Error> {
+    async fn attempt(&mut self, included: &IncludedItems<'_>) -> Result<bool, Error> {
         if included.actors.is_empty() {
-            let rows = self.lane.fixed(BEGIN).await?;
-            self.guard(rows.first().map_or(Ok(0), |row| row.number(0))?)?;
+            let rows = self.connection.run_static(BEGIN).await?;
+            self.check_writer_epoch(rows.first().map_or(Ok(0), |row| row.number(0))?)?;
         }
         let mut rest = &included.actors[..];
         let mut begin = true;
@@ -155,23 +155,23 @@ impl Writer {
             }
             (rest, begin) = (later, false);
         }
-        self.accept(&included.inbox).await?;
-        self.remove_answered(&included.actors).await?;
-        self.write_flow(&included.actors).await?;
-        self.end_deliveries(&included.outbox_done).await?;
-        self.bury(&letters(&included.actors, &included.outbox_done)).await?;
-        self.step(&included.broadcasts).await?;
+        self.insert_inbox(&included.inbox).await?;
+        self.delete_completed_calls(&included.actors).await?;
+        self.write_workflow(&included.actors).await?;
+        self.complete_deliveries(&included.outbox_done).await?;
+        self.write_dead_letters(&dead_letters(&included.actors, &included.outbox_done)).await?;
+        self.apply_broadcast_steps(&included.broadcasts).await?;
         for (slot, packs) in &included.spill {
             self.spill(*slot, packs).await?;
         }
-        write_slots(&mut self.lane, &mut self.statements, &included.slots).await?;
+        write_slots(&mut self.connection, &mut self.statements, &included.slots).await?;
         Ok(true)
     }
 
     async fn close_attempt(
         &mut self,
         attempt: Result<bool, Error>,
-        included: &Included<'_>,
+        included: &IncludedItems<'_>,
     ) -> Result<Attempt, Error> {
         match attempt {
             Ok(true) => {
@@ -199,7 +199,7 @@ impl Writer {
 
     /// Upserts rows. Returns false if a stored row is missing or has an unexpected revision.
     async fn upsert(&mut self, items: &[&ActorCommit], begin: bool) -> Result<bool, Error> {
-        let mut parameters = Parameters::with_room(items.len() * ACTOR_COLUMNS.len());
+        let mut parameters = Parameters::with_capacity(items.len() * ACTOR_COLUMNS.len());
         for item in items {
             parameters
                 .text(&item.id.system)
@@ -212,9 +212,9 @@ impl Writer {
         }
         let rows = items.len();
         let text = self.statements.get(Shape::Upsert { rows, begin });
-        let answer = self.lane.rows(text, parameters).await?;
+        let answer = self.connection.rows(text, parameters).await?;
         if begin {
-            self.guard(answer.first().map_or(Ok(0), |row| row.number(0))?)?;
+            self.check_writer_epoch(answer.first().map_or(Ok(0), |row| row.number(0))?)?;
         }
         let counts = answer.last().ok_or_else(|| {
             Error::Fatal("the database did not report how many rows were written".into())
@@ -227,11 +227,11 @@ impl Writer {
     async fn find_mismatches(
         &mut self,
         batch: &CommitBatch,
-        verdicts: &mut [Verdict],
+        results: &mut [CommitResult],
     ) -> Result<(), Error> {
         let mut by_type: HashMap<_, Vec<usize>> = HashMap::new();
         for (at, item) in batch.actors.iter().enumerate() {
-            if verdicts[at] == Verdict::Committed {
+            if results[at] == CommitResult::Committed {
                 let name = (&item.id.system, &item.id.actor_type);
                 by_type.entry(name).or_default().push(at);
             }
@@ -239,7 +239,7 @@ impl Writer {
         for ((system, actor_type), members) in by_type {
             for part in members.chunks(ROWS_MAX) {
                 let keys = padded(part.len());
-                let mut parameters = Parameters::with_room(keys + 2);
+                let mut parameters = Parameters::with_capacity(keys + 2);
                 parameters.text(system).text(actor_type);
                 for at in 0..keys {
                     let item = &batch.actors[part[at.min(part.len() - 1)]];
@@ -247,14 +247,14 @@ impl Writer {
                 }
                 let text = self.statements.get(Shape::Revisions { keys });
                 let mut stored: HashMap<String, u64> = HashMap::new();
-                for row in self.lane.rows(text, parameters).await? {
+                for row in self.connection.rows(text, parameters).await? {
                     stored.insert(row.text(0)?.to_owned(), unsigned(row.number(1)?));
                 }
                 for at in part {
                     let item = &batch.actors[*at];
                     let stored = Revision(stored.get(&*item.id.key).copied().unwrap_or(0));
                     if stored != item.previous {
-                        verdicts[*at] = Verdict::RevisionMismatch { stored };
+                        results[*at] = CommitResult::RevisionMismatch { stored };
                     }
                 }
             }
@@ -262,11 +262,11 @@ impl Writer {
         Ok(())
     }
 
-    async fn accept(&mut self, inserts: &[&InboxInsert]) -> Result<(), Error> {
+    async fn insert_inbox(&mut self, inserts: &[&InboxInsert]) -> Result<(), Error> {
         let mut rest = inserts;
         for rows in chunks(inserts.len(), ROWS_MAX) {
             let (now, later) = rest.split_at(rows);
-            let mut parameters = Parameters::with_room(rows * 6);
+            let mut parameters = Parameters::with_capacity(rows * 6);
             for item in now {
                 parameters
                     .text(&item.id.system)
@@ -276,14 +276,14 @@ impl Writer {
                     .text(&item.id.key)
                     .bytes(&item.call);
             }
-            let text = self.statements.get(Shape::Accept { rows });
-            self.lane.execute(text, parameters).await?;
+            let text = self.statements.get(Shape::InsertInbox { rows });
+            self.connection.execute(text, parameters).await?;
             rest = later;
         }
         Ok(())
     }
 
-    async fn remove_answered(&mut self, items: &[&ActorCommit]) -> Result<(), Error> {
+    async fn delete_completed_calls(&mut self, items: &[&ActorCommit]) -> Result<(), Error> {
         let mut by_shard: BTreeMap<_, Vec<u64>> = BTreeMap::new();
         for item in items.iter().filter(|item| !item.inbox_done.is_empty()) {
             let shard = (&item.id.system, &item.id.actor_type, item.shard);
@@ -292,13 +292,13 @@ impl Writer {
         for ((system, actor_type, shard), done) in by_shard {
             for part in done.chunks(ROWS_MAX) {
                 let sequences = padded(part.len());
-                let mut parameters = Parameters::with_room(sequences + 3);
+                let mut parameters = Parameters::with_capacity(sequences + 3);
                 parameters.text(system).text(actor_type).number(i64::from(shard));
                 for at in 0..sequences {
                     parameters.number(signed(part[at.min(part.len() - 1)]));
                 }
-                let text = self.statements.get(Shape::Answered { sequences });
-                self.lane.execute(text, parameters).await?;
+                let text = self.statements.get(Shape::DeleteInbox { sequences });
+                self.connection.execute(text, parameters).await?;
             }
         }
         Ok(())
@@ -308,7 +308,7 @@ impl Writer {
         let mut rest = packs;
         for rows in chunks(packs.len(), PACKS_MAX) {
             let (now, later) = rest.split_at(rows);
-            let mut parameters = Parameters::with_room(rows * 8);
+            let mut parameters = Parameters::with_capacity(rows * 8);
             for (id, pack) in now {
                 parameters
                     .number(key_hash(&id.key).cast_signed())
@@ -320,8 +320,8 @@ impl Writer {
                     .text(&id.key)
                     .bytes(&pack.data);
             }
-            let text = self.statements.get(Shape::Spill { slot, rows });
-            self.lane.execute(text, parameters).await?;
+            let text = self.statements.get(Shape::InsertPacks { slot, rows });
+            self.connection.execute(text, parameters).await?;
             rest = later;
         }
         Ok(())
@@ -333,28 +333,28 @@ fn is_only_a_row(item: &ActorCommit) -> bool {
     item.spill.is_empty()
         && item.inbox_done.is_empty()
         && item.outbox.is_empty()
-        && item.letters.is_empty()
+        && item.dead_letters.is_empty()
         && item.history.is_empty()
-        && item.forget.is_none()
+        && item.history_cutoff.is_none()
         && !item.record.deleted
         && item.record.revision > item.previous
 }
 
 /// Stores the upper bounds of spill tables.
 pub(super) async fn write_slots(
-    lane: &mut Lane,
+    connection: &mut StoreConnection,
     statements: &mut Statements,
     slots: &[(usize, i64)],
 ) -> Result<(), Error> {
     if slots.is_empty() {
         return Ok(());
     }
-    let mut parameters = Parameters::with_room(slots.len() * 2);
+    let mut parameters = Parameters::with_capacity(slots.len() * 2);
     for (slot, end) in slots {
         parameters.number(signed(*slot as u64)).number(*end);
     }
     let text = statements.get(Shape::Slots { rows: slots.len() });
-    lane.execute(text, parameters).await.map(|_| ())
+    connection.execute(text, parameters).await.map(|_| ())
 }
 
 /// Appends the columns that the upsert and the single-row update have in common.
@@ -383,6 +383,7 @@ fn row_bytes(item: &ActorCommit) -> usize {
     let sent: usize = item.outbox.iter().map(|row| row.item.len() + 256).sum();
     let past = |past: &HistoryInsert| past.state.as_ref().map_or(0, |state| state.data.len());
     let history: usize = item.history.iter().map(|kept| past(kept) + 4_096).sum();
-    let letters: usize = item.letters.iter().map(|letter| letter.letter.len() + 512).sum();
-    state + item.record.outcomes.len() + spill + sent + letters + history + 4_096
+    let dead_letters: usize =
+        item.dead_letters.iter().map(|dead_letter| dead_letter.payload.len() + 512).sum();
+    state + item.record.outcomes.len() + spill + sent + dead_letters + history + 4_096
 }

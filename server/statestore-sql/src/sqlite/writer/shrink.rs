@@ -9,12 +9,14 @@ use tokio::{
 };
 
 use super::Writer;
-use crate::{columns::Columns, counter::unsigned, jobs::Job, sqlite::lane::Parameters};
+use crate::{
+    columns::Columns, counter::unsigned, requests::WriteRequest, sqlite::connection::Parameters,
+};
 
 /// How often free pages are counted.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before retrying after a failed step.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The minimum free space that triggers shrinking. Smaller amounts are left for later commits to reuse.
 const FREE_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
 /// Shrinking also requires that at least 1/`FREE_PARTS` of the file is free. Expiring outcomes free pages constantly,
@@ -40,7 +42,7 @@ pub(super) struct Shrinker {
 impl Shrinker {
     pub(super) fn new() -> Self {
         Self {
-            due: Box::pin(sleep(LOOK)),
+            due: Box::pin(sleep(CHECK_INTERVAL)),
             step_pages: STEP_PAGES.0,
             is_shrinking: false,
             has_advised: false,
@@ -51,8 +53,8 @@ impl Shrinker {
     pub(super) async fn until_job(
         &mut self,
         writer: &mut Writer,
-        jobs: &mut mpsc::Receiver<Job>,
-    ) -> Option<Job> {
+        jobs: &mut mpsc::Receiver<WriteRequest>,
+    ) -> Option<WriteRequest> {
         loop {
             tokio::select! {
                 biased;
@@ -61,8 +63,8 @@ impl Shrinker {
             }
             let pause = self.step(writer).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "failed to release the store's free space; retrying later");
-                writer.health.note(&error);
-                LOOK_AGAIN
+                writer.health.record_error(&error);
+                RETRY_DELAY
             });
             self.due.as_mut().reset(Instant::now() + pause);
         }
@@ -71,14 +73,14 @@ impl Shrinker {
     /// Runs one step if needed. Returns the delay until the next one.
     async fn step(&mut self, writer: &mut Writer) -> Result<Duration, Error> {
         writer.health.check()?;
-        let rows = writer.lane.fixed(SIZES).await?;
+        let rows = writer.connection.run_static(SIZES).await?;
         let number = |at| rows.first().map_or(Ok(0), |row| row.number(at)).map(unsigned);
         let (free, pages, page_bytes, mode) = (number(0)?, number(1)?, number(2)?, number(3)?);
         let free_bytes = free * page_bytes;
-        metrics::gauge!(crate::measures::FREE_BYTES).set(free_bytes as f64);
+        metrics::gauge!(crate::metric_names::FREE_BYTES).set(free_bytes as f64);
         let is_much = free_bytes >= FREE_BYTES_MIN && free >= pages / FREE_PARTS;
         if !is_much && !self.is_shrinking {
-            return Ok(LOOK);
+            return Ok(CHECK_INTERVAL);
         }
         if mode == 0 {
             if !std::mem::replace(&mut self.has_advised, true) {
@@ -89,12 +91,12 @@ impl Shrinker {
                          data directory once"
                 );
             }
-            return Ok(LOOK);
+            return Ok(CHECK_INTERVAL);
         }
         let begun = Instant::now();
         writer.begin().await?;
         let text = format!("PRAGMA incremental_vacuum({})", self.step_pages);
-        let moved = writer.lane.execute(text.into(), Parameters::default()).await;
+        let moved = writer.connection.execute(text.into(), Parameters::default()).await;
         let took = begun.elapsed();
         writer.end(moved.map(drop)).await?;
         writer.count(self.step_pages * page_bytes);

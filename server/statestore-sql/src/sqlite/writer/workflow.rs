@@ -8,10 +8,10 @@ use crate::{
     columns::Columns,
     counter::signed,
     sqlite::{
-        lane::Parameters,
+        connection::Parameters,
         sql::{Flow, Shape, chunks, eighths, padded, powers},
     },
-    workflow::{Pasts, Steps, sent, tombstones},
+    workflow::{HistoryChanges, Steps, outbox_rows, tombstones},
 };
 
 /// The maximum number of rows per statement.
@@ -22,13 +22,13 @@ type Sizes = Box<dyn Iterator<Item = usize> + Send>;
 
 impl Writer {
     /// Writes the outbox rows, tombstones and past states of turns.
-    pub(super) async fn write_flow(&mut self, actors: &[&ActorCommit]) -> Result<(), Error> {
-        let rows = sent(actors);
+    pub(super) async fn write_workflow(&mut self, actors: &[&ActorCommit]) -> Result<(), Error> {
+        let rows = outbox_rows(actors);
         let sizes = Box::new(chunks(rows.len(), ROWS_MAX));
         self.put(
             &rows,
             sizes,
-            |rows| Flow::Send { rows },
+            |rows| Flow::InsertOutbox { rows },
             |parameters, (item, row)| {
                 parameters
                     .text(&item.id.system)
@@ -46,20 +46,20 @@ impl Writer {
             let of: Vec<&ActorId> =
                 changed.iter().filter(|(_, is)| *is == deleted).map(|(id, _)| *id).collect();
             let shape = |rows| Flow::Tombstones { rows, deleted };
-            self.name(&of, shape, |parameters, id| name(parameters, id)).await?;
+            self.run_by_key(&of, shape, |parameters, id| name(parameters, id)).await?;
         }
-        self.write_pasts(&Pasts::of(actors)).await
+        self.write_history(&HistoryChanges::of(actors)).await
     }
 
-    async fn write_pasts(&mut self, pasts: &Pasts<'_>) -> Result<(), Error> {
-        let below = |rows| Flow::ForgetBelow { rows };
-        self.name(&pasts.forget_below, below, |parameters, (id, below)| {
+    async fn write_history(&mut self, pasts: &HistoryChanges<'_>) -> Result<(), Error> {
+        let below = |rows| Flow::PruneHistoryByRevision { rows };
+        self.run_by_key(&pasts.forget_below, below, |parameters, (id, below)| {
             name(parameters, id);
             parameters.number(signed(below.0));
         })
         .await?;
-        let before = |rows| Flow::ForgetBefore { rows };
-        self.name(&pasts.forget_before, before, |parameters, (id, before)| {
+        let before = |rows| Flow::PruneHistoryByTime { rows };
+        self.run_by_key(&pasts.forget_before, before, |parameters, (id, before)| {
             name(parameters, id);
             parameters.number(before.0);
         })
@@ -68,7 +68,7 @@ impl Writer {
         self.put(
             &pasts.keep,
             sizes,
-            |rows| Flow::Keep { rows },
+            |rows| Flow::InsertHistory { rows },
             |parameters, (id, past)| {
                 name(parameters, id);
                 parameters.number(signed(past.revision.0)).number(past.at.0);
@@ -86,12 +86,12 @@ impl Writer {
     }
 
     /// Deletes the outbox rows that were delivered or have failed permanently.
-    pub(super) async fn end_deliveries(&mut self, ended: &[&OutboxDone]) -> Result<(), Error> {
-        self.name_padded(
+    pub(super) async fn complete_deliveries(&mut self, ended: &[&OutboxDone]) -> Result<(), Error> {
+        self.run_by_key_padded(
             ended,
             // There can be one per turn, and each padding row costs an index lookup, so pad little.
             eighths,
-            |rows| Flow::End { rows },
+            |rows| Flow::DeleteOutbox { rows },
             |parameters, done| {
                 parameters
                     .text(&done.shard.system)
@@ -104,29 +104,35 @@ impl Writer {
     }
 
     /// Inserts dead letters in the current transaction.
-    pub(super) async fn bury(&mut self, letters: &[&DeadLetterRow]) -> Result<(), Error> {
-        let sizes = Box::new(powers(letters.len(), ROWS_MAX));
+    pub(super) async fn write_dead_letters(
+        &mut self,
+        dead_letters: &[&DeadLetterRow],
+    ) -> Result<(), Error> {
+        let sizes = Box::new(powers(dead_letters.len(), ROWS_MAX));
         self.put(
-            letters,
+            dead_letters,
             sizes,
-            |rows| Flow::Bury { rows },
-            |parameters, letter| {
-                parameters.string(letter.id.clone());
-                name(parameters, &letter.source);
-                parameters.number(letter.died_at.0).bytes(&letter.letter);
+            |rows| Flow::InsertDeadLetters { rows },
+            |parameters, dead_letter| {
+                parameters.string(dead_letter.id.clone());
+                name(parameters, &dead_letter.source);
+                parameters.number(dead_letter.died_at.0).bytes(&dead_letter.payload);
             },
         )
         .await
     }
 
     /// Applies broadcast steps.
-    pub(super) async fn step(&mut self, changes: &[&BroadcastChange]) -> Result<(), Error> {
+    pub(super) async fn apply_broadcast_steps(
+        &mut self,
+        changes: &[&BroadcastChange],
+    ) -> Result<(), Error> {
         let steps = Steps::of(changes);
         let sizes = Box::new(powers(steps.records.len(), ROWS_MAX));
         self.put(
             &steps.records,
             sizes,
-            |rows| Flow::Record { rows },
+            |rows| Flow::RecordBroadcast { rows },
             |parameters, record| {
                 let (shard, id, sequence, at, item) = record;
                 parameters
@@ -141,20 +147,20 @@ impl Writer {
         )
         .await?;
         for ((shard, id), cursor) in steps.cursors {
-            let mut parameters = Parameters::with_room(5);
+            let mut parameters = Parameters::with_capacity(5);
             parameters
                 .string(cursor.to_owned())
                 .text(&shard.system)
                 .text(&shard.actor_type)
                 .number(i64::from(shard.number))
                 .string(id.to_owned());
-            let text = self.statements.get(Shape::Flow(Flow::Advance));
-            self.lane.execute(text, parameters).await?;
+            let text = self.statements.get(Shape::Flow(Flow::AdvanceBroadcast));
+            self.connection.execute(text, parameters).await?;
         }
         let shapes: [fn(usize) -> Flow; 2] =
-            [|rows| Flow::Finish { rows }, |rows| Flow::Clear { rows }];
+            [|rows| Flow::FinishBroadcast { rows }, |rows| Flow::DeleteBroadcast { rows }];
         for shape in shapes {
-            self.name(&steps.done, shape, |parameters, (shard, id)| {
+            self.run_by_key(&steps.done, shape, |parameters, (shard, id)| {
                 parameters
                     .text(&shard.system)
                     .text(&shard.actor_type)
@@ -168,27 +174,27 @@ impl Writer {
 
     /// Counts the message ids that are older than `before`, up to `most`.
     pub(super) async fn old_ids(&mut self, before: i64, most: i64) -> Result<i64, Error> {
-        let mut parameters = Parameters::with_room(2);
+        let mut parameters = Parameters::with_capacity(2);
         parameters.number(before).number(most);
-        let text = self.statements.get(Shape::Flow(Flow::OldCount));
-        let rows = self.lane.rows(text, parameters).await?;
+        let text = self.statements.get(Shape::Flow(Flow::CountExpiredIds));
+        let rows = self.connection.rows(text, parameters).await?;
         rows.first().map_or(Ok(0), |row| row.number(0))
     }
 
     /// Deletes up to `most` message ids that are older than `before`.
     pub(super) async fn drop_old_ids(&mut self, before: i64, most: i64) -> Result<(), Error> {
-        let mut parameters = Parameters::with_room(2);
+        let mut parameters = Parameters::with_capacity(2);
         parameters.number(before).number(most);
-        let text = self.statements.get(Shape::Flow(Flow::DropOld));
-        self.lane.execute(text, parameters).await.map(|_| ())
+        let text = self.statements.get(Shape::Flow(Flow::ExpireBroadcastIds));
+        self.connection.execute(text, parameters).await.map(|_| ())
     }
 
     /// Deletes a dead letter, in the caller's transaction.
-    pub(super) async fn drop_letter(&mut self, id: String) -> Result<bool, Error> {
-        let mut parameters = Parameters::with_room(1);
+    pub(super) async fn delete_dead_letter(&mut self, id: String) -> Result<bool, Error> {
+        let mut parameters = Parameters::with_capacity(1);
         parameters.string(id);
-        let text = self.statements.get(Shape::Flow(Flow::DropLetter));
-        self.lane.execute(text, parameters).await.map(|rows| rows > 0)
+        let text = self.statements.get(Shape::Flow(Flow::DropDeadLetter));
+        self.connection.execute(text, parameters).await.map(|rows| rows > 0)
     }
 
     /// Inserts rows, with statements of the given sizes.
@@ -202,27 +208,27 @@ impl Writer {
         let mut rest = items;
         for size in sizes {
             let (now, later) = rest.split_at(size);
-            let mut parameters = Parameters::with_room(size * 9);
+            let mut parameters = Parameters::with_capacity(size * 9);
             now.iter().for_each(|item| row(&mut parameters, item));
             let text = self.statements.get(Shape::Flow(shape(size)));
-            self.lane.execute(text, parameters).await?;
+            self.connection.execute(text, parameters).await?;
             rest = later;
         }
         Ok(())
     }
 
     /// Runs a statement that selects rows by key. It is padded by repeating the last key, which is harmless.
-    async fn name<T>(
+    async fn run_by_key<T>(
         &mut self,
         items: &[T],
         shape: impl Fn(usize) -> Flow,
         row: impl Fn(&mut Parameters, &T),
     ) -> Result<(), Error> {
-        self.name_padded(items, padded, shape, row).await
+        self.run_by_key_padded(items, padded, shape, row).await
     }
 
     /// Runs a statement that selects rows by key, padded to the row count that `size` returns.
-    async fn name_padded<T>(
+    async fn run_by_key_padded<T>(
         &mut self,
         items: &[T],
         size: impl Fn(usize) -> usize,
@@ -231,12 +237,12 @@ impl Writer {
     ) -> Result<(), Error> {
         for part in items.chunks(ROWS_MAX) {
             let size = size(part.len());
-            let mut parameters = Parameters::with_room(size * 4);
+            let mut parameters = Parameters::with_capacity(size * 4);
             for at in 0..size {
                 row(&mut parameters, &part[at.min(part.len() - 1)]);
             }
             let text = self.statements.get(Shape::Flow(shape(size)));
-            self.lane.execute(text, parameters).await?;
+            self.connection.execute(text, parameters).await?;
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ fn replace_certificate(server: &Postgres, command: &str) {
         format!("set -e; {command} -out new.pem; cat new.pem >server.pem; cat new.key >server.key");
     daemon::output(Command::new("sh").args(["-c", &script]).current_dir(server.file("")));
     server.halt();
-    server.again();
+    server.restart();
 }
 
 #[tokio::test]

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use callboard_statestore::{Error, StateStore, Verdict};
+use callboard_statestore::{CommitResult, Error, StateStore};
 use callboard_statestore_sql::SharedOptions;
 
 use super::{
-    Postgres, commit_whatever_it_takes, open, open_with, options, refusal,
-    revision_whatever_it_takes,
+    Postgres, commit_with_retries, open, open_with, options, refusal, revision_with_retries,
 };
 use crate::{batch, commit, id, revision, turn};
 
@@ -30,7 +29,7 @@ async fn until(server: &Postgres, condition: &str) {
 }
 
 /// Returns options with a short lease, because these tests wait for the store's timeouts.
-fn impatient(url: &str) -> SharedOptions {
+fn short_lease(url: &str) -> SharedOptions {
     SharedOptions { lease: Duration::from_secs(4), ..SharedOptions::new(url) }
 }
 
@@ -39,17 +38,17 @@ async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_re
     let (primary, standby, url) = pair().await;
     let why = refusal(standby.url()).await;
     assert!(why.contains("standby") && why.contains("Put the primary"), "{why}");
-    let store = open_with(impatient(&url)).await;
+    let store = open_with(short_lease(&url)).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     standby.sql("SELECT pg_promote(false)");
     // Until its promotion completes, the standby still confirms the old primary's commits.
     until(&standby, "SELECT NOT pg_is_in_recovery()").await;
-    let (verdicts, _) = commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
-    assert_eq!(verdicts, [Verdict::Committed]);
+    let (results, _) = commit_with_retries(&store, &batch(vec![turn("a", 1, b"2")])).await;
+    assert_eq!(results, [CommitResult::Committed]);
     let stored = |server: &Postgres| server.sql("SELECT revision FROM actors");
     assert_eq!([stored(&primary), stored(&standby)], ["1", "2"]);
     for _ in 0..options("").readers {
-        assert_eq!(revision_whatever_it_takes(&store, "a").await, 2);
+        assert_eq!(revision_with_retries(&store, "a").await, 2);
     }
 
     // The old primary is not used even if it no longer needs a standby and the new primary is down.
@@ -71,7 +70,7 @@ async fn a_primary_that_was_replaced_and_still_answers_is_neither_written_nor_re
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_row_that_only_the_primary_has_is_neither_acknowledged_nor_read() {
     let (primary, standby, url) = pair().await;
-    let store = open_with(impatient(&url)).await;
+    let store = open_with(short_lease(&url)).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     standby.halt();
     let committing = tokio::spawn({
@@ -80,30 +79,30 @@ async fn a_row_that_only_the_primary_has_is_neither_acknowledged_nor_read() {
     });
     until(&primary, "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'").await;
     primary.crash();
-    primary.again();
+    primary.restart();
     assert_eq!(primary.sql("SELECT revision FROM actors"), "2");
     let read = store.load(&[id("a")]).await;
     assert!(matches!(&read, Err(Error::Unavailable(why)) if why.contains("standby")), "{read:?}");
     primary.crash();
-    standby.again();
+    standby.restart();
     standby.sql("SELECT pg_promote(false)");
     let answer = committing.await.expect("commit");
     assert!(matches!(answer, Err(Error::Unavailable(_))), "{answer:?}");
-    assert_eq!(revision_whatever_it_takes(&store, "a").await, 1);
+    assert_eq!(revision_with_retries(&store, "a").await, 1);
 }
 
 #[tokio::test]
-async fn a_primary_that_turns_read_only_is_left_and_a_silent_host_passed_over() {
+async fn a_read_only_primary_and_an_unresponsive_host_are_skipped() {
     let (primary, standby, url) = pair().await;
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let store =
-        open(&url.replace('@', &format!("@{},", silent.local_addr().expect("bound")))).await;
+        open(&url.replace('@', &format!("@{},", unresponsive.local_addr().expect("bound")))).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     primary.sql("ALTER SYSTEM SET default_transaction_read_only = on");
     primary.sql("SELECT pg_reload_conf()");
     until(&primary, "SELECT current_setting('transaction_read_only')::bool").await;
     standby.sql("SELECT pg_promote(false)");
-    commit_whatever_it_takes(&store, &batch(vec![turn("a", 1, b"2")])).await;
+    commit_with_retries(&store, &batch(vec![turn("a", 1, b"2")])).await;
     assert_eq!(standby.sql("SELECT revision FROM actors"), "2");
     assert_eq!(revision(&store, "a").await, 2);
 }

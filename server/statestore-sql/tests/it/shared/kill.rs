@@ -5,7 +5,7 @@ use std::{
     process::{Child, ChildStdout, Command, Stdio},
 };
 
-use callboard_statestore::{Claimed, ShardClaim, StateStore};
+use callboard_statestore::{ClaimResult, ShardClaim, StateStore};
 use callboard_types::{Epoch, Millis, NodeId};
 
 use super::{Kind, open};
@@ -74,7 +74,7 @@ async fn a_killed_process_keeps_its_commits_and_is_taken_over_at_once(kind: Kind
             .fold(last, u64::max);
         child.wait().expect("wait");
         let held = next.claim(&[takeover(2 * round + 1)]).await.expect("claim at once");
-        assert_eq!(held, [Claimed::Held { low_water: Millis(0) }]);
+        assert_eq!(held, [ClaimResult::Held { low_water: Millis(0) }]);
         let (a, b) = (revision(&next, "a").await, revision(&next, "b").await);
         assert!(a >= last, "{last} was acknowledged, {a} is stored");
         assert!(a <= last + 1 && a == b, "commits are atomic: {a}, {b}, {last}");

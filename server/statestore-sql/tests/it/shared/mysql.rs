@@ -6,7 +6,7 @@ use callboard_statestore::{Error, StateStore};
 use callboard_types::{ActorId, limits};
 
 use super::{
-    Kind, commit_whatever_it_takes,
+    Kind, commit_with_retries,
     kind::flavor,
     mysql_server::{Flavor, Mysql},
     open, refusal,
@@ -49,7 +49,7 @@ async fn settings_of_the_server_are_refused_at_the_start_and_an_outage_later() {
         );
     }
     others.close().await;
-    commit_whatever_it_takes(&store, &batch(vec![turn("a", 0, b"1")])).await;
+    commit_with_retries(&store, &batch(vec![turn("a", 0, b"1")])).await;
     assert_eq!(server.sql("SELECT count(*) FROM callboard.store_meta"), "2");
 }
 
@@ -95,9 +95,9 @@ async fn a_store_without_tls_logs_in_again_after_a_restart() {
     let server = Mysql::start(flavor());
     let store = open(&format!("{}?sslmode=disable", server.url())).await;
     server.halt();
-    server.again();
+    server.restart();
     let first = batch(vec![turn("a", 0, b"1")]);
-    let committed = commit_whatever_it_takes(&store, &first);
+    let committed = commit_with_retries(&store, &first);
     tokio::time::timeout(Duration::from_mins(1), committed).await.expect("the store logs in");
     assert_eq!(revision(&store, "a").await, 1);
 }

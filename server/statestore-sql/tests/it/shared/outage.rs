@@ -8,9 +8,9 @@ use std::{
     time::Duration,
 };
 
-use callboard_statestore::{Error, StateStore, Verdict};
+use callboard_statestore::{CommitResult, Error, StateStore};
 
-use super::{Kind, commit_whatever_it_takes, open_with, options, revision_whatever_it_takes};
+use super::{Kind, commit_with_retries, open_with, options, revision_with_retries};
 use crate::{batch, claim, commit, id, revision, turn};
 
 async fn an_outage_is_told_as_such_and_ends_with_the_same_data(kind: Kind) {
@@ -31,7 +31,7 @@ async fn an_outage_is_told_as_such_and_ends_with_the_same_data(kind: Kind) {
             let listed = store.list("default", "Counter", "", "", 1).await;
             assert!(matches!(listed, Err(Error::Unavailable(_))), "{listed:?}");
         }
-        server.again();
+        server.restart();
         // The first attempt succeeds, because dead connections are replaced immediately.
         commit(&store, vec![turn("a", round, b"2")]).await;
         assert_eq!(revision(&store, "a").await, round + 1);
@@ -45,7 +45,7 @@ async fn a_restart_that_nobody_was_waiting_for_goes_unnoticed(kind: Kind) {
     let store = open_with(options(server.url())).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     server.halt();
-    server.again();
+    server.restart();
     commit(&store, vec![turn("a", 1, b"2")]).await;
     for _ in 0..options("").readers {
         assert_eq!(revision(&store, "a").await, 2);
@@ -66,8 +66,8 @@ async fn a_database_that_is_killed_under_load_keeps_every_acknowledged_commit(ki
             while !stop.load(Ordering::Relaxed) {
                 let previous = acknowledged[caller].load(Ordering::Acquire);
                 let one = batch(vec![turn(&key, previous, &[7; 900])]);
-                let (verdicts, _) = commit_whatever_it_takes(&store, &one).await;
-                assert_eq!(verdicts, [Verdict::Committed], "{key} at {previous}");
+                let (results, _) = commit_with_retries(&store, &one).await;
+                assert_eq!(results, [CommitResult::Committed], "{key} at {previous}");
                 acknowledged[caller].store(previous + 1, Ordering::Release);
             }
         })
@@ -82,12 +82,12 @@ async fn a_database_that_is_killed_under_load_keeps_every_acknowledged_commit(ki
         let crashing = Arc::clone(&server);
         let crash = move || {
             crashing.crash();
-            crashing.again();
+            crashing.restart();
         };
         tokio::task::spawn_blocking(crash).await.expect("crash");
         for (caller, count) in acknowledged.iter().enumerate() {
             let told = count.load(Ordering::Acquire);
-            let stored = revision_whatever_it_takes(&store, &format!("actor-{caller}")).await;
+            let stored = revision_with_retries(&store, &format!("actor-{caller}")).await;
             assert!(stored >= told, "actor-{caller}: {told} acknowledged, {stored} stored");
         }
         (crashes, seen) = (crashes + 1, total());

@@ -29,7 +29,7 @@ async fn weak_durability_is_refused_wherever_it_is_set() {
 
 /// These settings apply to the whole server, so the test starts its own.
 #[tokio::test]
-async fn a_server_without_its_safety_net_is_refused() {
+async fn a_server_with_unsafe_disk_settings_is_rejected() {
     let server = Postgres::start();
     let url = server.database();
     for (setting, weak, strong) in [("fsync", "off", "on"), ("full_page_writes", "off", "on")] {
@@ -47,7 +47,7 @@ async fn a_server_without_its_safety_net_is_refused() {
     }
     server.sql("ALTER SYSTEM SET data_sync_retry = on");
     server.halt();
-    server.again();
+    server.restart();
     let why = refusal(&url).await;
     assert!(why.contains("data_sync_retry=on"), "{why}");
 }
@@ -114,7 +114,7 @@ async fn a_plain_role_with_any_password_will_do_and_waits_its_turn_for_connectio
 }
 
 #[tokio::test]
-async fn a_pooler_in_session_mode_needs_no_word() {
+async fn a_pooler_in_session_mode_needs_no_configuration() {
     let server = Postgres::shared();
     let pooler = server.pooler("session");
     let url = server.database().replace(server.host(), pooler.host());
@@ -166,12 +166,12 @@ async fn turns_write_no_index_of_the_actors_table() {
 
 /// Without `TCP_NODELAY`, every commit that spans several packets waits 40 ms for an acknowledgement.
 #[tokio::test]
-async fn every_connection_sends_at_once() {
+async fn every_connection_has_tcp_nodelay() {
     // Only this store connects to the proxy's port, so these are its sockets.
     let (proxy, url) = Proxy::start(&Postgres::shared().database()).await;
     let store = open(&url).await;
     let options = SharedOptions::new(url);
-    let sockets = leading_to(proxy.port());
+    let sockets = sockets_connected_to(proxy.port());
     assert_eq!(sockets.len(), options.writers + options.readers);
     assert!(sockets.iter().all(|socket| socket.nodelay().expect("open")));
     // Reopened connections have the same setting.
@@ -179,13 +179,13 @@ async fn every_connection_sends_at_once() {
     proxy.cut_all();
     while store.commit(batch(vec![turn("a", 0, b"1")])).await.is_err() {}
     assert_eq!(revision(&store, "a").await, 1);
-    let sockets = leading_to(proxy.port());
+    let sockets = sockets_connected_to(proxy.port());
     assert!(!sockets.is_empty());
     assert!(sockets.iter().all(|socket| socket.nodelay().expect("open")));
 }
 
 /// Returns this process's connections to a port.
-fn leading_to(port: u16) -> Vec<TcpStream> {
+fn sockets_connected_to(port: u16) -> Vec<TcpStream> {
     let files = std::fs::read_dir("/proc/self/fd").expect("listable");
     let numbers: Vec<i32> =
         files.flatten().filter_map(|file| file.file_name().to_str()?.parse().ok()).collect();

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use callboard_statestore::{CommitBatch, Error, InboxInsert, ShardClaim, StateStore, Verdict};
+use callboard_statestore::{CommitBatch, CommitResult, Error, InboxInsert, ShardClaim, StateStore};
 use callboard_statestore_sql::{SharedOptions, SqlStore};
 use callboard_types::{Epoch, Millis, NodeId, Tick};
 
 use super::{
-    Kind, commit_whatever_it_takes, open, open_with,
+    Kind, commit_with_retries, open, open_with,
     proxy::{Fault, Proxy},
-    revision_whatever_it_takes,
+    revision_with_retries,
 };
 use crate::{batch, claim, commit, ended, id, pack, revision, sending, sequences, turn};
 
@@ -53,8 +53,8 @@ async fn a_commit_whose_connection_is_cut_at_once_is_never_guessed(kind: Kind) {
         let answer = store.commit(batch(vec![turn("a", round, b"1")])).await;
         let stored = revision(&store, "a").await;
         match answer {
-            Ok(verdicts) => {
-                assert_eq!((verdicts, stored), (vec![Verdict::Committed], round + 1));
+            Ok(results) => {
+                assert_eq!((results, stored), (vec![CommitResult::Committed], round + 1));
             }
             Err(Error::Unavailable(_)) => {
                 assert_eq!(stored, round);
@@ -80,8 +80,8 @@ async fn an_accepted_call_is_looked_up_too(kind: Kind) {
             call: sequence.to_string().into(),
         };
         let batch = CommitBatch { actors: vec![], inbox: vec![call], ..CommitBatch::default() };
-        let (verdicts, failures) = commit_whatever_it_takes(&store, &batch).await;
-        assert_eq!(verdicts, [Verdict::Committed]);
+        let (results, failures) = commit_with_retries(&store, &batch).await;
+        assert_eq!(results, [CommitResult::Committed]);
         assert_eq!(failures, u32::from(fault == Fault::CutBefore));
         let rows = store.inbox(&claim().shard, 0, 10).await.expect("inbox");
         assert_eq!(rows.len() as u64, sequence);
@@ -89,7 +89,7 @@ async fn an_accepted_call_is_looked_up_too(kind: Kind) {
 }
 
 /// A state and its outbox rows are committed atomically. A batch that only completes deliveries can always be retried.
-async fn what_a_turn_sent_has_the_fate_of_its_state(kind: Kind) {
+async fn outbox_rows_commit_atomically_with_their_state(kind: Kind) {
     let database = kind.database();
     let (proxy, url) = Proxy::start(&database).await;
     let store = open(&url).await;
@@ -97,8 +97,8 @@ async fn what_a_turn_sent_has_the_fate_of_its_state(kind: Kind) {
     for (round, fault) in (0..30).zip(faults.into_iter().cycle()) {
         proxy.next(fault);
         let sent = batch(vec![sending("a", round, round + 1)]);
-        let (verdicts, failures) = commit_whatever_it_takes(&store, &sent).await;
-        assert_eq!(verdicts, [Verdict::Committed]);
+        let (results, failures) = commit_with_retries(&store, &sent).await;
+        assert_eq!(results, [CommitResult::Committed]);
         match fault {
             Fault::CutAfter => assert_eq!(failures, 0, "it was committed"),
             Fault::CutBefore => assert_eq!(failures, 1, "it was rolled back"),
@@ -109,8 +109,8 @@ async fn what_a_turn_sent_has_the_fate_of_its_state(kind: Kind) {
         proxy.next(fault);
         let outbox_done = if round == 0 { vec![] } else { vec![ended(round)] };
         let done = CommitBatch { outbox_done, ..CommitBatch::default() };
-        let expected = vec![Verdict::Committed; done.len()];
-        assert_eq!(commit_until_told(&store, &done).await, expected);
+        let expected = vec![CommitResult::Committed; done.len()];
+        assert_eq!(commit_until_available(&store, &done).await, expected);
         assert_eq!(sequences(&store).await, [round + 1], "{fault:?}");
     }
     proxy.next(Fault::None);
@@ -124,17 +124,17 @@ async fn what_a_turn_sent_has_the_fate_of_its_state(kind: Kind) {
             assert!(matches!(answer, Err(Error::Unavailable(_))), "{answer:?}");
             commit(&store, vec![same]).await;
         } else {
-            assert_eq!(answer.expect("committed"), [Verdict::Committed]);
+            assert_eq!(answer.expect("committed"), [CommitResult::Committed]);
         }
         assert_eq!(sequences(&store).await.last(), Some(&sequence));
     }
 }
 
 /// Retries a batch until it returns results.
-async fn commit_until_told(store: &SqlStore, batch: &CommitBatch) -> Vec<Verdict> {
+async fn commit_until_available(store: &SqlStore, batch: &CommitBatch) -> Vec<CommitResult> {
     loop {
         match store.commit(batch.clone()).await {
-            Ok(verdicts) => return verdicts,
+            Ok(results) => return results,
             Err(error) => assert!(matches!(error, Error::Unavailable(_)), "{error}"),
         }
     }
@@ -167,7 +167,7 @@ async fn a_stopped_owner_cannot_hold_its_fence_rows(kind: Kind) {
     proxy.release();
     let zombie = committing.await.expect("commit");
     assert!(matches!(zombie, Err(Error::Unavailable(_))), "{zombie:?}");
-    let lost = Verdict::FenceLost { stored: Epoch(2) };
+    let lost = CommitResult::FenceLost { stored: Epoch(2) };
     let again = stopped.commit(batch(vec![turn("a", 1, b"zombie")])).await;
     assert_eq!(again.expect("commit"), [lost]);
     let mut one = turn("a", 1, b"2");
@@ -189,14 +189,14 @@ async fn connections_that_are_cut_anywhere_lose_and_repeat_nothing(kind: Kind) {
             tokio::time::sleep(Duration::from_micros(previous % 20 * 250)).await;
             proxy.cut_all();
         };
-        let committing = commit_whatever_it_takes(&store, &turns);
-        let ((verdicts, failed), ()) = tokio::join!(committing, cutting);
-        assert_eq!(verdicts, [Verdict::Committed; 2], "commit {previous}");
+        let committing = commit_with_retries(&store, &turns);
+        let ((results, failed), ()) = tokio::join!(committing, cutting);
+        assert_eq!(results, [CommitResult::Committed; 2], "commit {previous}");
         failures += failed;
     }
     assert!(failures > 0, "no connection was cut during a commit");
-    assert_eq!(revision_whatever_it_takes(&store, "a").await, COMMITS);
-    assert_eq!(revision_whatever_it_takes(&store, "b").await, COMMITS);
+    assert_eq!(revision_with_retries(&store, "a").await, COMMITS);
+    assert_eq!(revision_with_retries(&store, "b").await, COMMITS);
 }
 
 on_each!(
@@ -204,7 +204,7 @@ on_each!(
     a_commit_that_never_reached_the_server_is_known_to_have_changed_nothing,
     a_commit_whose_connection_is_cut_at_once_is_never_guessed,
     an_accepted_call_is_looked_up_too,
-    what_a_turn_sent_has_the_fate_of_its_state,
+    outbox_rows_commit_atomically_with_their_state,
     a_stopped_owner_cannot_hold_its_fence_rows,
     connections_that_are_cut_anywhere_lose_and_repeat_nothing,
 );

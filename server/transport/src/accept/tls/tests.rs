@@ -84,7 +84,7 @@ async fn is_served(channel: Channel) -> Result<(), tonic::Status> {
 }
 
 #[tokio::test]
-async fn who_never_ends_the_handshake_is_closed_and_holds_up_nobody() {
+async fn a_stalled_handshake_is_closed_and_does_not_delay_other_clients() {
     let ca = Ca::new();
     let (preface_timeout, tls) = (Duration::from_secs(1), Some(ca.tls()));
     let server = Fixture::start(Options { preface_timeout, tls, ..Options::default() });
@@ -120,10 +120,10 @@ async fn services_know_who_showed_a_good_certificate_and_others_are_not_served()
     let (ca, other) = (Ca::new(), Ca::new());
     let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
     let options = Options { tls: Some(ca.tls()), ..Options::default() };
-    let (acceptor, mut lanes) = listen(any_port, options, 1).expect("bound");
+    let (acceptor, mut queues) = listen(any_port, options, 1).expect("bound");
     let (address, shutdown) = (acceptor.local_address(), CancellationToken::new());
     tokio::spawn(acceptor.run(shutdown.clone()));
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let (tell, mut received) = mpsc::unbounded_channel();
     let look = move |request: Request<Body>| {
         let known = request.extensions();
         let client = known.get::<ConnectInfo>().expect("known").certificate().cloned();
@@ -133,12 +133,12 @@ async fn services_know_who_showed_a_good_certificate_and_others_are_not_served()
     let serving = configure(Server::builder())
         .layer(MapRequestLayer::new(look))
         .add_service(tonic_health::server::health_reporter().1)
-        .serve_with_incoming(lanes.pop().expect("one queue"));
+        .serve_with_incoming(queues.pop().expect("one queue"));
     tokio::spawn(serving);
     for (shown, name) in [(None, None), (Some(ca.issue("web.example")), Some("web.example"))] {
         let channel = ca.connect(address, shown).await.expect("TLS");
         is_served(channel).await.expect("served");
-        let (client, tcp) = told.recv().await.expect("a request came");
+        let (client, tcp) = received.recv().await.expect("a request came");
         assert_eq!(client.as_ref().map(|client| client.name.as_str()), name);
         assert!(client.is_none_or(|client| client.expires_at > Millis::now()));
         assert!(tcp.expect("libraries look for it").remote_addr.is_some());
@@ -153,6 +153,6 @@ async fn services_know_who_showed_a_good_certificate_and_others_are_not_served()
             is_served(channel).await.expect_err(why);
         }
     }
-    assert!(told.try_recv().is_err(), "no request reached the service");
+    assert!(received.try_recv().is_err(), "no request reached the service");
     shutdown.cancel();
 }

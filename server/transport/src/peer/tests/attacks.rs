@@ -17,8 +17,8 @@ fn paths() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn nothing_but_a_handshake_is_heard_without_a_session_and_no_body_is_read() {
-    let listening = Listening::start(node(1));
+async fn requests_without_a_session_are_rejected_before_the_body_is_read() {
+    let listening = TestListener::start(node(1));
     let paths = paths();
     assert!(paths.len() >= 8, "{paths:?}");
     let stream = TcpStream::connect(listening.address).await.expect("connect");
@@ -46,7 +46,7 @@ async fn nothing_but_a_handshake_is_heard_without_a_session_and_no_body_is_read(
 
 #[tokio::test]
 async fn a_token_from_another_connection_and_two_tokens_at_once_open_nothing() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let token = [7; 32];
     let elsewhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     listening.identity.0.sessions.open(token, NodeId(2), Some(elsewhere));
@@ -64,8 +64,8 @@ async fn a_token_from_another_connection_and_two_tokens_at_once_open_nothing() {
 }
 
 #[tokio::test]
-async fn a_handshake_played_back_opens_nothing_for_who_only_listened() {
-    let listening = Listening::start(node(1));
+async fn a_replayed_handshake_gives_an_eavesdropper_no_session() {
+    let listening = TestListener::start(node(1));
     let (secret, nonce) = (Secret::new(SECRET.as_bytes()), [5; 32]);
     let offer = proof::Offer {
         protocol: 1,
@@ -101,7 +101,7 @@ async fn a_handshake_played_back_opens_nothing_for_who_only_listened() {
 
 #[tokio::test]
 async fn handshakes_that_were_tampered_with_are_refused() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let mut client = HandshakeServiceClient::new(plain(&listening).await);
     let bodies = [
         OpenRequest::default(),
@@ -132,8 +132,8 @@ async fn handshakes_that_were_tampered_with_are_refused() {
 }
 
 #[tokio::test]
-async fn junk_on_the_port_hurts_nobody() {
-    let listening = Listening::start(node(1));
+async fn junk_on_the_port_does_not_affect_other_nodes() {
+    let listening = TestListener::start(node(1));
     let junk: [&[u8]; 4] = [
         b"GET / HTTP/1.1\r\nhost: x\r\n\r\n",
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",

@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test]
 async fn a_channel_comes_back_when_its_peer_does() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let (address, dialing) = (listening.address, node(2));
     let mut client = client(&dialing, 1, &address.to_string());
     client.renew_lease(renewal(2)).await.expect("served");
@@ -20,7 +20,7 @@ async fn a_channel_comes_back_when_its_peer_does() {
     let status = gone.await.expect("the node is gone");
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     // A new incarnation of the node has none of the earlier sessions.
-    let _back = Listening::start_at(address, node(1));
+    let _back = TestListener::start_at(address, node(1));
     let served = tokio::time::timeout(Duration::from_secs(60), async {
         while client.renew_lease(renewal(2)).await.is_err() {
             tokio::task::yield_now().await;
@@ -31,7 +31,7 @@ async fn a_channel_comes_back_when_its_peer_does() {
 
 #[tokio::test]
 async fn a_session_that_the_peer_forgot_costs_one_refused_call() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let mut client = client(&node(2), 1, &listening.address());
     client.renew_lease(renewal(2)).await.expect("served");
     for number in 0..SESSIONS_MAX as u64 {
@@ -66,7 +66,7 @@ async fn a_dead_address_fails_at_once_with_the_reason_and_calls_do_not_pile_up()
 
 #[tokio::test]
 async fn channels_have_connections_of_their_own_and_clones_share_one() {
-    let listening = Listening::start(node(1));
+    let listening = TestListener::start(node(1));
     let dialer = PeerDialer::new(node(2));
     let first = dialer.channel(NodeId(1), &listening.address());
     let second = dialer.channel(NodeId(1), &listening.address());
@@ -82,7 +82,7 @@ async fn a_call_that_is_given_up_does_not_give_up_the_connection() {
     let identity = node(1);
     let options = accept::Options { tls: Some(identity.tls()), ..accept::Options::default() };
     let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let (acceptor, mut lanes) = listen(at, options, 1).expect("bind");
+    let (acceptor, mut queues) = listen(at, options, 1).expect("bind");
     let mut impatient = client(&node(2), 1, &acceptor.local_address().to_string());
     let given_up =
         tokio::time::timeout(Duration::from_millis(50), impatient.renew_lease(renewal(2)));
@@ -92,7 +92,7 @@ async fn a_call_that_is_given_up_does_not_give_up_the_connection() {
         .layer(PeerGuard::new(identity.clone()))
         .add_service(identity.handshake_service())
         .add_service(MembershipServiceServer::new(Members::default()));
-    tokio::spawn(server.serve_with_incoming(lanes.pop().expect("one queue")));
+    tokio::spawn(server.serve_with_incoming(queues.pop().expect("one queue")));
     impatient.renew_lease(renewal(2)).await.expect("served");
     assert_eq!(identity.0.sessions.len(), 1, "the first attempt continued");
 }

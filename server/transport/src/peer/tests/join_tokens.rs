@@ -1,7 +1,7 @@
 //! Tests of which join tokens are exchanged for the secret, and of the errors for the others.
 
 use super::{
-    encryption::{Between, between},
+    encryption::{Interception, start_interceptor},
     *,
 };
 
@@ -23,7 +23,7 @@ async fn assert_refused(token: &JoinToken, address: &str, why: &str) {
 
 #[tokio::test]
 async fn any_member_gives_the_secret_for_a_token_until_it_expires_by_the_clusters_clock() {
-    let (issuer, member, clock) = (node(1), Listening::start(node(2)), ClusterClock::untold());
+    let (issuer, member, clock) = (node(1), TestListener::start(node(2)), ClusterClock::unsynced());
     member.identity.accept_join_tokens(&clock);
     let early = redeem(&token_of(&node(3)), &member.address()).await.expect_err("no time yet");
     assert!(!early.is_refusal(), "{early}");
@@ -40,7 +40,7 @@ async fn any_member_gives_the_secret_for_a_token_until_it_expires_by_the_cluster
 
 #[tokio::test]
 async fn a_token_of_another_cluster_or_of_the_previous_secret_is_refused() {
-    let member = Listening::start(node(1));
+    let member = TestListener::start(node(1));
     let token = token_of(&member.identity);
     let foreign = token_of(&node_of("cluster-b", SECRET, 1));
     assert_refused(&foreign, &member.address(), "belongs to another cluster").await;
@@ -49,24 +49,34 @@ async fn a_token_of_another_cluster_or_of_the_previous_secret_is_refused() {
 }
 
 #[tokio::test]
-async fn the_secret_is_not_sent_where_somebody_in_between_could_read_it() {
-    let member = Listening::start(node(1));
+async fn the_secret_is_not_sent_through_a_man_in_the_middle() {
+    let member = TestListener::start(node(1));
     let token = token_of(&member.identity);
-    assert_refused(&token, &between(&member, Between::Reads).await, "refused this node").await;
-    assert_refused(&token, &between(&member, Between::Strips).await, "does not support join tokens").await;
+    assert_refused(
+        &token,
+        &start_interceptor(&member, Interception::Reads).await,
+        "refused this node",
+    )
+    .await;
+    assert_refused(
+        &token,
+        &start_interceptor(&member, Interception::Strips).await,
+        "does not support join tokens",
+    )
+    .await;
     let mut client = HandshakeServiceClient::new(plain(&member).await);
     let status = client.redeem(RedeemRequest::default()).await.expect_err("plain text");
     assert!(status.message().contains("TLS only"), "{status}");
 }
 
 #[tokio::test]
-async fn a_new_node_takes_no_secret_from_somebody_who_cannot_prove_the_token() {
+async fn a_new_node_rejects_a_secret_from_a_server_that_cannot_prove_the_token() {
     let options = accept::Options { tls: Some(node(9).tls()), ..accept::Options::default() };
-    let (acceptor, mut lanes) = listen((Ipv4Addr::LOCALHOST, 0).into(), options, 1).expect("bind");
+    let (acceptor, mut queues) = listen((Ipv4Addr::LOCALHOST, 0).into(), options, 1).expect("bind");
     let address = acceptor.local_address().to_string();
     tokio::spawn(acceptor.run(CancellationToken::new()));
     let server = Server::builder().add_service(HandshakeServiceServer::new(Echo));
-    tokio::spawn(server.serve_with_incoming(lanes.pop().expect("one queue")));
+    tokio::spawn(server.serve_with_incoming(queues.pop().expect("one queue")));
     assert_refused(&token_of(&node(1)), &address, "does not have the secret").await;
 }
 

@@ -5,7 +5,7 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 
 use super::*;
 use crate::certificates::{
-    Fault, Files,
+    Files, TlsFileError,
     tests::{Ca, ca, issue},
 };
 
@@ -18,7 +18,7 @@ fn load(
     issuer: &Ca,
     trusted: &[&Ca],
     name: Option<&'static str>,
-) -> Result<MutualTls, Fault> {
+) -> Result<MutualTls, TlsFileError> {
     let (certificate, key) = issue(issuer, params);
     let bundle: String = trusted.iter().map(|ca| ca.pem()).collect();
     let files = Files {
@@ -33,19 +33,19 @@ fn signed(issuer: &Ca, trusted: &[&Ca]) -> MutualTls {
     load(&valid_for("127.0.0.1"), issuer, trusted, None).expect("usable")
 }
 
-fn start(certificates: MutualTls) -> Listening {
-    Listening::start(PeerIdentity::with_certificates(SECRET, certificates))
+fn start(certificates: MutualTls) -> TestListener {
+    TestListener::start(PeerIdentity::with_certificates(SECRET, certificates))
 }
 
-async fn meet(from: &Listening, to: &Listening) -> Result<Met, PeerError> {
-    PeerDialer::new(from.identity.clone()).meet(&to.address()).await
+async fn meet(from: &TestListener, to: &TestListener) -> Result<PeerInfo, PeerError> {
+    PeerDialer::new(from.identity.clone()).identify(&to.address()).await
 }
 
 #[tokio::test]
 async fn a_node_needs_both_a_certificate_of_the_sites_ca_and_the_secret() {
     let (site, other) = (ca("site", None), ca("other", None));
     let member = start(signed(&site, &[&site]));
-    for stranger in [start(signed(&other, &[&site, &other])), Listening::start(node(2))] {
+    for stranger in [start(signed(&other, &[&site, &other])), TestListener::start(node(2))] {
         for (from, to) in [(&stranger, &member), (&member, &stranger)] {
             let error = meet(from, to).await.expect_err("refused");
             assert!(matches!(error, PeerError::Certificate { .. }), "{error}");
@@ -54,7 +54,7 @@ async fn a_node_needs_both_a_certificate_of_the_sites_ca_and_the_secret() {
     let second = start(signed(&site, &[&site]));
     meet(&second, &member).await.expect("it has both");
     second.identity.renew("the secret of another cluster", None::<&str>);
-    assert!(meet(&second, &member).await.expect_err("refused").is_of_secrets());
+    assert!(meet(&second, &member).await.expect_err("refused").is_secret_mismatch());
 }
 
 #[tokio::test]
@@ -63,10 +63,10 @@ async fn plain_text_is_no_way_around_certificates() {
     let member = start(signed(&site, &[&site]));
     let old = PeerIdentity::with_protocols(SECRET, 1..=1);
     let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    let old = Listening::start_with(at, old, accept::Options::default());
+    let old = TestListener::start_with(at, old, accept::Options::default());
     meet(&member, &old).await.expect_err("it is not called in plain text");
-    let stripped = encryption::between(&member, encryption::Between::Strips).await;
-    PeerDialer::new(old.identity.clone()).meet(&stripped).await.expect_err("nor served");
+    let stripped = encryption::start_interceptor(&member, encryption::Interception::Strips).await;
+    PeerDialer::new(old.identity.clone()).identify(&stripped).await.expect_err("nor served");
 }
 
 #[tokio::test]

@@ -46,8 +46,8 @@ async fn flood(
     let stream = TcpStream::connect(address).await.expect("connect");
     let (mut reading, mut writing) = stream.into_split();
     let ended = tokio::spawn(async move {
-        let mut heard = vec![0; 64 * 1024];
-        while reading.read(&mut heard).await.is_ok_and(|length| length > 0) {}
+        let mut buffer = vec![0; 64 * 1024];
+        while reading.read(&mut buffer).await.is_ok_and(|length| length > 0) {}
     });
     writing.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("send");
     writing.write_all(&frame(SETTINGS, 0, 0, &[])).await.expect("send");
@@ -98,7 +98,7 @@ async fn streams_that_make_the_server_reset_them_end_their_connection_only() {
 }
 
 #[tokio::test]
-async fn frames_that_ask_for_nothing_keep_nobody_from_being_served() {
+async fn a_flood_of_control_frames_does_not_block_other_clients() {
     let (address, shutdown) = start();
     let idle = [
         frame(PING, 0, 0, &[7; 8]),
@@ -115,7 +115,7 @@ async fn frames_that_ask_for_nothing_keep_nobody_from_being_served() {
 }
 
 #[tokio::test]
-async fn bodies_that_are_not_what_they_say_are_refused_and_the_connection_goes_on() {
+async fn malformed_bodies_are_rejected_and_the_connection_stays_open() {
     let (address, shutdown) = start();
     let stream = TcpStream::connect(address).await.expect("connect");
     let (mut sending, connection) = h2::client::handshake(stream).await.expect("handshake");

@@ -9,7 +9,7 @@ use callboard_types::{CallError, ErrorKind, Kind, TypeDefinition, limits};
 
 use super::RegisterTypes;
 use crate::machine::{
-    DEFINITION_BYTES_MAX, Machine, REGISTERED_BYTES_MAX, TYPES_MAX, TypeRecord, exhausted,
+    DEFINITION_BYTES_MAX, Machine, REGISTERED_BYTES_MAX, TYPES_MAX, TypeRecord, limit_reached,
 };
 
 /// The maximum size of one shard's owner record in a snapshot, in bytes.
@@ -42,7 +42,7 @@ impl RegisterTypes {
         }
         self.check_descriptors(machine)?;
         let mut seen = BTreeSet::new();
-        let mut kept = Vec::with_capacity(self.types.len());
+        let mut normalized = Vec::with_capacity(self.types.len());
         for definition in &self.types {
             if !seen.insert(definition.name.as_str()) {
                 return Err(CallError::new(
@@ -50,15 +50,15 @@ impl RegisterTypes {
                     format!("type {} appears twice in one registration", definition.name),
                 ));
             }
-            kept.push(check_type(known, definition)?);
+            normalized.push(check_type(known, definition)?);
         }
         let new = seen.iter().filter(|name| !known.contains_key(**name)).count();
         let count: usize = machine.systems.values().map(BTreeMap::len).sum();
         if count + new > TYPES_MAX {
-            return Err(exhausted("types", TYPES_MAX));
+            return Err(limit_reached("types", TYPES_MAX));
         }
-        self.check_budget(machine, known, &kept)?;
-        Ok(kept)
+        self.check_budget(machine, known, &normalized)?;
+        Ok(normalized)
     }
 
     fn check_descriptors(&self, machine: &Machine) -> Result<(), CallError> {
@@ -93,9 +93,10 @@ impl RegisterTypes {
         &self,
         machine: &Machine,
         known: &BTreeMap<Arc<str>, TypeRecord>,
-        kept: &[TypeDefinition],
+        normalized: &[TypeDefinition],
     ) -> Result<(), CallError> {
-        let new = kept.iter().filter(|definition| !known.contains_key(definition.name.as_str()));
+        let new =
+            normalized.iter().filter(|definition| !known.contains_key(definition.name.as_str()));
         let new: usize = new.map(stored_bytes).sum();
         let set = self.descriptor_set.as_ref();
         let set = set.filter(|set| !machine.descriptors.contains_key(set.hash.as_str()));
@@ -107,7 +108,7 @@ impl RegisterTypes {
         let sets: usize = machine.descriptors.values().map(|set| set.len()).sum();
         let definitions: usize = machine.types().map(|view| stored_bytes(&view.definition)).sum();
         if sets + definitions + asked > REGISTERED_BYTES_MAX {
-            return Err(exhausted("bytes of definitions", REGISTERED_BYTES_MAX));
+            return Err(limit_reached("bytes of definitions", REGISTERED_BYTES_MAX));
         }
         Ok(())
     }
@@ -118,23 +119,23 @@ fn check_type(
     known: &BTreeMap<Arc<str>, TypeRecord>,
     definition: &TypeDefinition,
 ) -> Result<TypeDefinition, CallError> {
-    let mut kept = definition.clone();
+    let mut normalized = definition.clone();
     let registered = known.get(definition.name.as_str()).map(|record| &record.view);
     if let Some(view) = registered {
         // The shard count cannot change, or lookups of stored actors would go to the wrong shard.
-        kept.shards = view.definition.shards;
-    } else if kept.kind == Kind::Named {
-        kept.shards = 1;
-    } else if let Some(pool) = kept.settings.pool {
+        normalized.shards = view.definition.shards;
+    } else if normalized.kind == Kind::Named {
+        normalized.shards = 1;
+    } else if let Some(pool) = normalized.settings.pool {
         // Each pool instance gets its own shard, so that the instances spread across the nodes.
-        kept.shards = pool.max;
+        normalized.shards = pool.max;
     }
-    kept.validate()?;
-    if definition_bytes(&kept) > DEFINITION_BYTES_MAX {
+    normalized.validate()?;
+    if definition_bytes(&normalized) > DEFINITION_BYTES_MAX {
         let text = format!(
             "the definition of type {} takes {} bytes, which exceeds the limit of {DEFINITION_BYTES_MAX}",
-            kept.name,
-            definition_bytes(&kept)
+            normalized.name,
+            definition_bytes(&normalized)
         );
         return Err(
             CallError::new(ErrorKind::InvalidArgument, text).with("limit", DEFINITION_BYTES_MAX)
@@ -142,14 +143,14 @@ fn check_type(
     }
     if let Some(view) = registered {
         let has_action = |action: &str| definition.actions.contains_key(action);
-        kept.annotations.keep_internal(&view.definition.annotations, has_action);
+        normalized.annotations.keep_internal(&view.definition.annotations, has_action);
     }
-    match registered.and_then(|view| view.definition.conflict_with(&kept)) {
+    match registered.and_then(|view| view.definition.conflict_with(&normalized)) {
         Some(conflict) => {
             Err(CallError::new(ErrorKind::IncompatibleType, conflict)
                 .with("type", &definition.name))
         }
-        None => Ok(kept),
+        None => Ok(normalized),
     }
 }
 
@@ -167,8 +168,9 @@ fn definition_bytes(definition: &TypeDefinition) -> usize {
     let names = definition.name.len() + definition.state_type.len() + definition.service.len();
     let settings = &definition.settings;
     let timers = settings.timers.iter().map(|timer| timer.action.len() + 8);
-    let heard = settings.subscriptions.iter().map(|one| one.channel.len() + one.action.len() + 8);
-    let settings = timers.sum::<usize>() + heard.sum::<usize>();
+    let subscriptions =
+        settings.subscriptions.iter().map(|one| one.channel.len() + one.action.len() + 8);
+    let settings = timers.sum::<usize>() + subscriptions.sum::<usize>();
     names
         + actions.sum::<usize>()
         + settings

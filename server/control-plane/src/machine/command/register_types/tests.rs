@@ -110,7 +110,7 @@ fn bad_registrations_are_refused_with_the_rule() {
 }
 
 #[test]
-fn a_descriptor_set_is_kept_once_and_goes_with_the_last_type_that_uses_it() {
+fn a_descriptor_set_is_stored_once_and_removed_when_unused() {
     let mut machine = machine();
     machine.apply(with_descriptors(vec![counter(1)], "old", b"old files"));
     machine.apply(with_descriptors(vec![named("Clock")], "old", b"old files"));
@@ -144,7 +144,7 @@ fn an_unchanged_type_keeps_its_view() {
 }
 
 #[test]
-fn a_registration_without_descriptors_takes_none_away() {
+fn a_registration_without_descriptors_keeps_the_existing_ones() {
     let mut machine = machine();
     machine.apply(with_descriptors(vec![counter(1)], "h", b"files"));
     assert!(!machine.apply(register(1, vec![counter(1)])).changed);
@@ -152,7 +152,7 @@ fn a_registration_without_descriptors_takes_none_away() {
 }
 
 #[test]
-fn registrations_end_where_the_memory_of_every_node_would() {
+fn the_total_size_of_registrations_is_limited() {
     let mut machine = machine();
     let mut register = |number: usize| {
         let mut set = vec![0; limits::DESCRIPTOR_SET_BYTES_MAX];

@@ -1,4 +1,4 @@
-use callboard_types::LATER_ENTRY;
+use callboard_types::DELAYED_CALL_ID_ENTRY;
 
 use super::*;
 
@@ -6,13 +6,13 @@ use super::*;
 fn call(due: i64, argument: &str) -> Change {
     let mut create = once("call", due);
     create.spec.argument.data = argument.into();
-    create.spec.metadata = vec![(LATER_ENTRY.into(), "r-1".into())];
+    create.spec.metadata = vec![(DELAYED_CALL_ID_ENTRY.into(), "r-1".into())];
     Change::Later(create)
 }
 
 fn ended(number: u64) -> Change {
     let (fired_at, error) = (Millis(100), String::new());
-    let ended = Ended {
+    let ended = Completion {
         schedule: number,
         generation: 1,
         number: 1,
@@ -21,11 +21,11 @@ fn ended(number: u64) -> Change {
         next: None,
         missed: 0,
     };
-    Change::LaterEnded(ended)
+    Change::LaterCompletion(ended)
 }
 
 #[test]
-fn a_request_id_stands_for_one_call_while_that_waits_and_once_it_was_made() {
+fn a_request_id_identifies_one_call_before_and_after_it_runs() {
     let mut cluster = Cluster::new();
     let made = cluster.change(0, call(100, "1")).expect("made");
     let Change::Later(mut traced) = call(900, "1") else { unreachable!() };
@@ -69,7 +69,7 @@ fn the_hash_of_a_delayed_call_is_frozen() {
 }
 
 #[test]
-fn a_backup_that_is_rewound_has_what_fired_meanwhile_and_what_was_made_meanwhile() {
+fn a_rewound_backup_has_both_fired_and_newly_created_schedules() {
     let mut cluster = Cluster::new();
     cluster.change(0, call(100, "1")).expect("made");
     let earlier = cluster.machine.clone();

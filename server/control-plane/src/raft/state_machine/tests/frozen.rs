@@ -98,7 +98,7 @@ fn create(name: &str, when: When, first: i64) -> Create {
             ends_at: None,
             max_firings: Some(6),
         },
-        first: Some(Next { nominal: Millis(first), jitter_ms: 2 }),
+        first: Some(NextTime { nominal: Millis(first), jitter_ms: 2 }),
         paused: false,
         once: false,
         limit: 9,
@@ -112,7 +112,7 @@ fn batch(id: u128, changes: Vec<Change>) -> Command {
 /// Returns a state that has a type with settings, and one schedule in each condition: new, paused and triggered,
 /// failed, and completed.
 fn scheduled() -> State {
-    let of = |name: &str| Named { system: "default".into(), name: name.into() };
+    let of = |name: &str| ScheduleName { system: "default".into(), name: name.into() };
     let mut bell = TypeDefinition::new("Bell");
     bell.shards = 1;
     bell.actions.insert("a".into(), callboard_types::Action::default());
@@ -130,7 +130,7 @@ fn scheduled() -> State {
     let cron = When::Cron { line: "l".into(), zone: "z".into() };
     let paused = Create { paused: true, ..create("paused", cron, 60) };
     let once = Create { once: true, ..create("once", When::At(Millis(60)), 60) };
-    let ended = |schedule, number, error: &str, next| Ended {
+    let ended = |schedule, number, error: &str, next| Completion {
         schedule,
         generation: 1,
         number,
@@ -139,7 +139,7 @@ fn scheduled() -> State {
         next,
         missed: 2,
     };
-    let next = Some(Next { nominal: Millis(70), jitter_ms: 1 });
+    let next = Some(NextTime { nominal: Millis(70), jitter_ms: 1 });
     let offered =
         Command::TypesOfferedWith(TypesOfferedWith { registration, settings: vec![settings] });
     let changes = [
@@ -147,9 +147,9 @@ fn scheduled() -> State {
         Change::Create(paused),
         Change::Create(once),
         Change::Create(create("failed", every, 60)),
-        Change::Trigger(Triggered { of: of("paused"), request: 300 }),
-        Change::Ended(ended(3, 1, "", None)),
-        Change::Ended(ended(4, 1, "e", next)),
+        Change::Trigger(ManualTrigger { schedule: of("paused"), request: 300 }),
+        Change::Completion(ended(3, 1, "", None)),
+        Change::Completion(ended(4, 1, "e", next)),
     ];
     let mut state = State { machine: plain(), ..State::default() };
     for command in [offered, batch(5, changes.into())] {
@@ -160,7 +160,8 @@ fn scheduled() -> State {
 }
 
 fn requested(mut state: State) -> State {
-    let create = Change::CreateFor(For { request: 400, change: create("r", When::After(8), 60) });
+    let create =
+        Change::CreateFor(Idempotent { request: 400, change: create("r", When::After(8), 60) });
     assert!(state.machine.apply(batch(7, vec![create])).changed);
     state
 }
@@ -284,7 +285,8 @@ fn the_sections_of_format_9_are_frozen_and_an_unknown_one_is_rejected() {
     let (schedules, requests) = rest.split_at(rest.len() - REQUESTS_BYTES);
     let (keys, rules) = ACCESS.split_at(KEYS_BYTES);
     let parts = [core, settings, schedules, requests, keys, rules, QUOTAS, EVOLUTIONS, annotations];
-    let sections: Vec<u8> = (0..).zip(parts).flat_map(|(tag, part)| [&[tag], part].concat()).collect();
+    let sections: Vec<u8> =
+        (0..).zip(parts).flat_map(|(tag, part)| [&[tag], part].concat()).collect();
     check_frozen(&state, &with_checksum(&[&[9, 7, 9, 9], &sections]), 9);
 
     let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[9, 0]]);

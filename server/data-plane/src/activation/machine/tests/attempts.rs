@@ -5,28 +5,28 @@ use super::*;
 #[test]
 fn a_type_may_remember_its_outcomes_for_a_day() {
     let twelve_hours_ago = |call: &mut Call| call.created_at = WALL.plus(-12 * 3_600 * 1_000);
-    let mut short = Stage::durable();
+    let mut short = Fixture::durable();
     assert_eq!(short.call_with("1", "add", twelve_hours_ago).error(), ErrorKind::RequestExpired);
     let mut definition = definition(Durability::Durable);
     definition.snapshot_interval_ms = 24 * 3_600 * 1_000;
-    let mut long = Stage::new(definition);
+    let mut long = Fixture::new(definition);
     assert!(long.call_with("1", "add", twelve_hours_ago).answer().is_none(), "it is run");
 }
 
 #[test]
-fn what_a_turn_called_is_reminded_of_it_for_as_long_as_the_turn_runs() {
+fn outcomes_of_a_turns_calls_are_renewed_while_it_runs() {
     let mut definition = definition(Durability::Durable);
     definition.turn_timeout_ms = 3_600_000;
-    let mut stage = Stage::new(definition);
+    let mut stage = Fixture::new(definition);
     let _waiter = stage.call_with("1", "add", |call| call.deadline = Tick::NEVER);
     let turn = stage.run()[0];
-    let mut made = Call::activation(ReplyTo::Nobody, stage.now);
+    let mut made = Call::activation(ReplyTo::Discard, stage.now);
     made.request_id = "1/0".to_owned();
     let call = TurnCall { target: actor(), call: made };
     stage.with(|a, _, fx| a.on_turn_call(SESSION, turn, call, fx)).expect("its own turn");
     stage.fx.clear();
     for _ in 0..3 {
-        stage.pass(limits::OUTCOME_WINDOW_MS as u64 / 3);
+        stage.advance(limits::OUTCOME_WINDOW_MS as u64 / 3);
         let asked = |effect: &Effect| match effect {
             Effect::Route(call) => Some((call.call.action.clone(), call.call.request_id.clone())),
             _ => None,
@@ -38,10 +38,10 @@ fn what_a_turn_called_is_reminded_of_it_for_as_long_as_the_turn_runs() {
 
 #[test]
 fn a_turn_whose_hosts_die_three_times_is_given_up_and_the_rest_of_its_run_goes_on() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let (mut poison, mut sound) = (stage.call("1", "add"), stage.call("2", "add"));
     for _ in 0..limits::TURN_ATTEMPTS_MAX {
-        stage.pass(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
+        stage.advance(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
         assert_eq!(stage.run().len(), 2);
         stage.lost();
     }
@@ -56,24 +56,21 @@ fn a_turn_whose_hosts_die_three_times_is_given_up_and_the_rest_of_its_run_goes_o
 }
 
 #[test]
-fn hosts_that_are_all_cut_off_in_one_moment_cost_no_call() {
-    let mut stage = Stage::durable();
+fn losing_all_hosts_at_once_fails_no_call() {
+    let mut stage = Fixture::durable();
     let mut caller = stage.call("1", "add");
     for _ in 1..limits::TURN_ATTEMPTS_MAX {
         stage.fx.clear();
         assert_eq!(stage.run().len(), 1, "another host is tried at once");
         stage.lost();
     }
-    assert!(
-        stage.run().is_empty(),
-        "the last attempt is delayed so that the network can recover"
-    );
-    stage.pass(limits::TURN_LAST_ATTEMPT_PAUSE_MS - 1);
+    assert!(stage.run().is_empty(), "the last attempt is delayed so that the network can recover");
+    stage.advance(limits::TURN_LAST_ATTEMPT_PAUSE_MS - 1);
     assert!(stage.run().is_empty());
     let due = stage.now.plus_millis(1);
     let woken = |effect: &Effect| matches!(effect, Effect::Wake(at) if *at == due);
     assert!(stage.fx.iter().any(woken), "a wake-up is scheduled for the last attempt");
-    stage.pass(1);
+    stage.advance(1);
     let turn = stage.run()[0];
     stage.reply(turn, "one");
     let unit = stage.commit().expect("a commit");
@@ -83,13 +80,13 @@ fn hosts_that_are_all_cut_off_in_one_moment_cost_no_call() {
 
 #[test]
 fn an_initialisation_whose_hosts_are_cut_off_waits_before_its_last_attempt_too() {
-    let mut stage = Stage::new(with_init(Durability::Durable));
+    let mut stage = Fixture::new(with_init(Durability::Durable));
     let _caller = stage.call("1", "add");
     for _ in 1..limits::TURN_ATTEMPTS_MAX {
         assert_eq!(stage.run().len(), 1);
         stage.lost();
     }
     assert!(stage.run().is_empty());
-    stage.pass(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
+    stage.advance(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
     assert_eq!(stage.run().len(), 1);
 }

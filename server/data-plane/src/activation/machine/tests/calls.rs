@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_reply_leaves_only_after_its_commit_and_those_before_it() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let (mut first, mut second) = (stage.call("1", "add"), stage.call("2", "add"));
     let turns = stage.run();
     stage.reply(turns[0], "one");
@@ -22,7 +22,7 @@ fn a_reply_leaves_only_after_its_commit_and_those_before_it() {
 
 #[test]
 fn a_later_turn_runs_on_state_that_is_not_committed_yet() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _first = stage.call("1", "add");
     let turn = stage.run()[0];
     stage.reply(turn, "one");
@@ -34,7 +34,7 @@ fn a_later_turn_runs_on_state_that_is_not_committed_yet() {
 
 #[test]
 fn an_action_without_speculation_waits_until_nothing_can_be_discarded() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _first = stage.call("1", "add");
     let turn = stage.run()[0];
     stage.reply(turn, "one");
@@ -47,7 +47,7 @@ fn an_action_without_speculation_waits_until_nothing_can_be_discarded() {
 
 #[test]
 fn an_error_of_the_action_keeps_the_state_and_is_a_stored_outcome_behind_the_gate() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let mut waiter = stage.call("1", "add");
     let turn = stage.run()[0];
     stage.result(turn, refused("no funds"));
@@ -63,7 +63,7 @@ fn an_error_of_the_action_keeps_the_state_and_is_a_stored_outcome_behind_the_gat
 
 #[test]
 fn a_read_waits_for_the_commits_that_it_saw_but_needs_none_of_its_own() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _add = stage.call("1", "add");
     let mut read = stage.call("2", "read");
     let mut from_memory = stage.call("3", "get_state");
@@ -81,7 +81,7 @@ fn a_read_waits_for_the_commits_that_it_saw_but_needs_none_of_its_own() {
 
 #[test]
 fn a_repeated_call_joins_the_one_in_flight_and_both_get_its_outcome() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let (mut first, mut again) = (stage.call("1", "add"), stage.call("1", "add"));
     let mut other = stage.call("1", "careful");
     assert_eq!(other.error(), ErrorKind::RequestIdReused);
@@ -94,8 +94,8 @@ fn a_repeated_call_joins_the_one_in_flight_and_both_get_its_outcome() {
 }
 
 #[test]
-fn a_turn_that_runs_again_gets_the_answers_of_its_first_run_whatever_time_it_sends_now() {
-    let mut stage = Stage::durable();
+fn rerun_turn_gets_the_original_replies_even_if_its_arguments_differ() {
+    let mut stage = Fixture::durable();
     let caller = ActorId::parse("default", "Order", "o").expect("a name");
     let id = crate::call::turn_call_id(&caller, "turn", 3);
     let at = |time: &'static str| {
@@ -125,11 +125,15 @@ fn a_turn_that_an_upgrade_interrupted_gets_the_answers_that_an_earlier_release_s
         fingerprint: fingerprint("add", &argument),
         created_at: WALL,
         revision: 1,
-        end: crate::activation::outcome::StoredEnd::Reply("text".into(), String::new(), "5".into()),
+        end: crate::activation::outcome::StoredResult::Reply(
+            "text".into(),
+            String::new(),
+            "5".into(),
+        ),
         extras: None,
     };
     let outcomes = postcard::to_stdvec(&[&earlier][..]).expect("plain data always encodes").into();
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     stage.activation = Activation::new(env(&stage.definition, stage.now));
     stage.load(Some(ActorRecord { revision: Revision(1), outcomes, ..ActorRecord::default() }));
     let mut again = stage.call_with(&id, "add", |call| {
@@ -147,14 +151,14 @@ fn a_member_of_an_earlier_release_finds_the_outcomes_of_a_turns_calls_as_it_stor
     let id = crate::call::turn_call_id(&caller, "turn", 3);
     let argument = Payload { data: "5".into(), ..Payload::default() };
     for (prints_whole, of) in [(true, &argument), (false, &Payload::default())] {
-        let mut stage = Stage::durable();
+        let mut stage = Fixture::durable();
         stage.call_with(&id, "add", |call| {
             call.lineage = Some(Box::default());
             call.argument = argument.clone();
         });
         let turn = stage.run()[0];
         stage.with(|a, env, fx| {
-            let env = Env { prints_whole, ..env };
+            let env = Env { full_fingerprints: prints_whole, ..env };
             a.on_result(env, SESSION, turn, ok("done", Some("5")), fx)
         });
         let unit = stage.commit().expect("it changed the state");
@@ -165,7 +169,7 @@ fn a_member_of_an_earlier_release_finds_the_outcomes_of_a_turns_calls_as_it_stor
 
 #[test]
 fn discarded_commits_are_run_again_in_their_old_order_from_the_stored_row() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let (mut first, mut second) = (stage.call("1", "add"), stage.call("2", "add"));
     let turns = stage.run();
     stage.reply(turns[0], "one");
@@ -177,7 +181,7 @@ fn discarded_commits_are_run_again_in_their_old_order_from_the_stored_row() {
     let ids: Vec<String> =
         stage.activation.run().map(|turn| turn.call.request_id.clone()).collect();
     assert_eq!(ids, ["1", "2"]);
-    assert_eq!(stage.reply(turns[1], "late"), Answered::Stale);
+    assert_eq!(stage.reply(turns[1], "late"), ResultStatus::Stale);
     for turn in again {
         stage.reply(turn, "again");
     }
@@ -188,22 +192,22 @@ fn discarded_commits_are_run_again_in_their_old_order_from_the_stored_row() {
 }
 
 #[test]
-fn answers_of_the_wrong_session_or_order_or_twice_do_not_count() {
-    let mut stage = Stage::durable();
+fn results_from_the_wrong_session_out_of_order_or_repeated_are_ignored() {
+    let mut stage = Fixture::durable();
     let _waiters = (stage.call("1", "add"), stage.call("2", "add"));
     let turns = stage.run();
     let other = stage
         .with(|a, env, fx| a.on_result(env, SessionId(8), turns[0], ok("x", Some("forged")), fx));
-    assert_eq!(other, Answered::Stale);
-    assert_eq!(stage.reply(turns[1], "two"), Answered::OutOfOrder);
-    assert_eq!(stage.reply(turns[0], "one"), Answered::Taken);
-    assert_eq!(stage.reply(turns[0], "twice"), Answered::Stale);
+    assert_eq!(other, ResultStatus::Stale);
+    assert_eq!(stage.reply(turns[1], "two"), ResultStatus::OutOfOrder);
+    assert_eq!(stage.reply(turns[0], "one"), ResultStatus::Accepted);
+    assert_eq!(stage.reply(turns[0], "twice"), ResultStatus::Stale);
     assert_eq!(stage.state(), "one");
 }
 
 #[test]
 fn calls_older_than_the_outcomes_or_from_the_future_are_refused() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let old = WALL.plus(-limits::OUTCOME_WINDOW_MS - 1);
     let ahead = WALL.plus(limits::CREATED_AHEAD_MS + 1);
     for created_at in [old, ahead] {
@@ -214,8 +218,8 @@ fn calls_older_than_the_outcomes_or_from_the_future_are_refused() {
 }
 
 #[test]
-fn a_full_mailbox_refuses_and_forgets_nothing() {
-    let mut stage = Stage::durable();
+fn full_mailbox_rejects_new_calls_and_keeps_queued_ones() {
+    let mut stage = Fixture::durable();
     stage.definition.mailbox_limit = 2;
     let _kept = (stage.call("1", "add"), stage.call("2", "add"));
     assert_eq!(stage.call("3", "add").error(), ErrorKind::MailboxFull);
@@ -225,8 +229,8 @@ fn a_full_mailbox_refuses_and_forgets_nothing() {
 }
 
 #[test]
-fn init_comes_first_and_alone_and_its_failure_is_told_and_tried_again() {
-    let mut stage = Stage::new(with_init(Durability::Durable));
+fn init_runs_first_and_alone_and_its_failure_is_reported_and_retried() {
+    let mut stage = Fixture::new(with_init(Durability::Durable));
     let mut first = stage.call("1", "add");
     let turns = stage.run();
     assert_eq!(turns.len(), 1);
@@ -246,19 +250,19 @@ fn init_comes_first_and_alone_and_its_failure_is_told_and_tried_again() {
 
 #[test]
 fn a_call_whose_deadline_passes_in_the_mailbox_is_never_run() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let mut waiter = stage.call("1", "add");
-    stage.pass(10_001);
+    stage.advance(10_001);
     assert_eq!(waiter.error(), ErrorKind::DeadlineExceeded);
     assert!(stage.run().is_empty());
 }
 
 #[test]
 fn a_deadline_during_a_turn_cancels_it_but_a_result_that_comes_all_the_same_commits() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let mut waiter = stage.call("1", "add");
     let turn = stage.run()[0];
-    stage.pass(10_001);
+    stage.advance(10_001);
     assert_eq!(waiter.error(), ErrorKind::DeadlineExceeded);
     assert_eq!(stage.cancelled_turns(), [turn]);
     stage.reply(turn, "one");
@@ -270,12 +274,17 @@ fn a_deadline_during_a_turn_cancels_it_but_a_result_that_comes_all_the_same_comm
 
 #[test]
 fn a_cancelled_turn_changes_nothing_and_can_be_called_again() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _waiter = stage.call("1", "add");
     let turn = stage.run()[0];
     stage.result(
         turn,
-        TurnEnd { outcome: None, state: Some(blob("no")), tags: None, ..TurnEnd::default() },
+        TurnCompletion {
+            outcome: None,
+            state: Some(blob("no")),
+            tags: None,
+            ..TurnCompletion::default()
+        },
     );
     assert!(stage.commit().is_none());
     assert_eq!(stage.state(), "");
@@ -284,14 +293,14 @@ fn a_cancelled_turn_changes_nothing_and_can_be_called_again() {
 }
 
 #[test]
-fn an_accepted_call_is_told_once_its_row_is_durable_and_the_row_goes_with_the_outcome() {
-    let mut stage = Stage::durable();
+fn accepted_call_is_acknowledged_when_durable_and_its_commit_deletes_the_row() {
+    let mut stage = Fixture::durable();
     let mut waiter = stage.call_with("1", "add", |call| call.asynchronous = true);
     assert!(stage.fx.iter().any(|effect| matches!(effect, Effect::Accept { sequence: 40, .. })));
     assert!(waiter.answer().is_none());
     stage.with(|a, _, fx| a.on_accepted(40, fx));
     assert!(waiter.answer().expect("accepted").expect("ok").durable);
-    stage.pass(100_000);
+    stage.advance(100_000);
     let turn = stage.run()[0];
     stage.reply(turn, "one");
     assert_eq!(stage.commit().expect("a commit").commit.inbox_done, [40]);
@@ -299,12 +308,12 @@ fn an_accepted_call_is_told_once_its_row_is_durable_and_the_row_goes_with_the_ou
 
 #[test]
 fn a_state_over_the_limit_discards_its_turn_and_what_was_computed_on_it() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let (mut big, _after) = (stage.call("1", "add"), stage.call("2", "add"));
     let turns = stage.run();
     stage.reply(turns[0], &"x".repeat(limits::STATE_BYTES_MAX + 1));
     assert_eq!(big.error(), ErrorKind::StateTooLarge);
-    assert_eq!(stage.reply(turns[1], "on top"), Answered::Stale);
+    assert_eq!(stage.reply(turns[1], "on top"), ResultStatus::Stale);
     assert_eq!(stage.cancelled_turns(), [turns[1]]);
     assert_eq!(stage.run().len(), 1);
     assert_eq!(stage.state(), "");
@@ -313,7 +322,7 @@ fn a_state_over_the_limit_discards_its_turn_and_what_was_computed_on_it() {
 #[test]
 fn volatile_and_snapshot_actors_answer_at_once_and_a_snapshot_is_saved_on_its_interval() {
     for durability in [Durability::Volatile, Durability::Snapshot] {
-        let mut stage = Stage::new(definition(durability));
+        let mut stage = Fixture::new(definition(durability));
         let mut waiter = stage.call("1", "add");
         let turn = stage.run()[0];
         stage.reply(turn, "one");
@@ -321,7 +330,7 @@ fn volatile_and_snapshot_actors_answer_at_once_and_a_snapshot_is_saved_on_its_in
         assert!(stage.commit().is_none());
         let interval = stage.definition.snapshot_interval_ms;
         stage.fx.clear();
-        stage.pass(interval);
+        stage.advance(interval);
         let at_once = |fx: &Effect| matches!(fx, Effect::Wake(at) if *at <= stage.now);
         assert!(!stage.fx.iter().any(at_once), "a wake-up for the current time would loop forever");
         let saved = stage.with(|a, env, _| a.take_snapshot(env, actor, 0, false));
@@ -331,42 +340,42 @@ fn volatile_and_snapshot_actors_answer_at_once_and_a_snapshot_is_saved_on_its_in
 
 #[test]
 fn an_idle_actor_is_dropped_but_a_named_or_unsaved_one_is_kept() {
-    let mut unnamed = Stage::durable();
-    assert_eq!(unnamed.pass(60_001), Timer::Evict);
+    let mut unnamed = Fixture::durable();
+    assert_eq!(unnamed.advance(60_001), WakeResult::Evict);
     let mut named =
-        Stage::new(TypeDefinition { kind: Kind::Named, ..definition(Durability::Durable) });
-    assert_eq!(named.pass(60_001), Timer::Stay);
-    let mut snapshot = Stage::new(definition(Durability::Snapshot));
+        Fixture::new(TypeDefinition { kind: Kind::Named, ..definition(Durability::Durable) });
+    assert_eq!(named.advance(60_001), WakeResult::Keep);
+    let mut snapshot = Fixture::new(definition(Durability::Snapshot));
     let _waiter = snapshot.call("1", "add");
     let turn = snapshot.run()[0];
     snapshot.reply(turn, "one");
-    assert_eq!(snapshot.pass(60_001), Timer::Stay);
+    assert_eq!(snapshot.advance(60_001), WakeResult::Keep);
 }
 
 #[test]
 fn a_call_made_inside_a_turn_waits_for_the_commits_before_the_turn() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _first = stage.call("1", "add");
     let turn = stage.run()[0];
     stage.reply(turn, "one");
     let unit = stage.commit().expect("a commit");
     let _second = stage.call("2", "add");
     let turn = stage.run()[0];
-    let made = TurnCall { target: actor(), call: Call::activation(ReplyTo::Nobody, stage.now) };
+    let made = TurnCall { target: actor(), call: Call::activation(ReplyTo::Discard, stage.now) };
     stage.with(|a, _, fx| a.on_turn_call(SESSION, turn, made, fx)).expect("taken");
-    let routed = |stage: &Stage| stage.fx.iter().any(|fx| matches!(fx, Effect::Route(_)));
+    let routed = |stage: &Fixture| stage.fx.iter().any(|fx| matches!(fx, Effect::Route(_)));
     assert!(!routed(&stage));
     stage.committed(&unit);
     assert!(routed(&stage));
 }
 
-fn looked(found: Option<StoredOutcome>) -> LookedUp {
-    LookedUp { found, chosen: None }
+fn looked(found: Option<StoredOutcome>) -> StoreLookup {
+    StoreLookup { found, chosen: None }
 }
 
 #[test]
 fn a_call_as_old_as_spilled_outcomes_is_looked_up_before_it_runs() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let spilled_until = WALL.plus(-1_000);
     stage.activation = Activation::new(env(&stage.definition, stage.now));
     stage.load(Some(ActorRecord { spilled_until, ..ActorRecord::default() }));
@@ -378,7 +387,11 @@ fn a_call_as_old_as_spilled_outcomes_is_looked_up_before_it_runs() {
         fingerprint: fingerprint("add", &Payload::default()),
         created_at: spilled_until,
         revision: 4,
-        end: crate::activation::outcome::StoredEnd::Reply("text".into(), String::new(), "4".into()),
+        end: crate::activation::outcome::StoredResult::Reply(
+            "text".into(),
+            String::new(),
+            "4".into(),
+        ),
         extras: None,
     };
     stage.with(|a, env, fx| a.on_looked_up(env, "k", Ok(looked(Some(found))), fx));
@@ -390,7 +403,7 @@ fn a_call_as_old_as_spilled_outcomes_is_looked_up_before_it_runs() {
 
 #[test]
 fn wake_ups_do_not_multiply() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let mut wakes: Vec<Tick> = Vec::new();
     for n in 0..500 {
         let _waiter = stage.call(&n.to_string(), "add");
@@ -404,7 +417,7 @@ fn wake_ups_do_not_multiply() {
             .extend(taken.filter_map(|fx| if let Effect::Wake(at) = fx { Some(at) } else { None }));
         let due = wakes.extract_if(.., |at| *at <= stage.now).count();
         for _ in 0..due {
-            stage.pass(0);
+            stage.advance(0);
         }
     }
     // One each for a call deadline, a turn timeout and the idle timeout, plus wake-ups that earlier ones superseded.
@@ -412,15 +425,15 @@ fn wake_ups_do_not_multiply() {
 }
 
 #[test]
-fn whoever_joins_a_call_keeps_a_deadline_of_their_own() {
-    let mut stage = Stage::durable();
+fn joined_retry_keeps_its_own_deadline() {
+    let mut stage = Fixture::durable();
     let mut first = stage.call("1", "add");
     let turn = stage.run()[0];
-    stage.pass(10_001);
+    stage.advance(10_001);
     assert_eq!(first.error(), ErrorKind::DeadlineExceeded);
     let now = stage.now;
     let mut second = stage.call_with("1", "add", |call| call.deadline = now.plus_millis(1_000));
-    stage.pass(1_001);
+    stage.advance(1_001);
     assert_eq!(second.error(), ErrorKind::DeadlineExceeded);
-    assert_eq!(stage.reply(turn, "one"), Answered::Taken);
+    assert_eq!(stage.reply(turn, "one"), ResultStatus::Accepted);
 }

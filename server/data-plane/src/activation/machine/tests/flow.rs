@@ -3,10 +3,10 @@
 use super::*;
 use crate::{
     activation::workflow::{NextCall, SideEffect, Workflow},
-    call::{DeliveryEnd, DeliveryWaiter, Lineage},
+    call::{DeliveryOutcome, DeliveryWaiter, Lineage},
     deliveries::{
         Item, OUTCOME_ACTION,
-        confirm::{self, Confirmed},
+        confirm::{self, Confirmation},
     },
 };
 
@@ -32,18 +32,18 @@ fn next(key: &str, action: &str) -> Workflow {
     Workflow { next: Some(next), ..Workflow::default() }
 }
 
-fn with_flow(flow: Workflow) -> TurnEnd {
-    TurnEnd { workflow: Some(Ok(Box::new(flow))), ..ok("done", Some("s")) }
+fn with_flow(flow: Workflow) -> TurnCompletion {
+    TurnCompletion { workflow: Some(Ok(Box::new(flow))), ..ok("done", Some("s")) }
 }
 
-impl Stage {
+impl Fixture {
     /// Starts a delivery attempt and returns the receiver for its result.
     fn attempt(
         &mut self,
         id: &str,
         created_at: Millis,
-    ) -> tokio::sync::mpsc::Receiver<DeliveryEnd> {
-        let (ends, heard) = tokio::sync::mpsc::channel(4);
+    ) -> tokio::sync::mpsc::Receiver<DeliveryOutcome> {
+        let (ends, results) = tokio::sync::mpsc::channel(4);
         drop(self.call_with(id, "add", |call| {
             call.delivery = true;
             call.deadline = Tick::NEVER;
@@ -51,14 +51,14 @@ impl Stage {
             call.reply_to = ReplyTo::Delivery(DeliveryWaiter::new(ends, 1));
         }));
         self.deliver();
-        heard
+        results
     }
 
     /// Sends the pending replies to their delivery waiters.
     fn deliver(&mut self) {
         for effect in std::mem::take(&mut self.fx) {
             match effect {
-                Effect::Answer { to: ReplyTo::Delivery(waiter), outcome } => waiter.answer(outcome),
+                Effect::Reply { to: ReplyTo::Delivery(waiter), outcome } => waiter.answer(outcome),
                 effect => self.fx.push(effect),
             }
         }
@@ -75,7 +75,7 @@ impl Stage {
     }
 
     fn confirm(&mut self, id: &str, restamped: bool) {
-        let confirmed = vec![Confirmed { request_id: id.into(), restamped }];
+        let confirmed = vec![Confirmation { request_id: id.into(), restamped }];
         let call = confirm::call(confirmed, self.now);
         self.with(|a, env, fx| a.on_call(env, call, 0, false, fx));
     }
@@ -97,7 +97,7 @@ impl Stage {
 
 #[test]
 fn rows_go_with_their_own_turn_and_are_delivered_once_it_is_durable() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _waiters = [stage.call("1", "add"), stage.call("2", "add")];
     let turns = stage.run();
     let effects = vec![effect("x", "a"), effect("y", "b")];
@@ -118,8 +118,8 @@ fn rows_go_with_their_own_turn_and_are_delivered_once_it_is_durable() {
 }
 
 #[test]
-fn outputs_of_a_discarded_commit_are_nowhere() {
-    let mut stage = Stage::durable();
+fn outputs_of_a_discarded_commit_are_not_delivered() {
+    let mut stage = Fixture::durable();
     let _waiter = stage.call("1", "add");
     let turns = stage.run();
     let effects = vec![effect("x", "a")];
@@ -133,7 +133,7 @@ fn outputs_of_a_discarded_commit_are_nowhere() {
 
 #[test]
 fn a_volatile_actors_outputs_leave_at_once_unless_too_many_wait() {
-    let mut stage = Stage::new(definition(Durability::Volatile));
+    let mut stage = Fixture::new(definition(Durability::Volatile));
     let mut waiter = stage.call("1", "add");
     let turns = stage.run();
     let effects = vec![effect("x", "a")];
@@ -143,7 +143,7 @@ fn a_volatile_actors_outputs_leave_at_once_unless_too_many_wait() {
     let mut waiter = stage.call("2", "add");
     let turns = stage.run();
     let flow = Workflow { effects: vec![effect("x", "b")], ..Workflow::default() };
-    let end = TurnEnd { workflow: Some(Ok(Box::new(flow))), ..ok("done", Some("full")) };
+    let end = TurnCompletion { workflow: Some(Ok(Box::new(flow))), ..ok("done", Some("full")) };
     stage.with(|a, env, fx| {
         a.on_result(Env { outbox_full: true, ..env }, SESSION, turns[0], end, fx)
     });
@@ -152,8 +152,8 @@ fn a_volatile_actors_outputs_leave_at_once_unless_too_many_wait() {
 }
 
 #[test]
-fn a_durable_actors_rows_need_no_room_in_memory() {
-    let mut stage = Stage::durable();
+fn durable_outputs_ignore_the_in_memory_delivery_limit() {
+    let mut stage = Fixture::durable();
     let mut waiter = stage.call("1", "add");
     let turns = stage.run();
     let flow = Workflow { effects: vec![effect("x", "a")], ..Workflow::default() };
@@ -167,8 +167,8 @@ fn a_durable_actors_rows_need_no_room_in_memory() {
 }
 
 #[test]
-fn a_delay_counts_from_the_latest_that_the_time_can_be() {
-    let mut stage = Stage::durable();
+fn delay_is_measured_from_the_upper_bound_of_cluster_time() {
+    let mut stage = Fixture::durable();
     let _waiter = stage.call("1", "add");
     let turns = stage.run();
     let delayed = SideEffect { delay_ms: 1_000, ..effect("x", "a") };
@@ -184,9 +184,9 @@ fn a_delay_counts_from_the_latest_that_the_time_can_be() {
 }
 
 #[test]
-fn a_delivery_that_found_no_room_is_run_when_it_comes_again() {
-    let mut stage = Stage::new(definition(Durability::Volatile));
-    let mut heard = stage.attempt("d", WALL);
+fn delivery_rejected_for_capacity_runs_when_retried() {
+    let mut stage = Fixture::new(definition(Durability::Volatile));
+    let mut results = stage.attempt("d", WALL);
     let turns = stage.run();
     let flow = Workflow { effects: vec![effect("x", "a")], ..Workflow::default() };
     let end = with_flow(flow);
@@ -194,20 +194,20 @@ fn a_delivery_that_found_no_room_is_run_when_it_comes_again() {
         a.on_result(Env { outbox_full: true, ..env }, SESSION, turns[0], end, fx)
     });
     stage.deliver();
-    let refused = heard.try_recv().expect("heard").outcome.expect_err("no room");
+    let refused = results.try_recv().expect("heard").outcome.expect_err("no room");
     assert_eq!(refused.kind, ErrorKind::MailboxFull);
-    let mut heard = stage.attempt("d", WALL);
+    let mut results = stage.attempt("d", WALL);
     stage.run_and_commit();
-    assert!(heard.try_recv().expect("heard").outcome.is_ok());
+    assert!(results.try_recv().expect("heard").outcome.is_ok());
 }
 
 #[test]
 fn an_accepted_call_whose_turn_may_yet_succeed_is_run_again() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _waiter = stage.call_with("1", "add", |call| call.asynchronous = true);
     let turns = stage.run();
     let full = CallError::new(ErrorKind::MailboxFull, "no room");
-    stage.result(turns[0], TurnEnd { workflow: Some(Err(full)), ..ok("done", Some("bad")) });
+    stage.result(turns[0], TurnCompletion { workflow: Some(Err(full)), ..ok("done", Some("bad")) });
     assert!(stage.commit().is_none(), "nothing of it is stored");
     let again = stage.run();
     assert_eq!(again.len(), 1);
@@ -218,8 +218,8 @@ fn an_accepted_call_whose_turn_may_yet_succeed_is_run_again() {
 
 #[test]
 fn a_delivery_that_is_confirmed_before_it_has_run_leaves_no_mark() {
-    let mut stage = Stage::durable();
-    let (ends, _heard) = tokio::sync::mpsc::channel(4);
+    let mut stage = Fixture::durable();
+    let (ends, _results) = tokio::sync::mpsc::channel(4);
     drop(stage.call_with("d", "add", |call| {
         (call.delivery, call.asynchronous) = (true, true);
         call.reply_to = ReplyTo::Delivery(DeliveryWaiter::new(ends, 1));
@@ -234,10 +234,11 @@ fn a_delivery_that_is_confirmed_before_it_has_run_leaves_no_mark() {
 
 #[test]
 fn an_actor_that_leaves_after_a_delivery_waits_for_its_confirmation_and_saves_it() {
-    let leaves = |stage: &Stage| stage.fx.iter().any(|effect| matches!(effect, Effect::Leave));
+    let leaves =
+        |stage: &Fixture| stage.fx.iter().any(|effect| matches!(effect, Effect::Deactivate));
     for is_confirmed in [true, false] {
-        let mut stage = Stage::durable();
-        let _heard = stage.attempt("d", WALL);
+        let mut stage = Fixture::durable();
+        let _results = stage.attempt("d", WALL);
         let turn = stage.run()[0];
         stage.result(turn, with_flow(Workflow { deactivate: true, ..Workflow::default() }));
         let unit = stage.commit().expect("the turn");
@@ -251,9 +252,9 @@ fn an_actor_that_leaves_after_a_delivery_waits_for_its_confirmation_and_saves_it
             let saved = stage.commit().expect("the row without the mark");
             assert_ne!(saved.commit.record.outcomes, unit.commit.record.outcomes);
             stage.committed(&saved);
-            stage.pass(50);
+            stage.advance(50);
         } else {
-            stage.pass(250);
+            stage.advance(250);
         }
         stage.run();
         assert!(leaves(&stage), "confirmed: {is_confirmed}");
@@ -261,14 +262,14 @@ fn an_actor_that_leaves_after_a_delivery_waits_for_its_confirmation_and_saves_it
 }
 
 #[test]
-fn an_accepted_call_that_is_repeated_after_it_has_failed_hears_of_the_failure() {
-    let mut stage = Stage::durable();
+fn retry_of_a_failed_accepted_call_receives_the_failure() {
+    let mut stage = Fixture::durable();
     let asynchronous = |call: &mut Call| call.asynchronous = true;
     drop(stage.call_with("1", "add", asynchronous));
     stage.with(|a, _, fx| a.on_accepted(40, fx));
     let turn = stage.run()[0];
     let broken = CallError::new(ErrorKind::InvalidHostAnswer, "no");
-    stage.result(turn, TurnEnd { workflow: Some(Err(broken)), ..ok("done", Some("bad")) });
+    stage.result(turn, TurnCompletion { workflow: Some(Err(broken)), ..ok("done", Some("bad")) });
     let unit = stage.commit().expect("its end is stored");
     stage.committed(&unit);
     assert_eq!(stage.call_with("1", "add", asynchronous).error(), ErrorKind::InvalidHostAnswer);
@@ -276,11 +277,11 @@ fn an_accepted_call_that_is_repeated_after_it_has_failed_hears_of_the_failure() 
 
 #[test]
 fn an_invalid_workflow_fails_its_turn_and_later_ones_are_run_again() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let (mut first, _second) = (stage.call("1", "add"), stage.call("2", "add"));
     let turns = stage.run();
     let broken = CallError::new(ErrorKind::InvalidHostAnswer, "no");
-    let end = TurnEnd { workflow: Some(Err(broken.clone())), ..ok("done", Some("bad")) };
+    let end = TurnCompletion { workflow: Some(Err(broken.clone())), ..ok("done", Some("bad")) };
     stage.result(turns[0], end);
     assert_eq!(first.error(), ErrorKind::InvalidHostAnswer);
     assert_eq!((stage.state().as_str(), stage.cancelled_turns()), ("", vec![turns[1]]));
@@ -289,13 +290,16 @@ fn an_invalid_workflow_fails_its_turn_and_later_ones_are_run_again() {
     let _ = read.answer();
     let mut read = stage.call("4", "read");
     let turn = stage.run()[0];
-    stage.result(turn, TurnEnd { workflow: Some(Err(broken)), ..ok("seen", None) });
-    assert!(read.answer().expect("answered").is_ok(), "the workflow of a read-only turn is ignored");
+    stage.result(turn, TurnCompletion { workflow: Some(Err(broken)), ..ok("seen", None) });
+    assert!(
+        read.answer().expect("answered").is_ok(),
+        "the workflow of a read-only turn is ignored"
+    );
 }
 
 #[test]
 fn a_turn_that_passes_its_call_on_links_to_the_next_and_a_repetition_follows() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let _waiter = stage.call("1", "add");
     let turn = stage.run()[0];
     stage.result(turn, with_flow(next("b", "add")));
@@ -315,7 +319,7 @@ fn a_turn_that_passes_its_call_on_links_to_the_next_and_a_repetition_follows() {
 
 #[test]
 fn a_chain_that_would_never_end_fails_the_turn_that_lengthens_it() {
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     let mut waiter = stage.call("1", "add");
     let turn = stage.run()[0];
     stage.result(turn, with_flow(next("a", "add")));
@@ -339,10 +343,10 @@ fn a_chain_that_would_never_end_fails_the_turn_that_lengthens_it() {
 
 #[test]
 fn a_delivery_is_applied_once_whatever_time_its_attempts_carry() {
-    let mut stage = Stage::durable();
-    let mut heard = stage.attempt("d", WALL.plus(-1_000));
+    let mut stage = Fixture::durable();
+    let mut results = stage.attempt("d", WALL.plus(-1_000));
     stage.run_and_commit();
-    assert!(heard.try_recv().expect("its end").outcome.is_ok());
+    assert!(results.try_recv().expect("its end").outcome.is_ok());
     // After this many calls, the delivery's outcome has been spilled from memory.
     for n in 0..20 {
         drop(stage.call(&format!("other-{n}"), "add"));
@@ -358,13 +362,16 @@ fn a_delivery_is_applied_once_whatever_time_its_attempts_carry() {
         "a late attempt with another creation time is recognised"
     );
     stage.confirm("d", false);
-    assert!(stage.attempt("d", WALL).try_recv().is_err(), "without the marker, the attempt is treated as new");
+    assert!(
+        stage.attempt("d", WALL).try_recv().is_err(),
+        "without the marker, the attempt is treated as new"
+    );
 }
 
 #[test]
-fn a_delivery_without_a_host_or_room_comes_again_later() {
-    let mut stage = Stage::durable();
-    let (ends, mut heard) = tokio::sync::mpsc::channel(4);
+fn delivery_is_rejected_without_a_host_or_marker_capacity() {
+    let mut stage = Fixture::durable();
+    let (ends, mut results) = tokio::sync::mpsc::channel(4);
     let waiter = DeliveryWaiter::new(ends, 1);
     let call = Call {
         action: "add".into(),
@@ -377,26 +384,29 @@ fn a_delivery_without_a_host_or_room_comes_again_later() {
     };
     stage.with(|a, env, fx| a.on_call(Env { hosted: false, ..env }, call, 0, false, fx));
     stage.deliver();
-    let refused = heard.try_recv().expect("at once").outcome.expect_err("refused");
+    let refused = results.try_recv().expect("at once").outcome.expect_err("refused");
     assert_eq!(refused.kind, ErrorKind::NoHost);
-    for n in 0..crate::activation::marks::MARKS_MAX {
-        let _heard = stage.attempt(&format!("d{n}"), WALL);
+    for n in 0..crate::activation::delivery_markers::MARKS_MAX {
+        let _results = stage.attempt(&format!("d{n}"), WALL);
         stage.run_and_commit();
     }
     let mut full = stage.attempt("one too many", WALL);
     let refused = full.try_recv().expect("at once").outcome.expect_err("refused");
     assert_eq!(refused.kind, ErrorKind::MailboxFull);
     stage.confirm("d0", false);
-    assert!(stage.attempt("one too many", WALL).try_recv().is_err(), "the confirmation freed a marker");
+    assert!(
+        stage.attempt("one too many", WALL).try_recv().is_err(),
+        "the confirmation freed a marker"
+    );
 }
 
 #[test]
-fn whoever_waits_for_the_end_of_a_chain_hears_it_before_during_and_after_its_call() {
-    let mut stage = Stage::durable();
-    let ask = |stage: &mut Stage| stage.call("end", OUTCOME_ACTION);
+fn outcome_request_succeeds_before_during_and_after_the_call() {
+    let mut stage = Fixture::durable();
+    let ask = |stage: &mut Fixture| stage.call("end", OUTCOME_ACTION);
     let mut before = ask(&mut stage);
     assert!(before.answer().is_none());
-    let _heard = stage.attempt("end", WALL);
+    let _results = stage.attempt("end", WALL);
     let mut during = ask(&mut stage);
     stage.run_and_commit();
     let mut after = ask(&mut stage);
@@ -405,14 +415,14 @@ fn whoever_waits_for_the_end_of_a_chain_hears_it_before_during_and_after_its_cal
         assert_eq!(reply.payload.data, "done");
     }
     let mut never = stage.call("another", OUTCOME_ACTION);
-    stage.pass(10_001);
+    stage.advance(10_001);
     assert_eq!(never.error(), ErrorKind::DeadlineExceeded);
 }
 
 #[test]
-fn whoever_waits_at_a_new_owner_hears_from_the_store_what_a_repeated_delivery_came_to() {
-    let mut before = Stage::durable();
-    let _heard = before.attempt("end", WALL);
+fn outcome_request_at_a_new_owner_reads_the_outcome_from_the_store() {
+    let mut before = Fixture::durable();
+    let _results = before.attempt("end", WALL);
     before.run_and_commit();
     // The outcome is spilled from the row, but the marker stays.
     let mut row = None;
@@ -424,23 +434,26 @@ fn whoever_waits_at_a_new_owner_hears_from_the_store_what_a_repeated_delivery_ca
         before.committed(&unit);
         row = Some(unit.commit.record);
     }
-    let mut stage = Stage::durable();
+    let mut stage = Fixture::durable();
     stage.activation = Activation::new(env(&stage.definition, stage.now));
     let mut asked = stage.call("end", OUTCOME_ACTION);
     let mut again = stage.attempt("end", WALL);
     stage.fx.clear();
     stage.load(row);
     stage.deliver();
-    assert!(again.try_recv().expect("heard").outcome.is_ok(), "the sender learns that the delivery ran");
+    assert!(
+        again.try_recv().expect("heard").outcome.is_ok(),
+        "the sender learns that the delivery ran"
+    );
     assert!(asked.answer().is_none(), "the waiter must get the real outcome, not an empty reply");
     let looked_up = |effect: &Effect| matches!(effect, Effect::LookUp { request_id, .. } if request_id == "end");
     assert_eq!(stage.fx.iter().filter(|effect| looked_up(effect)).count(), 1);
 }
 
 #[test]
-fn whoever_waits_for_a_delivery_that_is_handed_back_goes_on_waiting_for_its_end() {
-    let mut stage = Stage::durable();
-    let _heard = stage.attempt("end", WALL);
+fn outcome_request_is_handed_back_along_with_its_delivery() {
+    let mut stage = Fixture::durable();
+    let _results = stage.attempt("end", WALL);
     let _asked = stage.call("end", OUTCOME_ACTION);
     stage.run();
     stage.with(|a, env, fx| a.hand_back_all(env.now, fx));

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use super::*;
 
 /// A small deterministic random number generator (xorshift64*).
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self, sides: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -27,9 +27,9 @@ struct Store {
 }
 
 struct World {
-    stage: Stage,
+    stage: Fixture,
     store: Store,
-    dice: Dice,
+    rng: Rng,
     /// Pending commits and inbox writes, in order.
     writes: VecDeque<Write>,
     waiters: HashMap<u64, Vec<Waiter>>,
@@ -51,9 +51,9 @@ enum Write {
 impl World {
     fn new(seed: u64) -> Self {
         Self {
-            stage: Stage::durable(),
+            stage: Fixture::durable(),
             store: Store::default(),
-            dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
+            rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             writes: VecDeque::new(),
             waiters: HashMap::new(),
             acknowledged: Vec::new(),
@@ -90,22 +90,22 @@ impl World {
     }
 
     fn step(&mut self) {
-        match self.dice.roll(20) {
+        match self.rng.roll(20) {
             0..=5 => {
                 self.asked += 1;
                 self.ask(self.asked);
             }
             6..=7 if self.asked > 0 => {
-                let number = 1 + self.dice.roll(self.asked);
+                let number = 1 + self.rng.roll(self.asked);
                 self.ask(number);
             }
             8..=10 => self.hand_out(),
             11..=14 => self.host_answers(),
-            15 if self.dice.roll(4) == 0 => self.host_dies(),
+            15 if self.rng.roll(4) == 0 => self.host_dies(),
             16..=18 => self.store_takes_one(),
-            19 => match self.dice.roll(15) {
+            19 => match self.rng.roll(15) {
                 0..=2 => self.node_dies(),
-                3 => self.is_taken_away(),
+                3 => self.lose_ownership(),
                 4 => self.moves(),
                 _ => {}
             },
@@ -140,7 +140,7 @@ impl World {
             self.host_state = format!("{}{number},", self.host_state);
             ok(&number, Some(&self.host_state))
         };
-        assert_eq!(self.stage.result(turn_id, end), Answered::Taken);
+        assert_eq!(self.stage.result(turn_id, end), ResultStatus::Accepted);
     }
 
     /// Kills the host, except during a turn's last attempt. Abandoning an accepted call is then correct, but is not
@@ -161,7 +161,7 @@ impl World {
                 }
                 Effect::HandBack(call) => self.handed_back.push(*call),
                 Effect::LookUp { request_id, created_at } => {
-                    let looked = LookedUp::in_packs(&self.store.packs, &request_id, created_at);
+                    let looked = StoreLookup::in_packs(&self.store.packs, &request_id, created_at);
                     self.stage.with(|a, env, fx| a.on_looked_up(env, &request_id, looked, fx));
                 }
                 _ => {}
@@ -192,7 +192,7 @@ impl World {
             Some(Write::Turns(unit)) => {
                 let stored = self.store.row.as_ref().map_or(Revision::ZERO, |row| row.revision);
                 assert_eq!(unit.commit.previous, stored, "commits are consecutive");
-                if self.dice.roll(8) == 0 {
+                if self.rng.roll(8) == 0 {
                     // The transaction is discarded, along with the later turns.
                     self.writes.retain(|write| matches!(write, Write::Accept(..)));
                     self.run.clear();
@@ -217,7 +217,7 @@ impl World {
 
     /// Crashes the node, which loses its memory but not the store. A write in progress may have been applied.
     fn node_dies(&mut self) {
-        if self.dice.roll(2) == 0
+        if self.rng.roll(2) == 0
             && let Some(Write::Turns(unit)) = self.writes.pop_front()
         {
             self.write(&unit);
@@ -227,11 +227,11 @@ impl World {
     }
 
     /// Ends the epoch abruptly. Each write in progress may or may not be applied before the fence is raised.
-    fn is_taken_away(&mut self) {
+    fn lose_ownership(&mut self) {
         self.stage.with(|a, env, fx| a.hand_back_all(env.now, fx));
         self.end_round();
         let under_way = u64::try_from(self.writes.len()).expect("few");
-        for _ in 0..self.dice.roll(under_way + 1) {
+        for _ in 0..self.rng.roll(under_way + 1) {
             match self.writes.pop_front() {
                 Some(Write::Turns(unit)) => self.write(&unit),
                 Some(Write::Accept(sequence, call)) => {
@@ -245,17 +245,17 @@ impl World {
 
     /// Performs a planned move, which waits until the activation has no pending work.
     fn moves(&mut self) {
-        for look in 0..=100_000 {
-            assert!(look < 100_000, "the actor never becomes ready to move");
-            let patient = look < 20;
+        for round in 0..=100_000 {
+            assert!(round < 100_000, "the actor never becomes ready to move");
+            let patient = round < 20;
             self.stage.with(|a, env, fx| match patient {
                 true => a.hand_back_waiting(env.now, fx),
                 false => a.abandon_turns(env.now, fx),
             });
-            if self.stage.activation.may_leave() {
+            if self.stage.activation.can_hand_over() {
                 break;
             }
-            match self.dice.roll(3) {
+            match self.rng.roll(3) {
                 0 if patient => self.host_answers(),
                 0 => self.run.clear(),
                 _ => self.store_takes_one(),
@@ -267,7 +267,10 @@ impl World {
             Write::Turns(unit) => unit.commit.previous != unit.commit.record.revision,
             Write::Accept(..) => true,
         };
-        assert!(!self.writes.iter().any(left_behind), "the shard was released before its writes completed");
+        assert!(
+            !self.writes.iter().any(left_behind),
+            "the shard was released before its writes completed"
+        );
         self.end_round();
         self.take_over();
     }
@@ -285,7 +288,7 @@ impl World {
         }
         let mut calls = std::mem::take(&mut self.handed_back);
         while !calls.is_empty() {
-            let at = self.dice.roll(u64::try_from(calls.len()).expect("few"));
+            let at = self.rng.roll(u64::try_from(calls.len()).expect("few"));
             self.admit(calls.swap_remove(usize::try_from(at).expect("few")));
         }
         self.stage.load(self.store.row.clone());

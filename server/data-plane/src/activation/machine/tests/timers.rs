@@ -13,7 +13,7 @@ fn ticking(durability: Durability) -> TypeDefinition {
     definition
 }
 
-impl Stage {
+impl Fixture {
     fn ticking(durability: Durability) -> Self {
         let mut stage = Self::new(ticking(durability));
         assert!(stage.run().is_empty());
@@ -29,7 +29,7 @@ impl Stage {
 
     /// Advances the clock and completes the fired turns without changing the state.
     fn pass_quietly(&mut self, millis: u64) -> Vec<String> {
-        self.pass(millis);
+        self.advance(millis);
         let fired = self.fired();
         for (turn, _) in &fired {
             self.result(*turn, ok("", None));
@@ -41,7 +41,7 @@ impl Stage {
 #[test]
 fn a_timer_fires_at_its_interval_from_the_moment_that_the_actor_is_ready() {
     for durability in [Durability::Durable, Durability::Snapshot, Durability::Volatile] {
-        let mut stage = Stage::ticking(durability);
+        let mut stage = Fixture::ticking(durability);
         assert!(stage.pass_quietly(99).is_empty(), "{durability:?}");
         assert_eq!(stage.pass_quietly(1), ["add"]);
         assert_eq!(stage.pass_quietly(100), ["add"]);
@@ -54,10 +54,10 @@ fn a_timer_fires_at_its_interval_from_the_moment_that_the_actor_is_ready() {
 fn the_first_firing_comes_an_interval_after_the_initialisation_not_after_the_load() {
     let mut definition = ticking(Durability::Volatile);
     definition.actions.insert("init".into(), Action::default());
-    let mut stage = Stage::new(definition);
+    let mut stage = Fixture::new(definition);
     let _call = stage.call("1", "add");
     let init = stage.run()[0];
-    stage.pass(500);
+    stage.advance(500);
     stage.result(init, ok("", None));
     let call = stage.run();
     stage.result(call[0], ok("", None));
@@ -67,12 +67,12 @@ fn the_first_firing_comes_an_interval_after_the_initialisation_not_after_the_loa
 
 #[test]
 fn a_timer_that_is_late_fires_once_however_many_turns_it_missed() {
-    let mut stage = Stage::ticking(Durability::Volatile);
-    stage.pass(100);
+    let mut stage = Fixture::ticking(Durability::Volatile);
+    stage.advance(100);
     let running = stage.fired();
     assert_eq!(running.len(), 1);
     for _ in 0..20 {
-        stage.pass(100);
+        stage.advance(100);
     }
     assert_eq!(stage.activation.depth(), 2, "one of `add` runs, one of `read` waits");
     stage.result(running[0].0, ok("", None));
@@ -86,33 +86,33 @@ fn a_timer_that_is_late_fires_once_however_many_turns_it_missed() {
 }
 
 #[test]
-fn timers_do_not_keep_an_actor_in_memory_that_nobody_calls() {
+fn timers_do_not_keep_an_idle_actor_in_memory() {
     let mut definition = ticking(Durability::Volatile);
     definition.idle_timeout_ms = 1_000;
-    let mut stage = Stage::new(definition.clone());
+    let mut stage = Fixture::new(definition.clone());
     stage.run();
     for _ in 0..9 {
         assert!(!stage.pass_quietly(100).is_empty());
     }
-    stage.pass(99);
-    assert_eq!(stage.pass(1), Timer::Stay, "its timer has just fired and must end");
+    stage.advance(99);
+    assert_eq!(stage.advance(1), WakeResult::Keep, "its timer has just fired and must end");
     for (turn, _) in stage.fired() {
         stage.result(turn, ok("", None));
     }
-    assert_eq!(stage.pass(0), Timer::Evict);
+    assert_eq!(stage.advance(0), WakeResult::Evict);
 
-    let mut stage = Stage::new(TypeDefinition { kind: Kind::Named, ..definition });
+    let mut stage = Fixture::new(TypeDefinition { kind: Kind::Named, ..definition });
     stage.run();
     for _ in 0..100 {
         stage.pass_quietly(100);
-        assert_eq!(stage.pass(0), Timer::Stay, "NAMED actors stay");
+        assert_eq!(stage.advance(0), WakeResult::Keep, "NAMED actors stay");
     }
 }
 
 #[test]
-fn what_a_timer_changes_is_committed_and_what_it_leaves_alone_costs_no_commit() {
-    let mut stage = Stage::ticking(Durability::Durable);
-    stage.pass(100);
+fn timer_turn_commits_only_if_it_changes_something() {
+    let mut stage = Fixture::ticking(Durability::Durable);
+    stage.advance(100);
     let turn = stage.fired()[0].0;
     stage.reply(turn, "one");
     let unit = stage.commit().expect("the state changed");
@@ -129,8 +129,8 @@ fn what_a_timer_changes_is_committed_and_what_it_leaves_alone_costs_no_commit() 
 
 #[test]
 fn a_discarded_commit_of_a_timer_is_not_run_again_for_the_same_firing() {
-    let mut stage = Stage::ticking(Durability::Durable);
-    stage.pass(100);
+    let mut stage = Fixture::ticking(Durability::Durable);
+    stage.advance(100);
     let turn = stage.fired()[0].0;
     stage.reply(turn, "one");
     stage.commit().expect("a commit");
@@ -142,8 +142,8 @@ fn a_discarded_commit_of_a_timer_is_not_run_again_for_the_same_firing() {
 }
 
 #[test]
-fn nothing_fires_while_the_node_may_not_begin_anything_and_the_rhythm_goes_on_afterwards() {
-    let mut stage = Stage::ticking(Durability::Volatile);
+fn timers_skip_firings_while_the_node_is_quiet_and_then_resume() {
+    let mut stage = Fixture::ticking(Durability::Volatile);
     stage.now = stage.now.plus_millis(100);
     stage.with(|a, env, fx| a.on_timer(Env { quiet: true, ..env }, fx));
     assert_eq!(stage.activation.depth(), 0);
@@ -151,22 +151,22 @@ fn nothing_fires_while_the_node_may_not_begin_anything_and_the_rhythm_goes_on_af
 }
 
 #[test]
-fn without_a_host_nothing_fires_and_what_was_fired_before_keeps_no_actor_in_memory() {
-    let mut stage = Stage::ticking(Durability::Volatile);
-    stage.pass(100);
+fn timers_neither_fire_nor_keep_the_actor_in_memory_without_a_host() {
+    let mut stage = Fixture::ticking(Durability::Volatile);
+    stage.advance(100);
     assert_eq!(stage.activation.depth(), 1);
     stage.now = stage.now.plus_millis(100);
     stage.with(|a, env, fx| a.on_timer(Env { hosted: false, ..env }, fx));
     assert_eq!(stage.activation.depth(), 0);
     stage.now = stage.now.plus_millis(stage.definition.idle_timeout_ms);
     let idle = stage.with(|a, env, fx| a.on_timer(Env { hosted: false, ..env }, fx));
-    assert_eq!(idle, Timer::Evict);
+    assert_eq!(idle, WakeResult::Evict);
 }
 
 #[test]
-fn firings_stay_behind_when_the_calls_of_their_actor_leave() {
-    let mut stage = Stage::ticking(Durability::Volatile);
-    stage.pass(100);
+fn timer_firings_are_not_handed_back() {
+    let mut stage = Fixture::ticking(Durability::Volatile);
+    stage.advance(100);
     let _call = stage.call("1", "add");
     let now = stage.now;
     stage.with(|a, _, fx| a.hand_back_waiting(now, fx));
@@ -175,12 +175,12 @@ fn firings_stay_behind_when_the_calls_of_their_actor_leave() {
         _ => None,
     };
     assert_eq!(stage.fx.iter().filter_map(back).collect::<Vec<_>>(), ["1"]);
-    assert!(stage.activation.may_leave());
+    assert!(stage.activation.can_hand_over());
 }
 
 #[test]
-fn timers_of_a_type_that_changes_start_anew_with_their_new_intervals() {
-    let mut stage = Stage::ticking(Durability::Volatile);
+fn timers_restart_when_their_intervals_change() {
+    let mut stage = Fixture::ticking(Durability::Volatile);
     stage.definition.settings.timers.truncate(1);
     stage.definition.settings.timers[0].interval_ms = 400;
     assert!(stage.pass_quietly(90).is_empty());
@@ -193,11 +193,11 @@ fn timers_of_a_type_that_changes_start_anew_with_their_new_intervals() {
 
 #[test]
 fn a_firing_that_waits_behind_a_purge_does_not_bring_the_actor_back() {
-    let mut stage = Stage::ticking(Durability::Durable);
+    let mut stage = Fixture::ticking(Durability::Durable);
     let _added = stage.call("1", "add");
     let turn = stage.run()[0];
     let _purged = stage.call("2", Tool::Purge.action());
-    stage.pass(100);
+    stage.advance(100);
     stage.reply(turn, "one");
     assert!(stage.run().is_empty());
     assert!(stage.commit().expect("a tombstone").commit.record.deleted);

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, HashSet};
 use super::*;
 
 /// A small deterministic random number generator (xorshift64*).
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn roll(&mut self, sides: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -19,8 +19,8 @@ impl Dice {
 }
 
 struct World {
-    stage: Stage,
-    dice: Dice,
+    stage: Fixture,
+    rng: Rng,
     /// The simulated store: rows by (due time, sequence number).
     rows: BTreeMap<(i64, u64), (String, Item)>,
     next: u64,
@@ -37,10 +37,10 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let stage = Stage::new();
+        let stage = Fixture::new();
         Self {
             stage,
-            dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
+            rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             rows: BTreeMap::new(),
             next: 1,
             committed: Vec::new(),
@@ -54,14 +54,14 @@ impl World {
     }
 
     fn step(&mut self) {
-        match self.dice.roll(14) {
+        match self.rng.roll(14) {
             0..=2 => self.commit(),
-            3..=4 => self.tell(),
+            3..=4 => self.notify_commits(),
             5..=7 => self.target_answers(),
-            8..=9 => self.row_goes(),
-            10..=11 => self.page_comes(),
-            12 => self.stage.pass(40),
-            _ if self.dice.roll(12) == 0 => self.owner_dies(),
+            8..=9 => self.delete_row(),
+            10..=11 => self.read_page(),
+            12 => self.stage.advance(40),
+            _ if self.rng.roll(12) == 0 => self.owner_dies(),
             _ => {}
         }
         self.collect();
@@ -69,11 +69,11 @@ impl World {
 
     /// Commits a turn. The machine is notified later, or never.
     fn commit(&mut self) {
-        let source = format!("s{}", self.dice.roll(2));
-        for _ in 0..=self.dice.roll(3) {
-            let (sequence, target) = (self.next, format!("t{}", self.dice.roll(3)));
+        let source = format!("s{}", self.rng.roll(2));
+        for _ in 0..=self.rng.roll(3) {
+            let (sequence, target) = (self.next, format!("t{}", self.rng.roll(3)));
             self.next += 1;
-            let delayed = self.dice.roll(5) == 0;
+            let delayed = self.rng.roll(5) == 0;
             let due_at = if delayed { self.stage.now.wall.plus(100) } else { Millis(0) };
             if delayed {
                 self.delayed.insert(sequence);
@@ -84,10 +84,16 @@ impl World {
         }
     }
 
-    fn tell(&mut self) {
+    fn notify_commits(&mut self) {
         for (source, sequence, output) in std::mem::take(&mut self.committed) {
             let now = self.stage.now;
-            self.stage.machine.fresh(SHARD, &actor(&source), Some(sequence), vec![output], now);
+            self.stage.machine.add_outputs(
+                SHARD,
+                &actor(&source),
+                Some(sequence),
+                vec![output],
+                now,
+            );
         }
     }
 
@@ -95,10 +101,10 @@ impl World {
         if self.under_way.is_empty() {
             return;
         }
-        let at = self.dice.roll(u64::try_from(self.under_way.len()).expect("few"));
+        let at = self.rng.roll(u64::try_from(self.under_way.len()).expect("few"));
         let ticket = self.under_way.swap_remove(usize::try_from(at).expect("few"));
-        let refused = self.dice.roll(5) == 0;
-        if let Some(flight) = self.stage.machine.flight(ticket, self.stage.now)
+        let refused = self.rng.roll(5) == 0;
+        if let Some(flight) = self.stage.machine.attempt(ticket, self.stage.now)
             && !refused
         {
             let Item::Call(call) = flight.item else { panic!("only calls here") };
@@ -108,23 +114,23 @@ impl World {
                 self.applied.entry(pair).or_default().push(id.parse().expect("a number"));
             }
         }
-        let unheard = refused || self.dice.roll(6) == 0;
-        let outcome = if unheard { error(ErrorKind::OutcomeUnknown) } else { ok() };
+        let reply_lost = refused || self.rng.roll(6) == 0;
+        let outcome = if reply_lost { error(ErrorKind::OutcomeUnknown) } else { ok() };
         self.stage.answer(ticket, &outcome);
     }
 
-    fn row_goes(&mut self) {
+    fn delete_row(&mut self) {
         if self.ends.is_empty() {
             return;
         }
         let (ticket, sequence) = self.ends.remove(0);
         self.rows.retain(|(_, at), _| *at != sequence);
-        let durable = (self.dice.roll(6) > 0).then_some(());
+        let durable = (self.rng.roll(6) > 0).then_some(());
         let now = self.stage.now;
-        self.stage.machine.done(ticket, durable, now, &mut self.stage.fx);
+        self.stage.machine.on_row_deleted(ticket, durable, now, &mut self.stage.fx);
     }
 
-    fn page_comes(&mut self) {
+    fn read_page(&mut self) {
         if self.reads.is_empty() {
             return;
         }
@@ -147,15 +153,15 @@ impl World {
 
     /// Crashes the owner. Attempts and deletions in flight may still take effect before the next owner reads the rows.
     fn owner_dies(&mut self) {
-        while !self.under_way.is_empty() && self.dice.roll(2) == 0 {
+        while !self.under_way.is_empty() && self.rng.roll(2) == 0 {
             self.target_answers();
         }
         self.collect();
-        if self.dice.roll(2) == 0 {
-            self.row_goes();
+        if self.rng.roll(2) == 0 {
+            self.delete_row();
         }
         let now = self.stage.now;
-        self.stage = Stage { machine: Deliveries::default(), now, fx: Vec::new() };
+        self.stage = Fixture { machine: Deliveries::default(), now, fx: Vec::new() };
         self.committed.clear();
         self.under_way.clear();
         self.ends.clear();
@@ -188,15 +194,15 @@ fn every_row_is_applied_once_in_order_and_goes() {
         for _ in 0..400 {
             world.step();
         }
-        world.tell();
+        world.notify_commits();
         for _ in 0..20_000 {
             if world.rows.is_empty() {
                 break;
             }
             world.target_answers();
-            world.row_goes();
-            world.page_comes();
-            world.stage.pass(20);
+            world.delete_row();
+            world.read_page();
+            world.stage.advance(20);
             world.collect();
         }
         assert!(world.rows.is_empty(), "seed {seed}: rows remain: {:?}", world.rows.keys());

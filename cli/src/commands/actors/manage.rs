@@ -1,0 +1,161 @@
+//! `callboard actors checkpoint|deactivate|cancel|delete|restore TYPE/KEY`: operations on a single actor.
+
+use callboard_proto::control::v1::{
+    CancelCallRequest, CheckpointActorRequest, DeactivateActorRequest, DeleteActorRequest,
+    GetActorRequest, RestoreActorRequest, restore_actor_request::At,
+};
+use clap::{Args, builder::NonEmptyStringValueParser};
+
+use crate::{
+    actor_ref::ActorRef,
+    args::Global,
+    connection::Connection,
+    failure::{Exit, Failure},
+};
+
+/// The arguments of `callboard actors checkpoint`, `deactivate` and `delete`.
+#[derive(Args)]
+pub(crate) struct ActorArgs {
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    #[arg(value_name = "TYPE/KEY")]
+    actor: ActorRef,
+}
+
+/// The arguments of `callboard actors cancel`.
+#[derive(Args)]
+pub(crate) struct CancelArgs {
+    /// Actor that receives the call or lists it as pending, as TYPE/KEY, or only TYPE for a NAMED actor
+    #[arg(value_name = "TYPE/KEY")]
+    actor: ActorRef,
+    /// Request id of the call to cancel. Default: the running call
+    #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
+    request_id: String,
+    /// Cancel the timer with this name
+    #[arg(long, value_name = "NAME", conflicts_with = "request_id", value_parser = NonEmptyStringValueParser::new())]
+    timer: Option<String>,
+}
+
+/// The arguments of `callboard actors restore`.
+#[derive(Args)]
+pub(crate) struct RestoreArgs {
+    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    #[arg(value_name = "TYPE/KEY")]
+    actor: ActorRef,
+    /// The revision or time to restore
+    #[command(flatten)]
+    at: AtArgs,
+}
+
+/// Selects a past state by revision or by time.
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct AtArgs {
+    /// Select the state at this revision
+    #[arg(long, value_name = "N")]
+    pub(super) revision: Option<u64>,
+    /// Select the latest state at or before this time, in Unix milliseconds
+    #[arg(long, value_name = "MS")]
+    pub(super) time: Option<i64>,
+}
+
+// === impl ToolArgs ===
+
+impl ActorArgs {
+    /// Saves the actor.
+    pub(super) async fn checkpoint(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let request = CheckpointActorRequest { actor: Some(self.actor.in_system(&global.system)) };
+        let saved = connection.call(connection.actors().checkpoint_actor(request)).await?;
+        global.reporter().note(&format!("saved {} at revision {}", self.actor, saved.revision));
+        Ok(())
+    }
+
+    /// Removes the actor from memory.
+    pub(super) async fn deactivate(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let request = DeactivateActorRequest { actor: Some(self.actor.in_system(&global.system)) };
+        connection.call(connection.actors().deactivate_actor(request)).await?;
+        global.reporter().note(&format!("deactivated {}", self.actor));
+        Ok(())
+    }
+
+    /// Deletes the actor.
+    pub(super) async fn delete(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let request = DeleteActorRequest { actor: Some(self.actor.in_system(&global.system)) };
+        let gone = connection.call(connection.actors().delete_actor(request)).await?;
+        global.reporter().note(&format!("deleted {} at revision {}", self.actor, gone.revision));
+        Ok(())
+    }
+}
+
+// === impl CancelArgs ===
+
+impl CancelArgs {
+    /// Cancels the call. Fails with exit code 3 if the call is not found.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let actor = Some(self.actor.in_system(&global.system));
+        let request_id = match &self.timer {
+            Some(name) => self.id_of_timer(global, &connection, name).await?,
+            None => self.request_id,
+        };
+        let is_named = !request_id.is_empty();
+        let request = CancelCallRequest { actor, request_id };
+        let answer = connection.call(connection.actors().cancel_call(request)).await?;
+        if !answer.cancelled && !is_named {
+            let advice =
+                "select a queued call with --request-id; `callboard actors get` lists them";
+            let text = format!("{} has no running call", self.actor);
+            return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text).advice(advice));
+        }
+        if !answer.cancelled {
+            let text = format!(
+                "{} has no queued or running call with this request id; it may have completed",
+                self.actor
+            );
+            return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text));
+        }
+        global.reporter().note("cancelled the call; it will not be retried");
+        Ok(())
+    }
+
+    async fn id_of_timer(
+        &self,
+        global: &Global,
+        connection: &Connection,
+        name: &str,
+    ) -> Result<String, Failure> {
+        let request = GetActorRequest {
+            actor: Some(self.actor.in_system(&global.system)),
+            timer: name.to_owned(),
+        };
+        let answer = connection.call(connection.actors().get_actor(request)).await?;
+        let actor = answer.actor.unwrap_or_default();
+        let timer = actor.pending.into_iter().find(|call| call.timer == name);
+        timer.map(|call| call.request_id).ok_or_else(|| {
+            let among = if actor.more_pending { " among its earliest pending calls" } else { "" };
+            let text = format!("{} has no timer {name:?}{among}", self.actor);
+            Failure::new(Exit::NotFound, "UNKNOWN_CALL", text)
+                .advice("`callboard actors get` lists the timers")
+        })
+    }
+}
+
+// === impl RestoreArgs ===
+
+impl RestoreArgs {
+    /// Restores a past state of the actor as a new revision.
+    pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
+        let connection = global.connect().await?;
+        let at = self.at.revision.map(At::Revision).or(self.at.time.map(At::TimeMs));
+        let actor = Some(self.actor.in_system(&global.system));
+        let request = RestoreActorRequest { actor, at };
+        let answer = connection.call(connection.actors().restore_actor(request)).await?;
+        global.reporter().note(&format!(
+            "restored {} to the state of revision {}; its new revision is {}",
+            self.actor, answer.restored, answer.revision
+        ));
+        Ok(())
+    }
+}

@@ -1,0 +1,175 @@
+//! The state shared by this node's peer services, both before and after the node joins a cluster.
+//!
+//! The peer listener opens before the node is a member, because nodes that form a cluster together must contact each
+//! other first. Startup fills in the [`PeerContext`] once Raft is running.
+
+use std::sync::{Arc, OnceLock};
+
+use callboard_proto::peer::v1::{GreetRequest, GreetResponse};
+use callboard_types::{CallError, ErrorKind, NodeId, Tick};
+use parking_lot::Mutex;
+
+use crate::{
+    confirm::Confirmer,
+    incarnations::Incarnations,
+    peers::{AddressClaim, Peers},
+    propose::Proposer,
+};
+
+/// How long a promise to a founding node is valid.
+pub(crate) const PROMISE_MILLIS: u64 = 10_000;
+/// How long a founder may take from its first greeting to saving its identity. Much shorter than a promise.
+pub(crate) const FOUNDING_MILLIS: u64 = 3_000;
+const _: () = assert!(FOUNDING_MILLIS * 2 < PROMISE_MILLIS);
+
+/// Shared by the peer services of a node. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerContext(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    data_dir_id: String,
+    peers: Peers,
+    promise: Mutex<Option<Promise>>,
+    /// Set once this node has loaded the committed state, before it takes part in Raft.
+    committed: OnceLock<(Proposer, Incarnations)>,
+    member: OnceLock<PeerHandlers>,
+}
+
+/// A promise not to found a cluster or support another founder until it expires.
+#[derive(Debug)]
+struct Promise {
+    founder: String,
+    until: Tick,
+}
+
+/// The components that serve peer requests once the node is a member.
+#[derive(Clone, Debug)]
+pub(crate) struct PeerHandlers {
+    pub(crate) proposer: Proposer,
+    pub(crate) confirmer: Confirmer,
+}
+
+impl PeerContext {
+    pub(crate) fn new(data_dir_id: String, peers: Peers) -> Self {
+        let (promise, known, member) = (Mutex::default(), OnceLock::new(), OnceLock::new());
+        Self(Arc::new(Inner { data_dir_id, peers, promise, committed: known, member }))
+    }
+
+    pub(crate) fn data_dir_id(&self) -> &str {
+        &self.0.data_dir_id
+    }
+
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.0.peers
+    }
+
+    /// Makes the committed state available for replying to greetings and checking their senders.
+    pub(crate) fn set_committed_state(&self, proposer: Proposer, incarnations: Incarnations) {
+        self.0.committed.get_or_init(|| (proposer, incarnations));
+    }
+
+    /// Starts serving peer requests, once Raft is running.
+    pub(crate) fn open(&self, member: PeerHandlers) {
+        self.0.member.get_or_init(|| member);
+    }
+
+    /// Returns the components that serve peer requests.
+    ///
+    /// # Errors
+    /// The node is not a member yet.
+    pub(crate) fn member(&self) -> Result<&PeerHandlers, CallError> {
+        self.0.member.get().ok_or_else(|| {
+            CallError::new(
+                ErrorKind::ShuttingDown,
+                "this node is not a member of a cluster yet; try again when it is, or ask another node",
+            )
+            .retry_after(500)
+        })
+    }
+
+    /// Promises a founder not to found another cluster. Returns false while a promise to another founder is valid.
+    pub(crate) fn promise(&self, founder: &str, now: Tick) -> bool {
+        let mut promise = self.0.promise.lock();
+        let taken = promise.as_ref().is_some_and(|p| p.founder != founder && now < p.until);
+        if !taken {
+            let until = now.plus_millis(PROMISE_MILLIS);
+            *promise = Some(Promise { founder: founder.to_owned(), until });
+        }
+        !taken
+    }
+
+    /// Replies to another node's greeting.
+    pub(crate) fn greet(&self, request: &GreetRequest, now: Tick) -> GreetResponse {
+        let mut answer =
+            GreetResponse { folder_id: self.0.data_dir_id.clone(), ..GreetResponse::default() };
+        let Some(identity) = self.0.peers.identity() else {
+            answer.promised = request.founding && self.promise(&request.folder_id, now);
+            return answer;
+        };
+        answer.cluster_id.clone_from(&identity.cluster_id);
+        answer.group.clone_from(&identity.group);
+        answer.node_id = identity.node_id;
+        let is_of_us = request.cluster_id == identity.cluster_id && request.group == identity.group;
+        let Some((proposer, incarnations)) = self.0.committed.get().filter(|_| is_of_us) else {
+            return answer;
+        };
+        answer.leading = proposer.leadership().is_some();
+        answer.acknowledged = proposer.acknowledged_by(request.node_id);
+        answer.lives = incarnations.to_announce();
+        let state = proposer.replicated.read();
+        let sender = state.machine.member(NodeId(request.node_id));
+        answer.view_version = state.version;
+        answer.sender_known = sender.is_some();
+        answer.sender_life = sender.map_or(0, |member| member.incarnation());
+        let is_whole = request.last_log_index >= answer.acknowledged;
+        if is_whole && request.node_id != identity.node_id {
+            // Record the claim while the state is locked, so that the next applied entry sees it and checks it again.
+            let (address, since) = (request.peer_address.clone(), answer.sender_life);
+            let claim = AddressClaim { address, incarnations: request.lives.clone(), since };
+            self.0.peers.record_claim(request.node_id, claim);
+        }
+        answer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_transport::peer::PeerIdentity;
+
+    use super::*;
+    use crate::identity::Identity;
+
+    fn ask(
+        peer_context: &PeerContext,
+        data_dir_id: &str,
+        founding: bool,
+        now: Tick,
+    ) -> GreetResponse {
+        let data_dir_id = data_dir_id.into();
+        peer_context
+            .greet(&GreetRequest { folder_id: data_dir_id, founding, ..Default::default() }, now)
+    }
+
+    #[test]
+    fn a_node_follows_one_founder_at_a_time_and_none_once_it_has_a_cluster() {
+        let secret = PeerIdentity::new("a secret of the cluster");
+        let peer_context = PeerContext::new("me".into(), Peers::new(secret));
+        assert!(!ask(&peer_context, "a", false, Tick(0)).promised, "no promise was requested");
+        assert!(ask(&peer_context, "a", true, Tick(0)).promised);
+        assert!(!ask(&peer_context, "b", true, Tick(0).plus_millis(PROMISE_MILLIS - 1)).promised);
+        let later = Tick(0).plus_millis(PROMISE_MILLIS);
+        assert!(ask(&peer_context, "b", true, later).promised, "the promise to a has expired");
+        assert!(ask(&peer_context, "b", true, later).promised, "a promise may be asked for again");
+        assert!(
+            !peer_context.promise("me", later),
+            "the node does not found a cluster itself either"
+        );
+
+        let identity = Identity::member("c".into(), "control".into(), 3);
+        peer_context.peers().set_identity(&identity);
+        let answer = ask(&peer_context, "b", true, later.plus_millis(PROMISE_MILLIS));
+        assert!(!answer.promised);
+        assert_eq!((answer.cluster_id.as_str(), answer.node_id), ("c", 3));
+    }
+}

@@ -1,0 +1,401 @@
+//! Completes turns: validates and settles their results, and replies to the waiters once the output gate opens.
+
+use bytes::Bytes;
+use callboard_statestore::StateBlob;
+use callboard_types::{
+    CallError, Durability, ErrorKind, Kind, Retry, Revision, Tick, limits,
+    planted::{self, Bug},
+};
+
+use super::{
+    Activation, Effect, Env, Phase, QueuedCall, SettledTurn, TurnCompletion, TurnOutputs, Work,
+    accepted,
+    fingerprints::stored_fingerprint,
+    outputs::{SideEffectPlan, plan},
+    reply_extras::attach,
+    reply_to_all,
+    sizes::check_sizes,
+    turns::crashed_host,
+};
+use crate::{
+    activation::{
+        named_timers::is_timer_call,
+        outcome::{StoredOutcome, StoredResult},
+    },
+    call::{Link, Outcome, Payload, Reply, ReplyExtras, ReplyTo},
+    deliveries::Output,
+};
+
+/// The delay before a failed initialisation is retried automatically, in milliseconds.
+const INIT_RETRY_MS: u64 = 1_000;
+
+impl Activation {
+    pub(super) fn end_turn(
+        &mut self,
+        env: Env<'_>,
+        item: QueuedCall,
+        end: TurnCompletion,
+        fx: &mut Vec<Effect>,
+    ) {
+        if item.work == Work::Init {
+            return self.end_init(env, item, end, fx);
+        }
+        let Some(outcome) = end.outcome else {
+            return self.end_cancelled(env, item, fx);
+        };
+        let passes_on = matches!(&end.workflow, Some(Ok(flow)) if flow.next.is_some());
+        let (outcome, extras) = match attach(env, &item.call, outcome, end.metadata, passes_on) {
+            Ok(attached) => attached,
+            Err(error) => return self.discard_turn(env, item, error, fx),
+        };
+        let Some((item, outcome)) = self.retry_or_complete(env, item, outcome, fx) else { return };
+        let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
+        let changed = end.state.is_some() || end.tags.is_some() || end.workflow.is_some();
+        // A timer's turn has no outcome to store, so it needs no commit unless it changed something.
+        let counts = !read_only && (item.timer.is_none() || (outcome.is_ok() && changed));
+        let sized = check_sizes(&outcome, end.state.as_ref(), end.tags.as_ref());
+        let flow = end.workflow.filter(|_| counts);
+        let planned = match (sized, flow, &outcome) {
+            (Ok(()), Some(flow), Ok(reply)) => {
+                flow.and_then(|flow| plan(env, &item.call, reply, *flow, &self.outcomes.timers))
+            }
+            (sized, ..) => sized.map(|()| SideEffectPlan::default()),
+        };
+        let planned = match planned {
+            Ok(planned) => planned,
+            Err(error) => return self.discard_turn(env, item, error, fx),
+        };
+        let durable = counts && env.definition.durability == Durability::Durable;
+        if counts {
+            if outcome.is_ok() {
+                self.apply_state_change(env, end.state, end.tags, fx);
+            }
+            self.advance_revision(env, outcome.is_ok());
+        }
+        let SideEffectPlan { outputs, timers, link, checkpoint, deactivate, delete } = planned;
+        self.outcomes.timers.apply(timers, env.wall);
+        if delete {
+            self.reset_to_deleted(env);
+        }
+        let forgotten = planted::is(Bug::NoStoredOutcome)
+            || (item.call.delivery && planted::is(Bug::DeliveryNotKept));
+        if durable && item.timer.is_none() && !forgotten {
+            let link = link.as_deref().filter(|_| !planted::is(Bug::LinkNotStored));
+            self.record_outcome(env, &item, &outcome, link, extras.clone());
+        }
+        let revision = self.revision;
+        let outcome = outcome.map(|payload| match link {
+            // The turn's reply becomes the next actor's argument. The caller receives that actor's reply.
+            Some(_) => {
+                Reply { payload: Payload::default(), revision, durable, next: link, extras: None }
+            }
+            None => Reply { payload, revision, durable, next: None, extras },
+        });
+        let saved = checkpoint && env.definition.durability == Durability::Snapshot;
+        self.settle(env, item, outcome, (durable || saved, outputs), fx);
+        if delete {
+            // Later turns of the run were computed on the deleted state.
+            self.abandon_run(fx);
+        }
+        if deactivate {
+            self.queue_deactivation(env);
+        }
+    }
+
+    /// Increments the revision. A failed turn does not create its actor: the row is a tombstone that only holds the
+    /// outcome.
+    fn advance_revision(&mut self, env: Env<'_>, succeeded: bool) {
+        let exists = self.revision != Revision::ZERO && !self.is_deleted();
+        self.revision = self.revision.next();
+        if succeeded || exists {
+            self.record_history(env);
+        } else if env.definition.durability == Durability::Durable {
+            self.deleted_at = self.revision;
+        }
+    }
+
+    /// Discards a turn whose result is invalid. None of its changes are applied.
+    pub(super) fn discard_turn(
+        &mut self,
+        env: Env<'_>,
+        mut item: QueuedCall,
+        error: CallError,
+        fx: &mut Vec<Effect>,
+    ) {
+        let for_good = error.retry() == Retry::Never;
+        if !for_good && item.sequence.is_some() {
+            // An accepted call must run, and a retry may succeed. The host did not fail, so the attempt does not count.
+            item.attempts = item.attempts.saturating_sub(1);
+            self.abandon_run(fx);
+            return self.busy_mut().mailbox.push_front(item);
+        }
+        // A call that has an inbox or outbox row needs a stored outcome, or the row would be run forever.
+        let durable = env.definition.durability == Durability::Durable;
+        let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
+        let delivered = item.call.delivery && durable && !read_only;
+        let stored = for_good && (item.sequence.is_some() || delivered);
+        if stored {
+            self.advance_revision(env, false);
+            self.record_outcome(env, &item, &Err(error.clone()), None, None);
+        }
+        // Later turns of the run were computed on the discarded state.
+        self.settle(env, item, Err(error), (stored, Vec::new()), fx);
+        self.abandon_run(fx);
+    }
+
+    /// Records the outcome of a turn, and a delivery marker if the call is a delivery.
+    pub(super) fn record_outcome(
+        &mut self,
+        env: Env<'_>,
+        item: &QueuedCall,
+        outcome: &Result<Payload, CallError>,
+        link: Option<&Link>,
+        extras: Option<Box<ReplyExtras>>,
+    ) {
+        let stored = stored_outcome(env, item, self.revision.0, outcome, link, extras);
+        let created_at = stored.created_at;
+        let print = stored.fingerprint;
+        self.outcomes.record(stored);
+        if is_timer_call(&item.call) {
+            self.outcomes.timers.fired(&item.call.request_id);
+        }
+        if item.call.delivery {
+            self.outcomes.mark(&item.call.request_id, print, created_at, env.now);
+        }
+    }
+
+    /// Handles a turn that was cancelled without any effect. An accepted call runs again. Any other call fails with a
+    /// cancellation error.
+    fn end_cancelled(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
+        if item.next_reader(env).is_some() {
+            // The stream's reader disconnected and has reconnected with the same request id.
+            return self.busy_mut().mailbox.push_front(item);
+        }
+        if item.call.asynchronous {
+            if item.attempts < limits::TURN_ATTEMPTS_MAX {
+                let busy = self.busy.get_or_insert_with(Box::default);
+                return busy.mailbox.push_front(item);
+            }
+            return self.end_turn(env, item, TurnCompletion::failed(crashed_host(env)), fx);
+        }
+        let error = CallError::new(
+            ErrorKind::Cancelled,
+            "the turn was cancelled before it had a result; nothing was applied",
+        );
+        self.settle(env, item, Err(error), (false, Vec::new()), fx);
+    }
+
+    fn end_init(
+        &mut self,
+        env: Env<'_>,
+        item: QueuedCall,
+        end: TurnCompletion,
+        fx: &mut Vec<Effect>,
+    ) {
+        let outcome = end.outcome.unwrap_or_else(|| {
+            Err(CallError::new(ErrorKind::Cancelled, "the initialisation was cancelled"))
+        });
+        let sized = check_sizes(&outcome, end.state.as_ref(), end.tags.as_ref());
+        let planned = outcome.and_then(|reply| match end.workflow {
+            Some(flow) => {
+                flow.and_then(|flow| plan(env, &item.call, &reply, *flow, &self.outcomes.timers))
+            }
+            None => Ok(SideEffectPlan::default()),
+        });
+        match sized.and(planned) {
+            Ok(planned) => {
+                self.init_due = false;
+                self.init_attempts = 0;
+                self.apply_state_change(env, end.state, end.tags, fx);
+                self.revision = self.revision.next();
+                self.record_history(env);
+                self.outcomes.timers.apply(planned.timers, env.wall);
+                let durable = env.definition.durability == Durability::Durable;
+                let outputs = (durable, planned.outputs);
+                self.settle(env, item, Ok(accepted(durable)), outputs, fx);
+            }
+            Err(error) => self.init_failed(env, &error, fx),
+        }
+    }
+
+    /// Fails the waiting calls because the actor's initialisation failed. Accepted calls stay in the mailbox and are
+    /// retried.
+    fn init_failed(&mut self, env: Env<'_>, error: &CallError, fx: &mut Vec<Effect>) {
+        let init_error = CallError::new(
+            ErrorKind::InitFailed,
+            format!(
+                "the actor's init failed ({}: {}); the call was not run. The next call tries again",
+                error.reason(),
+                error.message
+            ),
+        );
+        self.init_attempts = 0;
+        let busy = self.busy.get_or_insert_with(Box::default);
+        let (kept, failed): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut busy.mailbox).into_iter().partition(|item| item.sequence.is_some());
+        let unasked = env.keep_in_memory || !kept.is_empty();
+        busy.mailbox.extend(kept);
+        for mut item in failed {
+            item.call.begun = item.is_begun();
+            let init_error = item.call.refused_for(init_error.clone());
+            reply_to_all(item, Err(init_error), fx);
+        }
+        if unasked {
+            self.init_not_before = env.now.plus_millis(INIT_RETRY_MS);
+            self.arm(self.init_not_before, fx);
+        }
+    }
+
+    fn apply_state_change(
+        &mut self,
+        env: Env<'_>,
+        state: Option<StateBlob>,
+        tags: Option<Bytes>,
+        fx: &mut Vec<Effect>,
+    ) {
+        if env.definition.kind == Kind::Pooled {
+            // Pool instances are interchangeable, so they keep no state.
+            return;
+        }
+        let changed = state.is_some() || tags.is_some();
+        if let Some(state) = state {
+            self.state = Some(state);
+        }
+        if let Some(tags) = tags {
+            self.tags = tags;
+        }
+        let snapshot = env.definition.durability == Durability::Snapshot;
+        if snapshot && changed && self.save_at == Tick::NEVER {
+            self.save_at = env.now.plus_millis(env.definition.snapshot_interval_ms);
+            self.arm(self.save_at, fx);
+        }
+    }
+
+    /// Queues a completed turn at the output gate, or replies immediately if it needs no commit and no earlier turn is
+    /// waiting.
+    pub(super) fn settle(
+        &mut self,
+        env: Env<'_>,
+        mut item: QueuedCall,
+        outcome: Outcome,
+        (undurable, outputs): (bool, Vec<Output>),
+        fx: &mut Vec<Effect>,
+    ) {
+        let busy = self.busy.get_or_insert_with(Box::default);
+        if !undurable && (busy.settled.is_empty() || planted::is(Bug::ReadUncommitted)) {
+            if !outputs.is_empty() {
+                let deliver = TurnOutputs { first_sequence: None, outputs };
+                fx.push(Effect::Deliver(Box::new(deliver)));
+            }
+            return self.finish(env, item, outcome, fx);
+        }
+        if planted::is(Bug::ReplyBeforeCommit) {
+            let to = std::mem::replace(&mut item.call.reply_to, ReplyTo::Discard);
+            fx.push(Effect::Reply { to, outcome: outcome.clone() });
+        }
+        self.settled_count += 1;
+        let number = self.settled_count;
+        let first_sequence = 0;
+        busy.settled.push_back(SettledTurn {
+            number,
+            item,
+            outcome,
+            undurable,
+            outputs,
+            first_sequence,
+            at: env.now,
+        });
+    }
+
+    /// Replies to all waiters of a completed call. Caches the outcome of a delivery if no commit stores it.
+    pub(super) fn finish(
+        &mut self,
+        env: Env<'_>,
+        item: QueuedCall,
+        outcome: Outcome,
+        fx: &mut Vec<Effect>,
+    ) {
+        let ended = match &outcome {
+            Ok(reply) => !reply.durable,
+            // After any other error, the delivery is retried.
+            Err(error) => error.retry() == Retry::Never && !error.is_host_mismatch(),
+        };
+        if item.call.delivery && ended {
+            self.cache_outcome(env, &item.call, &outcome, fx);
+        }
+        if outcome.as_ref().err().is_none_or(|error| error.retry() == Retry::Never) {
+            self.completed.add(item.id_hash);
+        }
+        if let Some(busy) = self.busy.as_mut() {
+            busy.ended_at = env.now;
+        }
+        reply_to_all(item, outcome, fx);
+    }
+
+    /// Executes the calls at the front of the mailbox that need no host. These are default reads, which return the
+    /// current state, and operator tools, which do not need an initialised actor either.
+    pub(super) fn settle_in_memory(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
+        self.sort_postponed(env.now);
+        self.cancel_if_reader_gone(env, fx);
+        while self.phase == Phase::Active
+            && let Some(busy) = self.busy.as_mut().filter(|busy| busy.run.is_empty())
+            && let Some(work) = busy.mailbox.front().map(|item| item.work)
+        {
+            match work {
+                Work::Read if !self.init_due => {}
+                Work::Tool(tool) if self.run_tool(env, tool, fx) => continue,
+                Work::Turn { .. } if self.drop_replaced_timer(env, fx) => continue,
+                Work::Turn { .. } if self.choose_reader(env, fx) => continue,
+                _ => return,
+            }
+            let Some(busy) = self.busy.as_mut() else { return };
+            let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
+            let state = self.state.as_ref().filter(|_| !item.call.activates_only);
+            let payload = state.map_or_else(Payload::default, payload_of);
+            let reply = Reply { payload, revision: self.revision, ..Reply::default() };
+            self.last_used = env.now;
+            self.settle(env, item, Ok(reply), (false, Vec::new()), fx);
+        }
+    }
+}
+
+pub(super) fn payload_of(state: &StateBlob) -> Payload {
+    Payload {
+        content_type: state.content_type.clone(),
+        type_url: state.type_url.clone(),
+        data: state.data.clone(),
+    }
+}
+
+fn stored_outcome(
+    env: Env<'_>,
+    item: &QueuedCall,
+    revision: u64,
+    outcome: &Result<Payload, CallError>,
+    link: Option<&Link>,
+    extras: Option<Box<ReplyExtras>>,
+) -> StoredOutcome {
+    let created_at = item.call.created_at;
+    let end = match outcome {
+        Ok(_) if let Some(Link { actor, request_id }) = link => {
+            let text = |part: &str| part.to_owned();
+            let name = (text(&actor.system), text(&actor.actor_type), text(&actor.key));
+            StoredResult::Chained(Box::new(name), request_id.clone())
+        }
+        Ok(payload) => StoredResult::Reply(
+            payload.content_type.clone(),
+            payload.type_url.clone(),
+            // Copy the reply, because a slice would keep the host's whole frame in memory.
+            Bytes::copy_from_slice(&payload.data),
+        ),
+        Err(error) => StoredResult::Error(Box::new(error.clone())),
+    };
+    StoredOutcome {
+        request_id: item.call.request_id.clone(),
+        fingerprint: stored_fingerprint(env, item),
+        created_at: if created_at.0 == 0 { env.wall } else { created_at },
+        revision,
+        end,
+        extras,
+    }
+}

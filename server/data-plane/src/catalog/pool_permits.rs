@@ -1,0 +1,82 @@
+//! Assigns calls to the instances of a pooled type.
+
+use callboard_types::{ActorId, CallError, ErrorKind, Kind, NodeId, ShardOwner};
+
+use super::TypeRuntime;
+use crate::pools::{PoolPermit, PoolRequest};
+
+impl TypeRuntime {
+    /// Chooses a pool instance for a call and returns a permit for it, or `None` if the type is not a pool. `key` is
+    /// the call's key, which must be empty or the type's name, as for a NAMED actor.
+    ///
+    /// # Errors
+    /// Returns `InvalidActorKey` if the call names an instance, which only Callboard may choose. Returns `CallCycle` if
+    /// every instance is waiting for this call.
+    pub fn acquire_pool_permit(
+        &self,
+        key: &str,
+        request: PoolRequest<'_>,
+    ) -> Result<Option<PoolPermit>, CallError> {
+        let Some(pool) = self.pool() else { return Ok(None) };
+        if !key.is_empty() && *key != *self.view.name {
+            let text = format!(
+                "type {} is a pool, so Callboard chooses the instance; omit the key. The call was not run",
+                self.view.name
+            );
+            return Err(CallError::new(ErrorKind::InvalidActorKey, text));
+        }
+        let waits = |number: u32| {
+            let number = number.to_string();
+            let is = |actor: &&ActorId| {
+                *actor.key == *number
+                    && actor.actor_type == self.view.name
+                    && actor.system == self.view.system
+            };
+            request.chain.iter().any(|actor| is(&actor))
+        };
+        let barred = |number| !request.chain.is_empty() && waits(number);
+        match pool.choose(self.instances(), request, barred) {
+            Some(number) => Ok(Some(pool.acquire(number))),
+            None => Err(CallError::new(
+                ErrorKind::CallCycle,
+                format!(
+                    "every instance of the pool {} is waiting for this call, so it would never complete; it \
+                         was not made",
+                    self.view.name
+                ),
+            )),
+        }
+    }
+
+    /// Returns the owners of the instances that the pool may use. The pool may have shrunk since it was first
+    /// registered.
+    fn instances(&self) -> &[ShardOwner] {
+        let most = self.definition.settings.pool.map_or(usize::MAX, |pool| pool.max as usize);
+        &self.view.shards[..most.min(self.view.shards.len())]
+    }
+
+    /// Returns the number of instances that are kept in memory.
+    #[must_use]
+    pub fn min_instances(&self) -> u32 {
+        match self.definition.settings.pool {
+            Some(pool) if self.definition.kind == Kind::Pooled => pool.min,
+            _ => 0,
+        }
+    }
+
+    /// Returns a permit for another instance, for a call whose instance is full. Returns `None` if the call was already
+    /// moved once or there is no other instance.
+    pub(crate) fn other_pool_permit(
+        &self,
+        node: NodeId,
+        acquire_pool_permit: &PoolPermit,
+    ) -> Option<PoolPermit> {
+        let pool = self.pool().filter(|_| !acquire_pool_permit.moved)?;
+        let request = PoolRequest { node, asynchronous: false, chain: &[] };
+        let number = pool
+            .choose(self.instances(), request, |number| number == acquire_pool_permit.number())?;
+        let mut other = pool.acquire(number);
+        other.moved = true;
+        Some(other)
+    }
+}

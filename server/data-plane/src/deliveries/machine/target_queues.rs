@@ -1,0 +1,154 @@
+//! Target queues, each of which holds the rows of one source for one target, in order.
+
+use std::collections::VecDeque;
+
+use callboard_types::{ActorId, Millis, Tick};
+use hashbrown::HashMap;
+use slab::Slab;
+
+use crate::{catalog::TypeShard, deliveries::Item};
+
+/// Identifies a target queue.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct QueueKey {
+    pub(super) place: TypeShard,
+    /// True if the queue's rows are outbox rows in the store.
+    pub(super) stored: bool,
+    source: ActorId,
+    target: Target,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Target {
+    Actor(ActorId),
+    Channel(String),
+}
+
+impl QueueKey {
+    pub(super) fn new(place: TypeShard, source: &ActorId, stored: bool, item: &Item) -> Self {
+        let target = match item {
+            Item::Call(call) => Target::Actor(call.target.clone()),
+            Item::Broadcast(broadcast) => Target::Channel(broadcast.channel.clone()),
+        };
+        Self { place, stored, source: source.clone(), target }
+    }
+}
+
+/// An item to deliver.
+#[derive(Debug)]
+pub(super) struct Row {
+    /// The sequence number in the shard's outbox, or `None` if the item is only in memory.
+    pub(super) sequence: Option<u64>,
+    pub(super) due_at: Millis,
+    pub(super) item: Item,
+    pub(super) bytes: usize,
+}
+
+impl Row {
+    pub(super) fn new(sequence: Option<u64>, due_at: Millis, item: Item) -> Self {
+        Self { sequence, due_at, bytes: item.size(), item }
+    }
+}
+
+/// The state of a queue's head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// The queue is empty.
+    Idle,
+    /// The head is waiting for an in-flight slot.
+    Ready,
+    /// An attempt with this ticket is in flight.
+    InFlight(u64),
+    /// The head is waiting until this time for a retry.
+    Paused(Tick),
+}
+
+/// The ordered rows of one source for one target.
+#[derive(Debug)]
+pub(super) struct TargetQueue {
+    pub(super) key: QueueKey,
+    pub(super) rows: VecDeque<Row>,
+    pub(super) state: State,
+    /// The number of attempts for the head.
+    pub(super) attempts: u32,
+    /// The number of times that the head's action has failed.
+    pub(super) failures: u32,
+    /// When the head was first attempted.
+    pub(super) first_tried: Option<Tick>,
+    /// True if the action failed in the last attempt. A durable target has then not applied the call.
+    pub(super) has_head_failed: bool,
+    /// True if the head is a timer that was replaced or cancelled. It is not retried.
+    pub(super) is_head_replaced: bool,
+}
+
+impl TargetQueue {
+    pub(super) fn source(&self) -> ActorId {
+        self.key.source.clone()
+    }
+
+    /// Returns true if the head is the row with this shard and sequence number.
+    pub(super) fn has_head(&self, place: TypeShard, sequence: u64) -> bool {
+        self.key.place == place
+            && self.rows.front().is_some_and(|row| row.sequence == Some(sequence))
+    }
+}
+
+/// All target queues of a worker.
+#[derive(Debug, Default)]
+pub(super) struct TargetQueues {
+    all: Slab<TargetQueue>,
+    by_key: HashMap<QueueKey, usize>,
+}
+
+impl TargetQueues {
+    /// Returns the index of the queue for a key, creating the queue if necessary.
+    pub(super) fn get_or_create(&mut self, key: QueueKey) -> usize {
+        if let Some(queue) = self.by_key.get(&key) {
+            return *queue;
+        }
+        let queue = self.all.insert(TargetQueue {
+            key: key.clone(),
+            rows: VecDeque::new(),
+            state: State::Idle,
+            attempts: 0,
+            failures: 0,
+            first_tried: None,
+            has_head_failed: false,
+            is_head_replaced: false,
+        });
+        self.by_key.insert(key, queue);
+        queue
+    }
+
+    pub(super) fn find(&self, key: &QueueKey) -> Option<&TargetQueue> {
+        self.by_key.get(key).map(|queue| &self.all[*queue])
+    }
+
+    /// Returns the queue of an actor's stored calls to itself, which include its timers.
+    pub(super) fn of_timers(&self, place: TypeShard, actor: &ActorId) -> Option<usize> {
+        let (source, target) = (actor.clone(), Target::Actor(actor.clone()));
+        self.by_key.get(&QueueKey { place, stored: true, source, target }).copied()
+    }
+
+    pub(super) fn get(&self, queue: usize) -> &TargetQueue {
+        &self.all[queue]
+    }
+
+    pub(super) fn get_mut(&mut self, queue: usize) -> &mut TargetQueue {
+        &mut self.all[queue]
+    }
+
+    pub(super) fn remove(&mut self, queue: usize) -> TargetQueue {
+        let queue = self.all.remove(queue);
+        self.by_key.remove(&queue.key);
+        queue
+    }
+
+    /// Returns the queues of a shard's outbox rows.
+    pub(super) fn of_shard(&self, place: TypeShard) -> Vec<usize> {
+        let of = |(at, queue): (usize, &TargetQueue)| {
+            (queue.key.place == place && queue.key.stored).then_some(at)
+        };
+        self.all.iter().filter_map(of).collect()
+    }
+}

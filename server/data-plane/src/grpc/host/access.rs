@@ -1,0 +1,42 @@
+//! Authorises the calls that a host's actors make. They may call into the systems that the host serves, and wherever
+//! the host's own principal may call.
+
+use std::collections::HashSet;
+
+use callboard_transport::auth::AuthContext;
+use callboard_types::{ActorId, CallError, Caller, Permission, Target};
+
+use crate::activation::workflow::Workflow;
+
+/// A host's principal and hosted types, which determine what its actors may call.
+pub(super) struct HostAccess<'a> {
+    pub(super) auth: &'a AuthContext,
+    /// The hosted types, as (system, type).
+    pub(super) offered: &'a HashSet<(String, String)>,
+}
+
+impl HostAccess<'_> {
+    /// Authorises a call that a turn makes. A target without a system is in the actor's own system.
+    ///
+    /// # Errors
+    /// Returns `PermissionDenied` if the host neither serves the target's system nor may call the target.
+    pub(super) fn check(&self, target: &ActorId, action: &str) -> Result<(), CallError> {
+        if matches!(self.auth.caller, Caller::Trusted) || target.system.is_empty() {
+            return Ok(());
+        }
+        if self.offered.iter().any(|(system, _)| **system == *target.system) {
+            return Ok(());
+        }
+        let wanted = Target::actor(&target.system, &target.actor_type, &target.key);
+        self.auth.check_for(Permission::Call, &wanted.action(action))
+    }
+
+    /// Authorises all calls in a turn's workflow.
+    ///
+    /// # Errors
+    /// Fails like [`check`](Self::check). The turn fails with the error.
+    pub(super) fn check_all(&self, flow: &Workflow) -> Result<(), CallError> {
+        flow.effects.iter().try_for_each(|effect| self.check(&effect.target, &effect.action))?;
+        flow.next.as_ref().map_or(Ok(()), |next| self.check(&next.target, &next.action))
+    }
+}

@@ -1,0 +1,88 @@
+//! Periodically updates the quota usage that calls do not update themselves: the calls of the last second, the usage on
+//! other nodes, and the stored data.
+
+use std::time::Duration;
+
+use callboard_statestore::{Error, StateStore};
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::Inspector;
+use crate::{
+    catalog::{Catalog, CatalogReader},
+    quotas::{RemoteUsage, Usage},
+};
+
+/// The number of actors per store read. Other systems' loads wait for at most one such read.
+const PAGE: usize = 250;
+/// The interval between the starts of two counts of the store.
+const COUNT_EVERY: Duration = Duration::from_secs(2);
+/// Counting uses at most 1/`COUNT_SHARE` of the store reader's time.
+const COUNT_SHARE: u32 = 10;
+
+impl Inspector {
+    /// Monitors the usage of the systems that have a quota. Runs until it is dropped.
+    pub(crate) async fn monitor_usage(self) {
+        let catalog = self.router.catalog_reader();
+        tokio::join!(monitor_calls(&catalog, &self), monitor_store(&catalog, &*self.store));
+    }
+}
+
+async fn monitor_calls(catalog: &CatalogReader, inspector: &Inspector) {
+    let mut seconds = tokio::time::interval(Duration::from_secs(1));
+    seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        seconds.tick().await;
+        let known = catalog.load_full();
+        let mut limited = known.systems().limited().peekable();
+        if limited.peek().is_none() {
+            continue;
+        }
+        let others = inspector.remote_usage().await;
+        for (system, usage) in limited {
+            usage.sample_rate();
+            let of_system =
+                |others: &RemoteUsage| others.get(&**system).copied().unwrap_or_default();
+            usage.set_others(others.as_ref().map(of_system));
+        }
+    }
+}
+
+async fn monitor_store(catalog: &CatalogReader, store: &dyn StateStore) {
+    loop {
+        let began = Instant::now();
+        let known = catalog.load_full();
+        for (system, usage) in known.systems().limited().filter(|(_, usage)| usage.limits_stored())
+        {
+            if let Err(error) = count(&known, store, system, usage).await {
+                tracing::debug!(%error, %system, "failed to count the system's stored actors");
+            }
+        }
+        drop(known);
+        tokio::time::sleep_until(began + COUNT_EVERY).await;
+    }
+}
+
+/// Counts a system's actors and their bytes, page by page.
+async fn count(
+    catalog: &Catalog,
+    store: &dyn StateStore,
+    system: &str,
+    usage: &Usage,
+) -> Result<(), Error> {
+    let known = usage.begin_count();
+    let (mut actors, mut bytes) = (0, 0);
+    for of_system in catalog.types().iter().filter(|one| *one.view.system == *system) {
+        let mut after = String::new();
+        loop {
+            let began = Instant::now();
+            let page = store.list(system, &of_system.view.name, "", &after, PAGE).await?;
+            actors += page.len() as u64;
+            bytes += page.iter().map(|actor| actor.state_bytes).sum::<u64>();
+            let Some(last) = page.last().filter(|_| page.len() == PAGE) else { break };
+            after = last.id.key.to_string();
+            tokio::time::sleep(began.elapsed() * (COUNT_SHARE - 1)).await;
+        }
+    }
+    usage.set_stored(actors, bytes, known);
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! Determines the status of a commit whose response was lost.
+//!
+//! The lookup locks the batch's fence rows exclusively, on a new connection. The old transaction holds those rows until
+//! it commits or rolls back, so getting the lock proves that it has ended. If this node still owns the shards, no other
+//! node has written their rows since. The rows then show whether the batch was applied, since it is applied entirely or
+//! not at all.
+//!
+//! The result is valid only once the lookup itself has committed. After a restart, a server can show rows that its
+//! synchronous standby does not have yet, and COMMIT waits for the standby. In a cluster that certifies transactions,
+//! such as Galera, a conflict between the lookup and the old transaction is detected only at COMMIT.
+
+use std::{cmp::Ordering, collections::BTreeSet, time::Duration};
+
+use callboard_statestore::{ActorCommit, CommitBatch, CommitResult, Error};
+use callboard_types::{ActorId, Revision, ShardId};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    commit::shards,
+    dialect::Failure,
+    fences::lock,
+    partition_writer::PartitionWriter,
+    rows::Parameters,
+    sql::{self, Statement},
+};
+use crate::{columns::Columns, counter::signed, fences::shard_of};
+
+/// How long to keep trying to determine the status, which is longer than any failover. After that, the batch's actors
+/// are reloaded from their rows, and an actor with snapshot durability loses its unsaved changes.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(600);
+/// The initial and the maximum delay between lookup attempts.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CommitStatus {
+    Committed,
+    RolledBack,
+    /// The status cannot be determined, because the shards have a new owner that may have written the stored rows.
+    Unknowable,
+}
+
+impl PartitionWriter {
+    /// Determines whether a batch was committed. No other request runs on this writer in the meantime.
+    pub(super) async fn resolve_commit(
+        &mut self,
+        batch: &CommitBatch,
+        results: Vec<CommitResult>,
+        why: Failure,
+    ) -> Result<Vec<CommitResult>, Failure> {
+        let until = Instant::now() + LOOKUP_TIMEOUT;
+        let mut pause = PAUSE.0;
+        let status = loop {
+            let looked = self.look_up_status(batch, &results).await;
+            match self.finish(looked).await {
+                Ok(status) => break status,
+                Err(Failure::Server(error @ (Error::Fatal(_) | Error::Refused(_)))) => {
+                    return Err(error.into());
+                }
+                Err(failure) if Instant::now() >= until || self.health.is_closing() => {
+                    return Err(Error::OutcomeUnknown(format!(
+                        "{why}; looking up its status failed too: {failure}"
+                    ))
+                    .into());
+                }
+                Err(_) => sleep(pause).await,
+            }
+            pause = (pause * 2).min(PAUSE.1);
+        };
+        tracing::info!(%why, fate = ?status, "looked up the status of a commit whose response was lost");
+        metrics::counter!(crate::metric_names::LOOKED_UP_TOTAL).increment(1);
+        match status {
+            CommitStatus::Committed => Ok(results),
+            CommitStatus::RolledBack => Err(why.into_retryable()),
+            CommitStatus::Unknowable => {
+                Err(Error::OutcomeUnknown(format!("{why}; its shards have moved to another owner"))
+                    .into())
+            }
+        }
+    }
+
+    async fn look_up_status(
+        &mut self,
+        batch: &CommitBatch,
+        results: &[CommitResult],
+    ) -> Result<CommitStatus, Failure> {
+        self.link.begin().await?;
+        let all = shards(batch);
+        let all: BTreeSet<&ShardId> = all.iter().collect();
+        let fences = lock(&mut self.link, Statement::FencesExclusive, &all).await?;
+        let (of_actors, of_inbox) = results.split_at(batch.actors.len());
+        let written = |result: &CommitResult| *result == CommitResult::Committed;
+        let mut actors: Vec<_> = batch.actors.iter().zip(of_actors).collect();
+        actors.retain(|(_, result)| written(result));
+        // One changed row of a shard that this node still owns proves the status of the whole transaction. Rows with an
+        // unchanged revision prove nothing; a commit that only deletes inbox rows leaves the revision as it was.
+        actors.retain(|(item, _)| item.record.revision > item.previous);
+        let is_ours =
+            |item: &ActorCommit| fences.holds(&shard_of(&item.id, item.shard), item.epoch);
+        let witness = actors.iter().find(|(item, _)| is_ours(item)).or(actors.first());
+        if let Some((item, _)) = witness {
+            let ids: [&ActorId; 1] = [&item.id];
+            let stored = self.revisions(&ids).await?.first().copied().unwrap_or(Revision::ZERO);
+            return Ok(match stored.cmp(&item.record.revision) {
+                // Revisions never decrease, even across owners.
+                Ordering::Less => CommitStatus::RolledBack,
+                Ordering::Equal if is_ours(item) => CommitStatus::Committed,
+                _ => CommitStatus::Unknowable,
+            });
+        }
+        // A turn that did not change the revision may still have written an outbox row.
+        let sender = batch
+            .actors
+            .iter()
+            .zip(of_actors)
+            .find(|(item, result)| written(result) && !item.outbox.is_empty() && is_ours(item));
+        if let Some((item, _)) = sender {
+            let first = &item.outbox[0];
+            let is_sent = self
+                .has_row(sql::OUTBOX_ROW, &item.id, (item.shard, first.sequence), &first.item)
+                .await?;
+            return Ok(if is_sent { CommitStatus::Committed } else { CommitStatus::RolledBack });
+        }
+        let call = batch.inbox.iter().zip(of_inbox).find(|(item, result)| {
+            written(result) && fences.holds(&shard_of(&item.id, item.shard), item.epoch)
+        });
+        match call {
+            Some((item, _)) => {
+                let place = (item.shard, item.sequence);
+                let is_accepted = self.has_row(sql::INBOX_ROW, &item.id, place, &item.call).await?;
+                Ok(if is_accepted { CommitStatus::Committed } else { CommitStatus::RolledBack })
+            }
+            // The batch changed no row that can be checked. Deleting inbox rows, completing deliveries and applying
+            // broadcast steps are all idempotent, so the batch can be retried. The retry also detects a lost shard.
+            None if batch.inbox.is_empty() && only_clears(batch, of_actors) => {
+                Ok(CommitStatus::RolledBack)
+            }
+            None => Ok(CommitStatus::Unknowable),
+        }
+    }
+
+    /// Returns true if the inbox or outbox has a row at this shard and sequence number, with the given actor and
+    /// content.
+    async fn has_row(
+        &mut self,
+        table: Statement,
+        id: &ActorId,
+        (shard, sequence): (u32, u64),
+        content: &[u8],
+    ) -> Result<bool, Failure> {
+        let parameters = Parameters::default()
+            .and(&*id.system)
+            .and(&*id.actor_type)
+            .and(i64::from(shard))
+            .and(signed(sequence));
+        match self.link.rows(table, parameters).await?.first() {
+            Some(row) => Ok(row.text(0)? == &*id.key && row.bytes(1)? == content),
+            None => Ok(false),
+        }
+    }
+}
+
+/// Returns true if no written actor got a new revision, so that the batch only deletes completed inbox rows.
+fn only_clears(batch: &CommitBatch, results: &[CommitResult]) -> bool {
+    let mut written = batch.actors.iter().zip(results);
+    written.all(|(item, result)| {
+        *result != CommitResult::Committed || item.record.revision == item.previous
+    })
+}

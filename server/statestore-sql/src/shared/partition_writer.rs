@@ -1,0 +1,149 @@
+//! The writer of one write partition. It runs requests sequentially on one connection, and finishes each one even if
+//! its caller has stopped waiting.
+
+use std::sync::Arc;
+
+use callboard_migrations::tables::SPILL_TABLES;
+use callboard_statestore::Error;
+use callboard_types::Tick;
+
+use super::{
+    dialect::{CommitError, Failure},
+    link::{Link, despite_conflicts},
+    rows::Parameters,
+    server::Server,
+    sql::{self, Statement},
+};
+use crate::{
+    columns::Columns,
+    dump::UNFINISHED,
+    health::Health,
+    requests::{Reply, WriteRequest, wrong_cluster},
+    ring::Ring,
+};
+
+/// The connection and cached state of one write partition.
+#[derive(Debug)]
+pub(crate) struct PartitionWriter {
+    pub(super) link: Link,
+    pub(super) ring: Arc<Ring>,
+    /// The upper bounds of the spill tables, as this writer last read them from `spill_slot`.
+    pub(super) slots: [i64; SPILL_TABLES],
+    pub(super) health: Arc<Health>,
+}
+
+impl PartitionWriter {
+    /// Connects to the database.
+    pub(crate) async fn open(
+        server: &Arc<Server>,
+        ring: &Arc<Ring>,
+        health: &Arc<Health>,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            link: Link::open(server).await?,
+            ring: Arc::clone(ring),
+            slots: [0; SPILL_TABLES],
+            health: Arc::clone(health),
+        })
+    }
+
+    /// Runs one request.
+    pub(crate) async fn run(&mut self, job: WriteRequest) {
+        match job {
+            WriteRequest::Claim(claims, reply) => {
+                let done = despite_conflicts!(self.claim(&claims));
+                self.respond(reply, done);
+            }
+            WriteRequest::Commit(batch, reply) => {
+                let started = Tick::now();
+                let items = batch.len();
+                let done = despite_conflicts!(self.commit(&batch));
+                metrics::histogram!(crate::metric_names::COMMIT_SECONDS)
+                    .record(Tick::now().micros_since(started) as f64 / 1e6);
+                metrics::counter!(crate::metric_names::COMMIT_ITEMS_TOTAL).increment(items as u64);
+                self.respond(reply, done);
+            }
+            WriteRequest::RaiseLowWater(claims, to, reply) => {
+                self.ring.adapt_width(to);
+                let done = despite_conflicts!(self.raise_low_water(&claims, to));
+                self.respond(reply, done);
+            }
+            WriteRequest::Expire(reply) => {
+                let done = despite_conflicts!(self.expire());
+                self.respond(reply, done);
+            }
+            WriteRequest::BindCluster(cluster, reply) => {
+                let done = despite_conflicts!(self.bind_cluster(&cluster));
+                self.respond(reply, done);
+            }
+            WriteRequest::ForgetShards(system, actor_type, reply) => {
+                let done = despite_conflicts!(self.forget_shards(&system, &actor_type));
+                self.respond(reply, done);
+            }
+            WriteRequest::InsertDeadLetters(dead_letters, reply) => {
+                let done = despite_conflicts!(self.insert_dead_letters(&dead_letters));
+                self.respond(reply, done);
+            }
+            WriteRequest::DropDeadLetter(id, reply) => {
+                let done = despite_conflicts!(self.drop_dead_letter(&id));
+                self.respond(reply, done);
+            }
+            WriteRequest::FinishCheckpoint(reply) => self.respond(reply, Ok(())),
+            WriteRequest::Close => {}
+        }
+    }
+
+    /// Closes the connection.
+    pub(crate) async fn close(self) {
+        self.link.close().await;
+    }
+
+    /// Sends a request's result. If the caller has stopped waiting, the result is dropped, but the work is not undone.
+    fn respond<T>(&self, reply: Reply<T>, done: Result<T, Error>) {
+        if let Err(error) = &done {
+            self.health.record_error(error);
+        }
+        let _gone = reply.send(done);
+    }
+
+    /// Commits if `work` succeeded, and rolls back otherwise. Use this only for idempotent work, because the caller
+    /// retries if the response to COMMIT is lost.
+    pub(super) async fn finish<T>(&mut self, work: Result<T, Failure>) -> Result<T, Failure> {
+        match work {
+            Ok(done) => match self.link.commit().await {
+                Ok(()) => Ok(done),
+                Err(CommitError::RolledBack(failure)) => Err(failure),
+                Err(CommitError::Unknown(why)) => Err(why.into_retryable()),
+            },
+            Err(failure) => {
+                self.link.roll_back().await;
+                Err(failure)
+            }
+        }
+    }
+
+    async fn bind_cluster(&mut self, cluster: &str) -> Result<(), Failure> {
+        let recorded = self.record_cluster(cluster).await;
+        let stored = self.finish(recorded).await?;
+        if stored == cluster {
+            if stored != UNFINISHED {
+                self.link.server.cluster.get_or_init(|| stored);
+            }
+            return Ok(());
+        }
+        Err(wrong_cluster(&self.link.server.address.to_string(), &stored, cluster).into())
+    }
+
+    async fn record_cluster(&mut self, cluster: &str) -> Result<String, Failure> {
+        self.link.begin().await?;
+        self.link.rows(Statement::ClusterRecord, Parameters::default().and(cluster)).await?;
+        let rows = self.link.rows(sql::CLUSTER, Parameters::default()).await?;
+        let row = rows.first().ok_or_else(|| {
+            Error::Fatal(
+                "the cluster id was not stored; check the database's triggers and row-level policies on \
+                     store_meta".into(),
+            )
+        })?;
+        Ok(row.text(0)?.to_owned())
+    }
+}

@@ -1,0 +1,257 @@
+//! Authenticates gateway requests and checks the permission that the method requires.
+//!
+//! This layer reads only headers, before the body. The protocol's descriptors declare each method's permission. Only
+//! the handler knows which resources a request targets, so it checks those using the [`AuthContext`] that this layer
+//! adds to the request's extensions.
+
+pub mod api_key;
+mod context;
+pub mod jwt;
+mod layer;
+mod method_permissions;
+mod revocation;
+mod rules;
+
+use std::{sync::Arc, time::Duration};
+
+use callboard_types::{
+    Access, CallError, Caller, ErrorKind, Lease, Millis, Permission, Tick,
+    access::{KeyHash, Principal, missing_credentials, stale_rules},
+    limits,
+};
+use futures::future::BoxFuture;
+use http::{HeaderMap, Request, header::AUTHORIZATION};
+use tokio::sync::watch;
+use tonic::transport::server::TcpConnectInfo;
+
+use crate::{accept::ConnectInfo, certificates::PeerCertificate, metrics::REQUESTS_DENIED};
+pub use context::AuthContext;
+use jwt::JwtVerifier;
+pub use layer::AuthService;
+use method_permissions::{Method, Needs};
+pub use rules::AccessRules;
+
+/// The log target of audit records, which cover denied requests and administrative changes.
+pub const AUDIT: &str = "callboard::audit";
+/// The prefix of the principal name of a caller that authenticates with a certificate.
+const CERT: &str = "cert:";
+/// The principal name of a caller that uses the node's admin key.
+pub const ROOT: &str = "admin-key";
+/// How often an expired lease is checked again.
+const LEASE_POLL: Duration = Duration::from_millis(100);
+
+/// Authenticates the requests of one node. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Authenticator(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    /// False if authentication is off and every caller has full access.
+    is_required: bool,
+    keys: Keys,
+    rules: AccessRules,
+    /// The node's lease. While it is valid, `rules` includes every change that is older than
+    /// one lease period.
+    lease: Lease,
+    /// True once the lease has been expired for [`limits::STALE_RULES_GRACE_MS`].
+    stale: watch::Sender<bool>,
+}
+
+/// The credentials that are accepted in addition to the cluster's API keys.
+#[derive(Clone, Debug, Default)]
+pub struct Keys {
+    /// The hash of the admin key, which has all permissions.
+    pub root: Option<KeyHash>,
+    /// The verifier for JWTs, if an issuer is configured.
+    pub tokens: Option<Arc<JwtVerifier>>,
+}
+
+// === impl Authenticator ===
+
+impl Authenticator {
+    /// Creates an authenticator that trusts every caller.
+    #[must_use]
+    pub fn disabled() -> Self {
+        Self::new(false, Keys::default(), AccessRules::default(), Lease::unlimited())
+    }
+
+    /// Creates an authenticator that requires authentication.
+    #[must_use]
+    pub fn required(keys: Keys, rules: AccessRules, lease: Lease) -> Self {
+        Self::new(true, keys, rules, lease)
+    }
+
+    fn new(is_required: bool, keys: Keys, rules: AccessRules, lease: Lease) -> Self {
+        Self(Arc::new(Inner { is_required, keys, rules, lease, stale: watch::Sender::new(false) }))
+    }
+
+    /// Watches the node's lease, so that open streams end when the rules may be out of date. It can run on any runtime.
+    pub async fn follow(self) {
+        loop {
+            let stale_at = self.0.lease.ends_at().plus_millis(limits::STALE_RULES_GRACE_MS);
+            let left = stale_at.duration_after(Tick::now());
+            let is_stale = left.is_zero();
+            self.0.stale.send_if_modified(|stale| std::mem::replace(stale, is_stale) != is_stale);
+            tokio::time::sleep(left.max(LEASE_POLL)).await;
+        }
+    }
+
+    /// Returns false if this node may have missed a change to keys or rules.
+    fn is_current(&self) -> bool {
+        self.0.lease.is_valid_for(Tick::now(), self.0.rules.view_version())
+    }
+
+    /// Authenticates a request for a user's service or the HTTP API, and checks that the caller has at least one role.
+    /// The returned context checks for the call permission. Audit records show `protocol` as the method.
+    ///
+    /// # Errors
+    /// Returns `Unauthenticated` or `PermissionDenied`.
+    pub fn authenticate<B>(
+        &self,
+        request: &Request<B>,
+        protocol: &'static str,
+    ) -> Result<AuthContext, CallError> {
+        if !self.0.is_required {
+            return Ok(AuthContext::TRUSTED);
+        }
+        let method = Method { path: protocol, needs: Needs::Anything, streams: true };
+        Ok(self.authenticate_method(request, method)?.needing(Permission::Call))
+    }
+
+    /// Returns a future that resolves to an error when the caller loses the permission to keep its stream open.
+    #[must_use]
+    pub fn until_revoked(&self, auth: AuthContext) -> BoxFuture<'static, CallError> {
+        if !self.0.is_required {
+            return Box::pin(std::future::pending());
+        }
+        let method = Method { path: auth.method, needs: Needs::Anything, streams: true };
+        Box::pin(revocation::until_revoked(self.clone(), auth, method))
+    }
+
+    fn authenticate_method<B>(
+        &self,
+        request: &Request<B>,
+        method: Method,
+    ) -> Result<AuthContext, CallError> {
+        let connection = request.extensions().get::<ConnectInfo>();
+        let certificate = connection.and_then(ConnectInfo::certificate);
+        // Check this first, so that the credentials are looked up in a view that is at least as new.
+        let is_current = self.is_current();
+        let caller = self.caller(request.headers(), certificate);
+        let needs_rules = caller.as_ref().ok().is_none_or(Caller::is_subject_to_rules);
+        if !is_current && needs_rules {
+            let anonymous = || {
+                AuthContext::of_method(
+                    Caller::anonymous(),
+                    Permission::Admin,
+                    method,
+                    &self.0.rules,
+                )
+            };
+            return method.is_health_check().then(anonymous).ok_or_else(stale_rules);
+        }
+        let admitted = caller.and_then(|caller| {
+            self.0.rules.with(|access| self.admit(access, &caller, method))?;
+            Ok(caller)
+        });
+        let caller = admitted.inspect_err(|error| deny(request, error))?;
+        let needs = match method.needs {
+            Needs::One(permission) => permission,
+            Needs::Nothing | Needs::Anything => Permission::Admin,
+        };
+        Ok(AuthContext::of_method(caller, needs, method, &self.0.rules))
+    }
+
+    fn now(&self) -> Millis {
+        self.0.lease.clock().now()
+    }
+
+    /// Identifies the caller from the headers and the connection's certificate. A token takes precedence over a
+    /// certificate, because several callers may share a connection.
+    fn caller(
+        &self,
+        headers: &HeaderMap,
+        certificate: Option<&PeerCertificate>,
+    ) -> Result<Caller, CallError> {
+        if !self.0.is_required {
+            return Ok(Caller::Trusted);
+        }
+        let mut given = headers.get_all(AUTHORIZATION).iter();
+        let Some(one) = given.next() else {
+            return Ok(certificate.map_or_else(Caller::anonymous, |shown| {
+                let (name, expires_at) = (format!("{CERT}{}", shown.name), shown.expires_at);
+                Caller::Known(Arc::new(Principal { name, expires_at, ..Principal::default() }))
+            }));
+        };
+        if given.next().is_some() {
+            return Err(refused("the request has more than one Authorization header"));
+        }
+        let text = one.to_str().unwrap_or_default().trim();
+        let token = match text.split_once(' ') {
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => {
+                api_key::unquoted(token.trim())
+            }
+            _ => return Err(refused("the Authorization header must have the form `Bearer TOKEN`")),
+        };
+        let hash = api_key::hash_of(token);
+        if self.0.keys.root == Some(hash) {
+            let root = Principal { name: ROOT.into(), is_root: true, ..Principal::default() };
+            return Ok(Caller::Known(Arc::new(root)));
+        }
+        if let Some(holder) = self.0.rules.with(|access| access.principal_for_key(&hash)) {
+            return Ok(Caller::Known(holder));
+        }
+        match &self.0.keys.tokens {
+            Some(tokens) if !api_key::is_key(token) => Ok(Caller::Known(tokens.read(token, hash)?)),
+            _ => Err(refused("the API key is unknown or was revoked")),
+        }
+    }
+
+    /// Checks that the caller has the method's permission for at least one target.
+    fn admit(&self, access: &Access, caller: &Caller, method: Method) -> Result<(), CallError> {
+        access.check_credentials(caller, self.now())?;
+        let fits = match method.needs {
+            Needs::Nothing => true,
+            Needs::Anything => access.has_any(caller),
+            // The handler checks the narrower permission for channels and schedules.
+            Needs::One(Permission::Call) => {
+                Permission::OF_CALLERS.into_iter().any(|any| access.has_somewhere(caller, any))
+            }
+            Needs::One(permission) => access.has_somewhere(caller, permission),
+        };
+        match (fits, caller) {
+            (true, _) => Ok(()),
+            (false, Caller::Known(who)) if who.name != callboard_types::access::ANONYMOUS => {
+                let role = match method.needs {
+                    Needs::One(permission) => permission.role().name(),
+                    Needs::Nothing | Needs::Anything => "any",
+                };
+                let text = format!(
+                    "{} lacks the role {role}, which this method requires; nothing was run. An admin can \
+                         grant it with `callboard access allow`",
+                    who.name.escape_debug()
+                );
+                let error = CallError::new(ErrorKind::PermissionDenied, text).with("role", role);
+                Err(error.with("principal", &who.name))
+            }
+            (false, _) => Err(missing_credentials()),
+        }
+    }
+}
+
+fn refused(why: &str) -> CallError {
+    CallError::new(ErrorKind::Unauthenticated, format!("{why}; nothing was run"))
+}
+
+/// Records a denied request in the audit log and the metrics.
+fn deny<B>(request: &Request<B>, error: &CallError) {
+    ::metrics::counter!(REQUESTS_DENIED, "reason" => error.kind.reason()).increment(1);
+    let remote = request.extensions().get::<TcpConnectInfo>().and_then(|info| info.remote_addr);
+    let principal = error.metadata.get("principal").map_or("", String::as_str);
+    let remote = remote.map(|address| address.to_string()).unwrap_or_default();
+    let (method, reason) = (request.uri().path(), error.reason());
+    tracing::info!(target: AUDIT, outcome = "denied", principal, method, reason, remote);
+}
+
+#[cfg(test)]
+mod tests;

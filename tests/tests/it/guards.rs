@@ -1,7 +1,0 @@
-//! Security tests against real nodes: isolation between systems, malformed messages, secrets in logs, and idle clients.
-//! Each layer also has unit tests for its own checks.
-
-mod junk;
-mod neighbours;
-mod secrets;
-mod slow;
