@@ -224,7 +224,7 @@ pub(crate) struct Reporter {
     pub(crate) level: i16,
 }
 
-// === impl Talk ===
+// === impl Reporter ===
 
 impl Reporter {
     /// Prints a one-line status message, unless `-q` is set.

@@ -123,7 +123,7 @@ impl fmt::Debug for Token {
     }
 }
 
-// === impl Saved ===
+// === impl SavedSecurity ===
 
 impl SavedSecurity {
     /// Returns the kinds of credentials stored: "token", "certificate", both or neither.

@@ -1,5 +1,6 @@
 //! Starts threads that each have their own runtime. Each shard worker has such a thread, which also serves a share of
-//! the connections. A call whose actor and host are on the same thread therefore never leaves it.
+//! the connections. A volatile call whose caller, actor and host share a thread therefore never leaves it. A durable
+//! call also passes through the commit writer and the store's threads.
 
 use std::{future::Future, thread::JoinHandle};
 

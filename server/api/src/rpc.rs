@@ -136,7 +136,7 @@ impl Rpc {
     }
 }
 
-// === impl Asked ===
+// === impl ResolvedCall ===
 
 impl ResolvedCall {
     fn of(context: &mut RequestContext) -> Self {

@@ -253,7 +253,7 @@ impl RegistryState {
     }
 }
 
-// === impl Rounds ===
+// === impl QuorumRounds ===
 
 impl QuorumRounds {
     /// Runs until every [`Confirmer`] is dropped.

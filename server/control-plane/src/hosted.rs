@@ -54,7 +54,7 @@ pub(crate) struct EligibilityReconciler {
     pub(crate) proposer: Proposer,
 }
 
-// === impl Hosted ===
+// === impl HostedTypes ===
 
 impl HostedTypes {
     pub(crate) fn set(&self, types: impl IntoIterator<Item = Key>, hosted: bool) {
@@ -84,7 +84,7 @@ impl HostedTypes {
     }
 }
 
-// === impl Reconciler ===
+// === impl EligibilityReconciler ===
 
 impl EligibilityReconciler {
     /// Runs until it is dropped.

@@ -282,7 +282,7 @@ impl Peers {
     }
 }
 
-// === impl Claim ===
+// === impl AddressClaim ===
 
 impl AddressClaim {
     /// Returns true if the process can be the successor of the node's committed incarnation, `incarnation`. A process

@@ -71,7 +71,7 @@ pub struct ControlPlane {
     closed: [CloseSignal; 2],
 }
 
-// === impl Opened ===
+// === impl OpenedControlPlane ===
 
 impl fmt::Debug for OpenedControlPlane {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -33,7 +33,7 @@ pub(super) struct NodeControl {
     identity: Option<PeerIdentity>,
 }
 
-// === impl Process ===
+// === impl NodeControl ===
 
 impl NodeControl {
     /// Creates the service. `filter` is the configured `log.filter`.

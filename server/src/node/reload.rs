@@ -62,7 +62,7 @@ pub(super) async fn reload_periodically<F: Reloadable>(mut files: F) {
     }
 }
 
-// === impl Trouble ===
+// === impl LastError ===
 
 impl LastError {
     /// Returns an error to log, once, when it occurs twice in a row. Files are written one at a time, so a single

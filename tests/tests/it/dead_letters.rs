@@ -32,7 +32,7 @@ use crate::shell::Shell;
 #[derive(Clone)]
 pub(crate) struct DeadLetterClient(DeadLettersServiceClient<Channel>);
 
-// === impl Letters ===
+// === impl DeadLetterClient ===
 
 impl DeadLetterClient {
     pub(crate) fn at(channel: Channel) -> Self {

@@ -120,7 +120,7 @@ impl From<Role> for control::Role {
     }
 }
 
-// === impl More ===
+// === impl ScopeArgs ===
 
 impl ScopeArgs {
     /// Builds an allow rule for `role` in the scope `on`. The caller fills in the principal.

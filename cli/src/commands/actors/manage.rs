@@ -58,7 +58,7 @@ pub(crate) struct AtArgs {
     pub(super) time: Option<i64>,
 }
 
-// === impl ToolArgs ===
+// === impl ActorArgs ===
 
 impl ActorArgs {
     /// Saves the actor.

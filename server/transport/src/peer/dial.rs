@@ -86,7 +86,7 @@ impl fmt::Display for Target {
     }
 }
 
-// === impl Live ===
+// === impl PeerConnection ===
 
 impl PeerConnection {
     /// Connects and authenticates both sides. The connection is driven on the current runtime.
@@ -250,7 +250,7 @@ impl Drop for Attempt<'_> {
     }
 }
 
-// === impl Wire ===
+// === impl Http2Connection ===
 
 impl Http2Connection {
     pub(super) async fn connect(

@@ -31,7 +31,7 @@ struct LastLogged {
     has_reconnected: bool,
 }
 
-// === impl Complaints ===
+// === impl DialFailureLog ===
 
 impl DialFailureLog {
     /// Records a successful connection to the peer.

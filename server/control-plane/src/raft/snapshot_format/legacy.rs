@@ -1,6 +1,6 @@
 //! Snapshot formats 2 to 8, which store the parts of the state in a fixed order. Each format appends to the previous one.
 //!
-//! All of them can be read. Only the formats of released versions are still written: 4 for 0.1.0, and 7 for 0.2.0.
+//! All of them can be read. Only the formats of released versions are still written: 4 for 0.1.0-rc.1, and 7 for 0.1.0-rc.2.
 
 use callboard_types::access::Rule;
 use serde::de::DeserializeOwned;

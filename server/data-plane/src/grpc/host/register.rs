@@ -174,7 +174,10 @@ fn check(
     mut register: Register,
 ) -> Result<CheckedRegistration, CallError> {
     if register.types.is_empty() || register.types.len() > limits::REGISTER_TYPES_MAX {
-        let error = protocol_error("a registration must have 1 to REGISTER_TYPES_MAX types");
+        let error = protocol_error(format!(
+            "a registration must have 1 to {} types",
+            limits::REGISTER_TYPES_MAX
+        ));
         return Err(error.with("limit", limits::REGISTER_TYPES_MAX));
     }
     let mut descriptors = Descriptors::read(&register.descriptor_set)?;
