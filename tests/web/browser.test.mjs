@@ -11,8 +11,8 @@ import { Incrementor } from "./build/incrementor.js";
 import { run, stage } from "./stage.mjs";
 
 const { address, url, host, ok } = await stage();
-const [, shown] = /```html\n(.*?)```/s.exec(readFileSync("../../README.md", "utf8"));
-const files = { "/readme": shown.replaceAll("127.0.0.1:7070", address), "/page.js": readFileSync("build/page.js") };
+const [, shown] = /```html\n(.*?)```/s.exec(readFileSync("../../docs/tutorial.md", "utf8"));
+const files = { "/tutorial": shown.replaceAll("127.0.0.1:7070", address), "/page.js": readFileSync("build/page.js") };
 const site = createServer(({ url }, response) => {
   response.setHeader("content-type", url.endsWith(".js") ? "text/javascript" : "text/html").end(files[url] ?? "");
 });
@@ -98,10 +98,10 @@ test("a page follows more channels than it may open connections, and can still c
   assert.deepEqual(await blank.evaluate(story, url), { channel: "h", message: 7 });
 });
 
-test("the README's page adds, and another tab receives the update", async () => {
+test("the tutorial's page adds, and another tab receives the update", async () => {
   await host({ actors: [Incrementor] });
   const listener = await browser.newPage();
-  await Promise.all([visit("/readme", listener), listener.waitForResponse(/channels/)]);
-  await (await visit("/readme", blank)).click("button");
+  await Promise.all([visit("/tutorial", listener), listener.waitForResponse(/channels/)]);
+  await (await visit("/tutorial", blank)).click("button");
   assert.equal(await listener.textContent("output:not(:empty)"), "1");
 });

@@ -1,4 +1,4 @@
-//! Runs the README's quickstart exactly as written, once per language, in a copy of the repository. Some pages of the
+//! Runs the tutorial exactly as written, once per language, in a copy of the repository. Some other pages of the
 //! manual are tested the same way.
 //!
 //! A fenced block is a test step if the line before it is the comment `<!-- test:STORY VERB -->`. STORY is a language,
@@ -16,22 +16,22 @@ mod story;
 use story::Story;
 
 #[test]
-fn the_quickstart_works_without_the_tour() {
+fn the_quickstart_works() {
     Story::quickstart("typescript").play();
 }
 
 #[test]
-fn the_quickstart_works_in_typescript() {
+fn the_tutorial_works_in_typescript() {
     Story::of("typescript").play();
 }
 
 #[test]
-fn the_quickstart_works_in_python() {
+fn the_tutorial_works_in_python() {
     Story::of("python").play();
 }
 
 #[test]
-fn the_quickstart_works_in_java() {
+fn the_tutorial_works_in_java() {
     Story::of("java").play();
 }
 
@@ -46,16 +46,14 @@ fn the_rules_for_end_users_work_as_the_manual_says() {
 }
 
 #[test]
-fn every_file_that_the_readme_names_exists() {
-    let root = crate::tidy::root();
-    let readme = std::fs::read_to_string(root.join("README.md")).expect("there is a README");
-    let targets = readme.match_indices("](").map(|(begin, _)| {
-        let rest = &readme[begin + 2..];
-        &rest[..rest.find(')').unwrap_or(0)]
-    });
-    let missing: Vec<&str> = targets
-        .filter(|target| !target.contains("://") && !target.starts_with('#'))
-        .filter(|target| !root.join(target.split('#').next().unwrap_or_default()).exists())
-        .collect();
-    assert!(missing.is_empty(), "README.md links to {missing:?}");
+fn the_examples_in_the_readme_are_steps_of_the_tutorial() {
+    let read = |page| std::fs::read_to_string(crate::tidy::root().join(page)).expect("a page");
+    let (readme, tutorial) = (read("README.md"), read(story::TUTORIAL));
+    let blocks = readme.split("```").skip(1).step_by(2);
+    // The suite `demo` runs `make demo`.
+    let examples: Vec<&str> = blocks.filter(|block| !block.contains("make demo")).collect();
+    assert!(!examples.is_empty(), "the README shows no example");
+    for example in examples {
+        assert!(tutorial.contains(example), "no test runs this example:\n{example}");
+    }
 }

@@ -1,4 +1,4 @@
-//! Converts the test steps in the README or a manual page into a shell script, and runs it.
+//! Converts the test steps in a manual page into a shell script, and runs it.
 
 use std::{
     fmt::Write as _,
@@ -12,7 +12,9 @@ use crate::{
     tidy::{self, root},
 };
 
-/// A step of the quickstart.
+pub(super) const TUTORIAL: &str = "docs/tutorial.md";
+
+/// A step of a story.
 enum Step {
     Run(String),
     Output(String),
@@ -31,16 +33,16 @@ pub(super) struct Story {
 // === impl Story ===
 
 impl Story {
-    /// Reads the README's steps for a language, including the steps marked `all`.
+    /// Reads the tutorial's steps for a language, including the steps marked `all`.
     pub(super) fn of(language: &'static str) -> Self {
-        Self::from_page("README.md", language)
+        Self::from_page(TUTORIAL, language)
     }
 
     /// Like [`Self::of`], but reads only the section "Quickstart".
     pub(super) fn quickstart(language: &'static str) -> Self {
-        let readme = fs::read_to_string(root().join("README.md")).expect("there is a README");
-        let section = readme.split("\n## ").find(|section| section.starts_with("Quickstart\n"));
-        Self::parse("README.md", language, section.expect("the README has a quickstart"))
+        let page = fs::read_to_string(root().join(TUTORIAL)).expect("there is a tutorial");
+        let section = page.split("\n## ").find(|section| section.starts_with("Quickstart\n"));
+        Self::parse(TUTORIAL, language, section.expect("the tutorial has a quickstart"))
     }
 
     /// Reads the steps of the story `name` from the given page.

@@ -31,7 +31,7 @@ run() {
 
 printed() {
   cat >"$STAGE/promised"
-  diff -u --label "the README" "$STAGE/promised" --label "in fact" "$STAGE/printed"
+  diff -u --label "the page" "$STAGE/promised" --label "in fact" "$STAGE/printed"
 }
 
 background() {
