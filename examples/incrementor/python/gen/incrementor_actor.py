@@ -75,41 +75,41 @@ IncrementorDef: ActorDef[IncrementorState] = ActorDef(
     service="callboard.examples.incrementor.v1.Incrementor",
     file=DESCRIPTOR,
     comments={
-        "callboard.examples.incrementor.v1.AddRequest": "What to add.",
-        "callboard.examples.incrementor.v1.AddRequest.amount": "May be negative.",
-        "callboard.examples.incrementor.v1.AddResponse": "What came of it.",
+        "callboard.examples.incrementor.v1.AddRequest": "The request of Add.",
+        "callboard.examples.incrementor.v1.AddRequest.amount": "The amount to add. May be negative.",
+        "callboard.examples.incrementor.v1.AddResponse": "The response of Add.",
         "callboard.examples.incrementor.v1.AddResponse.language": "The language of the host that ran the turn: \"typescript\", \"python\" or \"java\".",
-        "callboard.examples.incrementor.v1.AddResponse.total": "The sum after the addition.",
-        "callboard.examples.incrementor.v1.CastRequest": "What to add.",
-        "callboard.examples.incrementor.v1.CastRequest.amount": "May be negative.",
-        "callboard.examples.incrementor.v1.CastResponse": "Nothing.",
+        "callboard.examples.incrementor.v1.AddResponse.total": "The total after the addition.",
+        "callboard.examples.incrementor.v1.CastRequest": "The request of Cast.",
+        "callboard.examples.incrementor.v1.CastRequest.amount": "The amount to add. May be negative.",
+        "callboard.examples.incrementor.v1.CastResponse": "The empty response of Cast.",
         "callboard.examples.incrementor.v1.Incrementor": "One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.",
         "callboard.examples.incrementor.v1.Incrementor.Add": "Adds, and answers the new total.",
-        "callboard.examples.incrementor.v1.Incrementor.Cast": "Adds without a reply; meant for asynchronous calls.",
-        "callboard.examples.incrementor.v1.Incrementor.Init": "Runs before anything else in each life of a counter, and counts the lives.",
-        "callboard.examples.incrementor.v1.Incrementor.Stop": "Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.",
+        "callboard.examples.incrementor.v1.Incrementor.Cast": "Adds an amount without returning the total. Intended for asynchronous calls.",
+        "callboard.examples.incrementor.v1.Incrementor.Init": "Runs first in each activation of a counter, and counts the activations.",
+        "callboard.examples.incrementor.v1.Incrementor.Stop": "Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.",
         "callboard.examples.incrementor.v1.Incrementor.Total": "Answers the total.",
-        "callboard.examples.incrementor.v1.IncrementorState": "What a counter remembers.",
-        "callboard.examples.incrementor.v1.IncrementorState.additions": "How many amounts were added.",
-        "callboard.examples.incrementor.v1.IncrementorState.lives": "How often the counter came to life.",
-        "callboard.examples.incrementor.v1.IncrementorState.stopped": "True once the counter was stopped.",
+        "callboard.examples.incrementor.v1.IncrementorState": "The stored state of a counter.",
+        "callboard.examples.incrementor.v1.IncrementorState.additions": "The number of amounts that were added.",
+        "callboard.examples.incrementor.v1.IncrementorState.lives": "The number of times that the counter has been activated.",
+        "callboard.examples.incrementor.v1.IncrementorState.stopped": "True if the counter has been stopped.",
         "callboard.examples.incrementor.v1.IncrementorState.total": "The sum of all amounts.",
-        "callboard.examples.incrementor.v1.InitRequest": "Nothing.",
-        "callboard.examples.incrementor.v1.InitResponse": "Nothing.",
-        "callboard.examples.incrementor.v1.StopRequest": "Nothing.",
-        "callboard.examples.incrementor.v1.StopResponse": "What the counter held at the end.",
-        "callboard.examples.incrementor.v1.StopResponse.total": "The sum.",
-        "callboard.examples.incrementor.v1.TotalRequest": "Nothing.",
-        "callboard.examples.incrementor.v1.TotalResponse": "What the counter holds.",
-        "callboard.examples.incrementor.v1.TotalResponse.additions": "How many amounts were added.",
-        "callboard.examples.incrementor.v1.TotalResponse.total": "The sum.",
+        "callboard.examples.incrementor.v1.InitRequest": "The empty request of Init.",
+        "callboard.examples.incrementor.v1.InitResponse": "The empty response of Init.",
+        "callboard.examples.incrementor.v1.StopRequest": "The empty request of Stop.",
+        "callboard.examples.incrementor.v1.StopResponse": "The response of Stop.",
+        "callboard.examples.incrementor.v1.StopResponse.total": "The final total.",
+        "callboard.examples.incrementor.v1.TotalRequest": "The empty request of Total.",
+        "callboard.examples.incrementor.v1.TotalResponse": "The response of Total.",
+        "callboard.examples.incrementor.v1.TotalResponse.additions": "The number of amounts that were added.",
+        "callboard.examples.incrementor.v1.TotalResponse.total": "The sum of all amounts.",
     },
 )
-"""What actor type Incrementor is."""
+"""The definition of actor type Incrementor."""
 
 
 class IncrementorRef(ActorRef):
-    """One Incrementor actor: its actions, as calls that wait for the reply."""
+    """A reference to one Incrementor actor. Each call waits for the reply."""
 
     __slots__ = ()
 
@@ -119,7 +119,7 @@ class IncrementorRef(ActorRef):
     def init(
         self, request: InitRequest | None = None, /, **options: Unpack[CallOptions]
     ) -> Call[InitResponse]:
-        """Runs before anything else in each life of a counter, and counts the lives."""
+        """Runs first in each activation of a counter, and counts the activations."""
         return Call(self._caller, self._id, _INCREMENTOR_INIT, request, options)
 
     def add(
@@ -131,7 +131,7 @@ class IncrementorRef(ActorRef):
     def cast(
         self, request: CastRequest, /, **options: Unpack[CallOptions]
     ) -> Call[CastResponse]:
-        """Adds without a reply; meant for asynchronous calls."""
+        """Adds an amount without returning the total. Intended for asynchronous calls."""
         return Call(self._caller, self._id, _INCREMENTOR_CAST, request, options)
 
     def total(
@@ -143,12 +143,12 @@ class IncrementorRef(ActorRef):
     def stop(
         self, request: StopRequest | None = None, /, **options: Unpack[CallOptions]
     ) -> Call[StopResponse]:
-        """Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED."""
+        """Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED."""
         return Call(self._caller, self._id, _INCREMENTOR_STOP, request, options)
 
 
 class IncrementorSend(SendRef):
-    """One Incrementor actor: its actions, as calls that only wait to be accepted."""
+    """A reference to one Incrementor actor. Each call waits only until it is accepted."""
 
     __slots__ = ()
 
@@ -158,7 +158,7 @@ class IncrementorSend(SendRef):
     async def init(
         self, request: InitRequest | None = None, /, **options: Unpack[SendOptions]
     ) -> Accepted:
-        """Runs before anything else in each life of a counter, and counts the lives."""
+        """Runs first in each activation of a counter, and counts the activations."""
         return await self._sender.submit(self._id, _INCREMENTOR_INIT, request, options)
 
     async def add(
@@ -170,7 +170,7 @@ class IncrementorSend(SendRef):
     async def cast(
         self, request: CastRequest, /, **options: Unpack[SendOptions]
     ) -> Accepted:
-        """Adds without a reply; meant for asynchronous calls."""
+        """Adds an amount without returning the total. Intended for asynchronous calls."""
         return await self._sender.submit(self._id, _INCREMENTOR_CAST, request, options)
 
     async def total(
@@ -182,12 +182,12 @@ class IncrementorSend(SendRef):
     async def stop(
         self, request: StopRequest | None = None, /, **options: Unpack[SendOptions]
     ) -> Accepted:
-        """Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED."""
+        """Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED."""
         return await self._sender.submit(self._id, _INCREMENTOR_STOP, request, options)
 
 
 class IncrementorClient:
-    """Makes references to Incrementor actors for one client."""
+    """Creates references to Incrementor actors for one client."""
 
     __slots__ = ("_client",)
 
@@ -195,11 +195,11 @@ class IncrementorClient:
         self._client = client
 
     def ref(self, key: str) -> IncrementorRef:
-        """The actor with this key, for calls that wait for the reply."""
+        """Returns a reference whose calls wait for the reply."""
         return IncrementorRef(self._client, key)
 
     def send(self, key: str) -> IncrementorSend:
-        """The actor with this key, for calls that only wait to be accepted."""
+        """Returns a reference whose calls wait only until they are accepted."""
         return IncrementorSend(self._client, key)
 
 
@@ -214,14 +214,14 @@ class IncrementorActor(Actor[IncrementorState, IncrementorRef], ABC):
     reference = IncrementorRef
 
     def initial(self) -> IncrementorState:
-        """The state of an actor that has none yet."""
+        """Returns the initial state of a new actor."""
         return IncrementorState()
 
     @abstractmethod
     def init(
         self, ctx: IncrementorCtx, request: InitRequest, /
     ) -> MaybeAwaitable[Answer[InitRequest, InitResponse]]:
-        """Runs before anything else in each life of a counter, and counts the lives."""
+        """Runs first in each activation of a counter, and counts the activations."""
         raise NotImplementedError
 
     @abstractmethod
@@ -235,7 +235,7 @@ class IncrementorActor(Actor[IncrementorState, IncrementorRef], ABC):
     def cast(
         self, ctx: IncrementorCtx, request: CastRequest, /
     ) -> MaybeAwaitable[Answer[CastRequest, CastResponse]]:
-        """Adds without a reply; meant for asynchronous calls."""
+        """Adds an amount without returning the total. Intended for asynchronous calls."""
         raise NotImplementedError
 
     @abstractmethod
@@ -249,5 +249,5 @@ class IncrementorActor(Actor[IncrementorState, IncrementorRef], ABC):
     def stop(
         self, ctx: IncrementorCtx, request: StopRequest, /
     ) -> MaybeAwaitable[Answer[StopRequest, StopResponse]]:
-        """Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED."""
+        """Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED."""
         raise NotImplementedError

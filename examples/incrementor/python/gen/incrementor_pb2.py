@@ -32,7 +32,7 @@ try:
         b"3"
     )
 except TypeError as _refused:
-    # Another module may have brought another version of this file. It counts, if it has the same types.
+    # Another module may have registered a different version of this file. Use it if it has the same types.
     try:
         _known = _pool.FindFileByName("incrementor.proto")
     except KeyError:

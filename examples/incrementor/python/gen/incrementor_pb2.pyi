@@ -17,7 +17,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 
 class IncrementorState(_message.Message):
-    """What a counter remembers."""
+    """The stored state of a counter."""
     DESCRIPTOR: _descriptor.Descriptor
     TOTAL_FIELD_NUMBER: _typing.Literal[1]
     ADDITIONS_FIELD_NUMBER: _typing.Literal[2]
@@ -26,11 +26,11 @@ class IncrementorState(_message.Message):
     total: _builtins.int
     """The sum of all amounts."""
     additions: _builtins.int
-    """How many amounts were added."""
+    """The number of amounts that were added."""
     stopped: _builtins.bool
-    """True once the counter was stopped."""
+    """True if the counter has been stopped."""
     lives: _builtins.int
-    """How often the counter came to life."""
+    """The number of times that the counter has been activated."""
     def __init__(
         self,
         *,
@@ -42,23 +42,23 @@ class IncrementorState(_message.Message):
 
 
 class InitRequest(_message.Message):
-    """Nothing."""
+    """The empty request of Init."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class InitResponse(_message.Message):
-    """Nothing."""
+    """The empty response of Init."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class AddRequest(_message.Message):
-    """What to add."""
+    """The request of Add."""
     DESCRIPTOR: _descriptor.Descriptor
     AMOUNT_FIELD_NUMBER: _typing.Literal[1]
     amount: _builtins.int
-    """May be negative."""
+    """The amount to add. May be negative."""
     def __init__(
         self,
         *,
@@ -67,12 +67,12 @@ class AddRequest(_message.Message):
 
 
 class AddResponse(_message.Message):
-    """What came of it."""
+    """The response of Add."""
     DESCRIPTOR: _descriptor.Descriptor
     TOTAL_FIELD_NUMBER: _typing.Literal[1]
     LANGUAGE_FIELD_NUMBER: _typing.Literal[2]
     total: _builtins.int
-    """The sum after the addition."""
+    """The total after the addition."""
     language: _builtins.str
     """The language of the host that ran the turn: "typescript", "python" or "java"."""
     def __init__(
@@ -84,11 +84,11 @@ class AddResponse(_message.Message):
 
 
 class CastRequest(_message.Message):
-    """What to add."""
+    """The request of Cast."""
     DESCRIPTOR: _descriptor.Descriptor
     AMOUNT_FIELD_NUMBER: _typing.Literal[1]
     amount: _builtins.int
-    """May be negative."""
+    """The amount to add. May be negative."""
     def __init__(
         self,
         *,
@@ -97,26 +97,26 @@ class CastRequest(_message.Message):
 
 
 class CastResponse(_message.Message):
-    """Nothing."""
+    """The empty response of Cast."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class TotalRequest(_message.Message):
-    """Nothing."""
+    """The empty request of Total."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class TotalResponse(_message.Message):
-    """What the counter holds."""
+    """The response of Total."""
     DESCRIPTOR: _descriptor.Descriptor
     TOTAL_FIELD_NUMBER: _typing.Literal[1]
     ADDITIONS_FIELD_NUMBER: _typing.Literal[2]
     total: _builtins.int
-    """The sum."""
+    """The sum of all amounts."""
     additions: _builtins.int
-    """How many amounts were added."""
+    """The number of amounts that were added."""
     def __init__(
         self,
         *,
@@ -126,17 +126,17 @@ class TotalResponse(_message.Message):
 
 
 class StopRequest(_message.Message):
-    """Nothing."""
+    """The empty request of Stop."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class StopResponse(_message.Message):
-    """What the counter held at the end."""
+    """The response of Stop."""
     DESCRIPTOR: _descriptor.Descriptor
     TOTAL_FIELD_NUMBER: _typing.Literal[1]
     total: _builtins.int
-    """The sum."""
+    """The final total."""
     def __init__(
         self,
         *,

@@ -25,12 +25,12 @@ from .incrementor_pb2 import (
 class Incrementor:
     """One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors."""
     INIT = Rpc("/callboard.examples.incrementor.v1.Incrementor/Init", InitRequest, InitResponse)
-    """Runs before anything else in each life of a counter, and counts the lives."""
+    """Runs first in each activation of a counter, and counts the activations."""
     ADD = Rpc("/callboard.examples.incrementor.v1.Incrementor/Add", AddRequest, AddResponse)
     """Adds, and answers the new total."""
     CAST = Rpc("/callboard.examples.incrementor.v1.Incrementor/Cast", CastRequest, CastResponse)
-    """Adds without a reply; meant for asynchronous calls."""
+    """Adds an amount without returning the total. Intended for asynchronous calls."""
     TOTAL = Rpc("/callboard.examples.incrementor.v1.Incrementor/Total", TotalRequest, TotalResponse)
     """Answers the total."""
     STOP = Rpc("/callboard.examples.incrementor.v1.Incrementor/Stop", StopRequest, StopResponse)
-    """Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED."""
+    """Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED."""

@@ -7,7 +7,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Awaitable, CallOptions, Ctx, Invoker, Next, ReadCtx } from "@callboard/sdk/codegenv1";
 import { Actor, ActorRef, protobufAction } from "@callboard/sdk/codegenv1";
 
-/** What the server, hosts and callers know of the actor type "Incrementor". */
+/** The definition of actor type "Incrementor", shared by the server, hosts and callers. */
 export const IncrementorDef = {
   type: "Incrementor",
   service: Incrementor,
@@ -24,54 +24,54 @@ export const IncrementorDef = {
     stop: protobufAction("Stop", StopRequestSchema, StopResponseSchema),
   },
   comments: {
-    "callboard.examples.incrementor.v1.AddRequest": "What to add.",
-    "callboard.examples.incrementor.v1.AddRequest.amount": "May be negative.",
-    "callboard.examples.incrementor.v1.AddResponse": "What came of it.",
+    "callboard.examples.incrementor.v1.AddRequest": "The request of Add.",
+    "callboard.examples.incrementor.v1.AddRequest.amount": "The amount to add. May be negative.",
+    "callboard.examples.incrementor.v1.AddResponse": "The response of Add.",
     "callboard.examples.incrementor.v1.AddResponse.language": "The language of the host that ran the turn: \"typescript\", \"python\" or \"java\".",
-    "callboard.examples.incrementor.v1.AddResponse.total": "The sum after the addition.",
-    "callboard.examples.incrementor.v1.CastRequest": "What to add.",
-    "callboard.examples.incrementor.v1.CastRequest.amount": "May be negative.",
-    "callboard.examples.incrementor.v1.CastResponse": "Nothing.",
+    "callboard.examples.incrementor.v1.AddResponse.total": "The total after the addition.",
+    "callboard.examples.incrementor.v1.CastRequest": "The request of Cast.",
+    "callboard.examples.incrementor.v1.CastRequest.amount": "The amount to add. May be negative.",
+    "callboard.examples.incrementor.v1.CastResponse": "The empty response of Cast.",
     "callboard.examples.incrementor.v1.Incrementor": "One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.",
     "callboard.examples.incrementor.v1.Incrementor.Add": "Adds, and answers the new total.",
-    "callboard.examples.incrementor.v1.Incrementor.Cast": "Adds without a reply; meant for asynchronous calls.",
-    "callboard.examples.incrementor.v1.Incrementor.Init": "Runs before anything else in each life of a counter, and counts the lives.",
-    "callboard.examples.incrementor.v1.Incrementor.Stop": "Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.",
+    "callboard.examples.incrementor.v1.Incrementor.Cast": "Adds an amount without returning the total. Intended for asynchronous calls.",
+    "callboard.examples.incrementor.v1.Incrementor.Init": "Runs first in each activation of a counter, and counts the activations.",
+    "callboard.examples.incrementor.v1.Incrementor.Stop": "Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.",
     "callboard.examples.incrementor.v1.Incrementor.Total": "Answers the total.",
-    "callboard.examples.incrementor.v1.IncrementorState": "What a counter remembers.",
-    "callboard.examples.incrementor.v1.IncrementorState.additions": "How many amounts were added.",
-    "callboard.examples.incrementor.v1.IncrementorState.lives": "How often the counter came to life.",
-    "callboard.examples.incrementor.v1.IncrementorState.stopped": "True once the counter was stopped.",
+    "callboard.examples.incrementor.v1.IncrementorState": "The stored state of a counter.",
+    "callboard.examples.incrementor.v1.IncrementorState.additions": "The number of amounts that were added.",
+    "callboard.examples.incrementor.v1.IncrementorState.lives": "The number of times that the counter has been activated.",
+    "callboard.examples.incrementor.v1.IncrementorState.stopped": "True if the counter has been stopped.",
     "callboard.examples.incrementor.v1.IncrementorState.total": "The sum of all amounts.",
-    "callboard.examples.incrementor.v1.InitRequest": "Nothing.",
-    "callboard.examples.incrementor.v1.InitResponse": "Nothing.",
-    "callboard.examples.incrementor.v1.StopRequest": "Nothing.",
-    "callboard.examples.incrementor.v1.StopResponse": "What the counter held at the end.",
-    "callboard.examples.incrementor.v1.StopResponse.total": "The sum.",
-    "callboard.examples.incrementor.v1.TotalRequest": "Nothing.",
-    "callboard.examples.incrementor.v1.TotalResponse": "What the counter holds.",
-    "callboard.examples.incrementor.v1.TotalResponse.additions": "How many amounts were added.",
-    "callboard.examples.incrementor.v1.TotalResponse.total": "The sum.",
+    "callboard.examples.incrementor.v1.InitRequest": "The empty request of Init.",
+    "callboard.examples.incrementor.v1.InitResponse": "The empty response of Init.",
+    "callboard.examples.incrementor.v1.StopRequest": "The empty request of Stop.",
+    "callboard.examples.incrementor.v1.StopResponse": "The response of Stop.",
+    "callboard.examples.incrementor.v1.StopResponse.total": "The final total.",
+    "callboard.examples.incrementor.v1.TotalRequest": "The empty request of Total.",
+    "callboard.examples.incrementor.v1.TotalResponse": "The response of Total.",
+    "callboard.examples.incrementor.v1.TotalResponse.additions": "The number of amounts that were added.",
+    "callboard.examples.incrementor.v1.TotalResponse.total": "The sum of all amounts.",
   },
 } as const;
 
 /** The context of Incrementor's actions that may change state. */
 export type IncrementorCtx = Ctx<IncrementorState>;
 
-/** The context of Incrementor's actions that only read. */
+/** The context of Incrementor's actions that are read-only. */
 export type IncrementorReadCtx = ReadCtx<IncrementorState>;
 
 /** One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors. */
 export abstract class IncrementorActor extends Actor<MessageInitShape<typeof IncrementorStateSchema>> {
-  /** What this class implements. */
+  /** The actor type that this class implements. */
   static readonly def = IncrementorDef;
 
-  /** The state of an actor that has none yet: an empty message, unless overridden. */
+  /** Returns the initial state of a new actor. Defaults to an empty message. */
   override initial(): MessageInitShape<typeof IncrementorStateSchema> {
     return {};
   }
 
-  /** Runs before anything else in each life of a counter, and counts the lives. */
+  /** Runs first in each activation of a counter, and counts the activations. */
   abstract init(
     ctx: IncrementorCtx,
     request: InitRequest,
@@ -83,7 +83,7 @@ export abstract class IncrementorActor extends Actor<MessageInitShape<typeof Inc
     request: AddRequest,
   ): Awaitable<MessageInitShape<typeof AddResponseSchema> | Next<AddRequest, AddResponse>>;
 
-  /** Adds without a reply; meant for asynchronous calls. */
+  /** Adds an amount without returning the total. Intended for asynchronous calls. */
   abstract cast(
     ctx: IncrementorCtx,
     request: CastRequest,
@@ -95,16 +95,16 @@ export abstract class IncrementorActor extends Actor<MessageInitShape<typeof Inc
     request: TotalRequest,
   ): Awaitable<MessageInitShape<typeof TotalResponseSchema>>;
 
-  /** Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED. */
+  /** Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED. */
   abstract stop(
     ctx: IncrementorCtx,
     request: StopRequest,
   ): Awaitable<MessageInitShape<typeof StopResponseSchema> | Next<StopRequest, StopResponse>>;
 }
 
-/** A reference to one Incrementor. */
+/** A reference to one Incrementor actor. */
 export class IncrementorRef extends ActorRef {
-  /** Runs before anything else in each life of a counter, and counts the lives. */
+  /** Runs first in each activation of a counter, and counts the activations. */
   init(
     request: MessageInitShape<typeof InitRequestSchema> = {},
     options?: CallOptions,
@@ -120,7 +120,7 @@ export class IncrementorRef extends ActorRef {
     return this.$call(IncrementorDef.actions.add, request, options);
   }
 
-  /** Adds without a reply; meant for asynchronous calls. */
+  /** Adds an amount without returning the total. Intended for asynchronous calls. */
   cast(
     request: MessageInitShape<typeof CastRequestSchema>,
     options?: CallOptions,
@@ -136,7 +136,7 @@ export class IncrementorRef extends ActorRef {
     return this.$call(IncrementorDef.actions.total, request, options);
   }
 
-  /** Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED. */
+  /** Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED. */
   stop(
     request: MessageInitShape<typeof StopRequestSchema> = {},
     options?: CallOptions,
@@ -156,7 +156,7 @@ export class IncrementorClient {
     this.#invoker = invoker;
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   ref(key: string): IncrementorRef {
     const { system } = this.#invoker;
     return new IncrementorRef(this.#invoker, { system, type: "Incrementor", key });

@@ -12,124 +12,124 @@ export const file_incrementor: GenFile = /*@__PURE__*/ fileDesc(
   [file_callboard_options_v1_options],
 );
 
-/** What a counter remembers. */
+/** The stored state of a counter. */
 export type IncrementorState = Message<"callboard.examples.incrementor.v1.IncrementorState"> & {
   /** The sum of all amounts. */
   total: bigint;
 
-  /** How many amounts were added. */
+  /** The number of amounts that were added. */
   additions: bigint;
 
-  /** True once the counter was stopped. */
+  /** True if the counter has been stopped. */
   stopped: boolean;
 
-  /** How often the counter came to life. */
+  /** The number of times that the counter has been activated. */
   lives: bigint;
 };
 
-/** Describes the message callboard.examples.incrementor.v1.IncrementorState. Use `create(IncrementorStateSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.IncrementorState. Use `create(IncrementorStateSchema)` to create one. */
 export const IncrementorStateSchema: GenMessage<IncrementorState> = /*@__PURE__*/
   messageDesc(file_incrementor, 0);
 
-/** Nothing. */
+/** The empty request of Init. */
 export type InitRequest = Message<"callboard.examples.incrementor.v1.InitRequest"> & {
 };
 
-/** Describes the message callboard.examples.incrementor.v1.InitRequest. Use `create(InitRequestSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.InitRequest. Use `create(InitRequestSchema)` to create one. */
 export const InitRequestSchema: GenMessage<InitRequest> = /*@__PURE__*/
   messageDesc(file_incrementor, 1);
 
-/** Nothing. */
+/** The empty response of Init. */
 export type InitResponse = Message<"callboard.examples.incrementor.v1.InitResponse"> & {
 };
 
-/** Describes the message callboard.examples.incrementor.v1.InitResponse. Use `create(InitResponseSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.InitResponse. Use `create(InitResponseSchema)` to create one. */
 export const InitResponseSchema: GenMessage<InitResponse> = /*@__PURE__*/
   messageDesc(file_incrementor, 2);
 
-/** What to add. */
+/** The request of Add. */
 export type AddRequest = Message<"callboard.examples.incrementor.v1.AddRequest"> & {
-  /** May be negative. */
+  /** The amount to add. May be negative. */
   amount: bigint;
 };
 
-/** Describes the message callboard.examples.incrementor.v1.AddRequest. Use `create(AddRequestSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.AddRequest. Use `create(AddRequestSchema)` to create one. */
 export const AddRequestSchema: GenMessage<AddRequest> = /*@__PURE__*/
   messageDesc(file_incrementor, 3);
 
-/** What came of it. */
+/** The response of Add. */
 export type AddResponse = Message<"callboard.examples.incrementor.v1.AddResponse"> & {
-  /** The sum after the addition. */
+  /** The total after the addition. */
   total: bigint;
 
   /** The language of the host that ran the turn: "typescript", "python" or "java". */
   language: string;
 };
 
-/** Describes the message callboard.examples.incrementor.v1.AddResponse. Use `create(AddResponseSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.AddResponse. Use `create(AddResponseSchema)` to create one. */
 export const AddResponseSchema: GenMessage<AddResponse> = /*@__PURE__*/
   messageDesc(file_incrementor, 4);
 
-/** What to add. */
+/** The request of Cast. */
 export type CastRequest = Message<"callboard.examples.incrementor.v1.CastRequest"> & {
-  /** May be negative. */
+  /** The amount to add. May be negative. */
   amount: bigint;
 };
 
-/** Describes the message callboard.examples.incrementor.v1.CastRequest. Use `create(CastRequestSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.CastRequest. Use `create(CastRequestSchema)` to create one. */
 export const CastRequestSchema: GenMessage<CastRequest> = /*@__PURE__*/
   messageDesc(file_incrementor, 5);
 
-/** Nothing. */
+/** The empty response of Cast. */
 export type CastResponse = Message<"callboard.examples.incrementor.v1.CastResponse"> & {
 };
 
-/** Describes the message callboard.examples.incrementor.v1.CastResponse. Use `create(CastResponseSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.CastResponse. Use `create(CastResponseSchema)` to create one. */
 export const CastResponseSchema: GenMessage<CastResponse> = /*@__PURE__*/
   messageDesc(file_incrementor, 6);
 
-/** Nothing. */
+/** The empty request of Total. */
 export type TotalRequest = Message<"callboard.examples.incrementor.v1.TotalRequest"> & {
 };
 
-/** Describes the message callboard.examples.incrementor.v1.TotalRequest. Use `create(TotalRequestSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.TotalRequest. Use `create(TotalRequestSchema)` to create one. */
 export const TotalRequestSchema: GenMessage<TotalRequest> = /*@__PURE__*/
   messageDesc(file_incrementor, 7);
 
-/** What the counter holds. */
+/** The response of Total. */
 export type TotalResponse = Message<"callboard.examples.incrementor.v1.TotalResponse"> & {
-  /** The sum. */
+  /** The sum of all amounts. */
   total: bigint;
 
-  /** How many amounts were added. */
+  /** The number of amounts that were added. */
   additions: bigint;
 };
 
-/** Describes the message callboard.examples.incrementor.v1.TotalResponse. Use `create(TotalResponseSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.TotalResponse. Use `create(TotalResponseSchema)` to create one. */
 export const TotalResponseSchema: GenMessage<TotalResponse> = /*@__PURE__*/
   messageDesc(file_incrementor, 8);
 
-/** Nothing. */
+/** The empty request of Stop. */
 export type StopRequest = Message<"callboard.examples.incrementor.v1.StopRequest"> & {
 };
 
-/** Describes the message callboard.examples.incrementor.v1.StopRequest. Use `create(StopRequestSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.StopRequest. Use `create(StopRequestSchema)` to create one. */
 export const StopRequestSchema: GenMessage<StopRequest> = /*@__PURE__*/
   messageDesc(file_incrementor, 9);
 
-/** What the counter held at the end. */
+/** The response of Stop. */
 export type StopResponse = Message<"callboard.examples.incrementor.v1.StopResponse"> & {
-  /** The sum. */
+  /** The final total. */
   total: bigint;
 };
 
-/** Describes the message callboard.examples.incrementor.v1.StopResponse. Use `create(StopResponseSchema)` to make one. */
+/** Describes the message callboard.examples.incrementor.v1.StopResponse. Use `create(StopResponseSchema)` to create one. */
 export const StopResponseSchema: GenMessage<StopResponse> = /*@__PURE__*/
   messageDesc(file_incrementor, 10);
 
 /** One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors. */
 export const Incrementor: GenService<{
-  /** Runs before anything else in each life of a counter, and counts the lives. */
+  /** Runs first in each activation of a counter, and counts the activations. */
   init: {
     methodKind: "unary";
     input: typeof InitRequestSchema;
@@ -141,7 +141,7 @@ export const Incrementor: GenService<{
     input: typeof AddRequestSchema;
     output: typeof AddResponseSchema;
   };
-  /** Adds without a reply; meant for asynchronous calls. */
+  /** Adds an amount without returning the total. Intended for asynchronous calls. */
   cast: {
     methodKind: "unary";
     input: typeof CastRequestSchema;
@@ -153,7 +153,7 @@ export const Incrementor: GenService<{
     input: typeof TotalRequestSchema;
     output: typeof TotalResponseSchema;
   };
-  /** Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED. */
+  /** Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED. */
   stop: {
     methodKind: "unary";
     input: typeof StopRequestSchema;

@@ -7,7 +7,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { Awaitable, CallOptions, Ctx, Invoker, Next, ReadCtx } from "@callboard/sdk/codegenv1";
 import { Actor, ActorRef, protobufAction } from "@callboard/sdk/codegenv1";
 
-/** What the server, hosts and callers know of the actor type "Gauge". */
+/** The definition of actor type "Gauge", shared by the server, hosts and callers. */
 export const GaugeDef = {
   type: "Gauge",
   service: Gauge,
@@ -27,14 +27,14 @@ export const GaugeDef = {
 /** The context of Gauge's actions that may change state. */
 export type GaugeCtx = Ctx<Reading>;
 
-/** The context of Gauge's actions that only read. */
+/** The context of Gauge's actions that are read-only. */
 export type GaugeReadCtx = ReadCtx<Reading>;
 
 export abstract class GaugeActor extends Actor<MessageInitShape<typeof ReadingSchema>> {
-  /** What this class implements. */
+  /** The actor type that this class implements. */
   static readonly def = GaugeDef;
 
-  /** The state of an actor that has none yet: an empty message, unless overridden. */
+  /** Returns the initial state of a new actor. Defaults to an empty message. */
   override initial(): MessageInitShape<typeof ReadingSchema> {
     return {};
   }
@@ -45,7 +45,7 @@ export abstract class GaugeActor extends Actor<MessageInitShape<typeof ReadingSc
   ): Awaitable<MessageInitShape<typeof ReadingSchema> | Next<Reading, Reading>>;
 }
 
-/** A reference to one Gauge. */
+/** A reference to one Gauge actor. */
 export class GaugeRef extends ActorRef {
   set(
     request: MessageInitShape<typeof ReadingSchema>,
@@ -66,7 +66,7 @@ export class GaugeClient {
     this.#invoker = invoker;
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   ref(key: string): GaugeRef {
     const { system } = this.#invoker;
     return new GaugeRef(this.#invoker, { system, type: "Gauge", key });

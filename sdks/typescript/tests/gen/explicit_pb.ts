@@ -44,7 +44,7 @@ export type Reading = Message<"editions.Reading"> & {
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message editions.Reading. Use `create(ReadingSchema)` to make one. */
+/** Describes the message editions.Reading. Use `create(ReadingSchema)` to create one. */
 export const ReadingSchema: GenMessage<Reading> = /*@__PURE__*/
   messageDesc(file_explicit, 0);
 
@@ -52,7 +52,7 @@ export type Reading_Person = Message<"editions.Reading.Person"> & {
   name: string;
 };
 
-/** Describes the message editions.Reading.Person. Use `create(Reading_PersonSchema)` to make one. */
+/** Describes the message editions.Reading.Person. Use `create(Reading_PersonSchema)` to create one. */
 export const Reading_PersonSchema: GenMessage<Reading_Person> = /*@__PURE__*/
   messageDesc(file_explicit, 0, 0);
 

@@ -13,7 +13,7 @@ export const file_inherited: GenFile = /*@__PURE__*/ fileDesc(
 export type Outer = Message<"editions.Outer"> & {
 };
 
-/** Describes the message editions.Outer. Use `create(OuterSchema)` to make one. */
+/** Describes the message editions.Outer. Use `create(OuterSchema)` to create one. */
 export const OuterSchema: GenMessage<Outer> = /*@__PURE__*/
   messageDesc(file_inherited, 0);
 
@@ -33,7 +33,7 @@ export type Outer_Inner = Message<"editions.Outer.Inner"> & {
   closed: Outer_Closed;
 };
 
-/** Describes the message editions.Outer.Inner. Use `create(Outer_InnerSchema)` to make one. */
+/** Describes the message editions.Outer.Inner. Use `create(Outer_InnerSchema)` to create one. */
 export const Outer_InnerSchema: GenMessage<Outer_Inner> = /*@__PURE__*/
   messageDesc(file_inherited, 0, 0);
 

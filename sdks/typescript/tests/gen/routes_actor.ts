@@ -9,7 +9,7 @@ import { Actor, ActorRef, protobufAction } from "@callboard/sdk/codegenv1";
 import type { HttpBody } from "@callboard/sdk/gen/google/api/httpbody_pb.js";
 import { HttpBodySchema } from "@callboard/sdk/gen/google/api/httpbody_pb.js";
 
-/** What the server, hosts and callers know of the actor type "Page". */
+/** The definition of actor type "Page", shared by the server, hosts and callers. */
 export const PageDef = {
   type: "Page",
   service: Page,
@@ -25,11 +25,11 @@ export const PageDef = {
 /** The context of Page's actions that may change state. */
 export type PageCtx<State> = Ctx<State>;
 
-/** The context of Page's actions that only read. */
+/** The context of Page's actions that are read-only. */
 export type PageReadCtx<State> = ReadCtx<State>;
 
 export abstract class PageActor<State = void> extends Actor<State> {
-  /** What this class implements. */
+  /** The actor type that this class implements. */
   static readonly def = PageDef;
 
   abstract render(
@@ -38,7 +38,7 @@ export abstract class PageActor<State = void> extends Actor<State> {
   ): Awaitable<MessageInitShape<typeof HttpBodySchema> | Next<RenderRequest, HttpBody>>;
 }
 
-/** A reference to one Page. */
+/** A reference to one Page actor. */
 export class PageRef extends ActorRef {
   render(
     request: MessageInitShape<typeof RenderRequestSchema>,
@@ -59,7 +59,7 @@ export class PageClient {
     this.#invoker = invoker;
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   ref(key: string): PageRef {
     const { system } = this.#invoker;
     return new PageRef(this.#invoker, { system, type: "Page", key });

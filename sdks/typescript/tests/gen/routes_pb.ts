@@ -19,7 +19,7 @@ export type RenderRequest = Message<"matrix.routes.RenderRequest"> & {
   name: string;
 };
 
-/** Describes the message matrix.routes.RenderRequest. Use `create(RenderRequestSchema)` to make one. */
+/** Describes the message matrix.routes.RenderRequest. Use `create(RenderRequestSchema)` to create one. */
 export const RenderRequestSchema: GenMessage<RenderRequest> = /*@__PURE__*/
   messageDesc(file_routes, 0);
 

@@ -14,6 +14,6 @@ export type Lone = Message<"Lone"> & {
   name: string;
 };
 
-/** Describes the message Lone. Use `create(LoneSchema)` to make one. */
+/** Describes the message Lone. Use `create(LoneSchema)` to create one. */
 export const LoneSchema: GenMessage<Lone> = /*@__PURE__*/
   messageDesc(file_unpackaged, 0);

@@ -19,7 +19,7 @@ export type Http = Message<"google.api.Http"> & {
   fullyDecodeReservedExpansion: boolean;
 };
 
-/** Describes the message google.api.Http. Use `create(HttpSchema)` to make one. */
+/** Describes the message google.api.Http. Use `create(HttpSchema)` to create one. */
 export const HttpSchema: GenMessage<Http> = /*@__PURE__*/
   messageDesc(file_google_api_http, 0);
 
@@ -66,7 +66,7 @@ export type HttpRule = Message<"google.api.HttpRule"> & {
   additionalBindings: HttpRule[];
 };
 
-/** Describes the message google.api.HttpRule. Use `create(HttpRuleSchema)` to make one. */
+/** Describes the message google.api.HttpRule. Use `create(HttpRuleSchema)` to create one. */
 export const HttpRuleSchema: GenMessage<HttpRule> = /*@__PURE__*/
   messageDesc(file_google_api_http, 1);
 
@@ -79,6 +79,6 @@ export type CustomHttpPattern = Message<"google.api.CustomHttpPattern"> & {
   path: string;
 };
 
-/** Describes the message google.api.CustomHttpPattern. Use `create(CustomHttpPatternSchema)` to make one. */
+/** Describes the message google.api.CustomHttpPattern. Use `create(CustomHttpPatternSchema)` to create one. */
 export const CustomHttpPatternSchema: GenMessage<CustomHttpPattern> = /*@__PURE__*/
   messageDesc(file_google_api_http, 2);

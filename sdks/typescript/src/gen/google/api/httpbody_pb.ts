@@ -25,6 +25,6 @@ export type HttpBody = Message<"google.api.HttpBody"> & {
   extensions: Any[];
 };
 
-/** Describes the message google.api.HttpBody. Use `create(HttpBodySchema)` to make one. */
+/** Describes the message google.api.HttpBody. Use `create(HttpBodySchema)` to create one. */
 export const HttpBodySchema: GenMessage<HttpBody> = /*@__PURE__*/
   messageDesc(file_google_api_httpbody, 0);

@@ -25,7 +25,7 @@ export type Status = Message<"google.rpc.Status"> & {
   details: Any[];
 };
 
-/** Describes the message google.rpc.Status. Use `create(StatusSchema)` to make one. */
+/** Describes the message google.rpc.Status. Use `create(StatusSchema)` to create one. */
 export const StatusSchema: GenMessage<Status> = /*@__PURE__*/
   messageDesc(file_google_rpc_status, 0);
 
@@ -41,7 +41,7 @@ export type ErrorInfo = Message<"google.rpc.ErrorInfo"> & {
   metadata: { [key: string]: string };
 };
 
-/** Describes the message google.rpc.ErrorInfo. Use `create(ErrorInfoSchema)` to make one. */
+/** Describes the message google.rpc.ErrorInfo. Use `create(ErrorInfoSchema)` to create one. */
 export const ErrorInfoSchema: GenMessage<ErrorInfo> = /*@__PURE__*/
   messageDesc(file_google_rpc_status, 1);
 
@@ -51,6 +51,6 @@ export type RetryInfo = Message<"google.rpc.RetryInfo"> & {
   retryDelay?: Duration | undefined;
 };
 
-/** Describes the message google.rpc.RetryInfo. Use `create(RetryInfoSchema)` to make one. */
+/** Describes the message google.rpc.RetryInfo. Use `create(RetryInfoSchema)` to create one. */
 export const RetryInfoSchema: GenMessage<RetryInfo> = /*@__PURE__*/
   messageDesc(file_google_rpc_status, 2);

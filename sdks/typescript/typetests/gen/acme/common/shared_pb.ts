@@ -15,7 +15,7 @@ export type Part = Message<"acme.common.Part"> & {
   label: string;
 };
 
-/** Describes the message acme.common.Part. Use `create(PartSchema)` to make one. */
+/** Describes the message acme.common.Part. Use `create(PartSchema)` to create one. */
 export const PartSchema: GenMessage<Part> = /*@__PURE__*/
   messageDesc(file_acme_common_shared, 0);
 
@@ -24,7 +24,7 @@ export type Part_Inner = Message<"acme.common.Part.Inner"> & {
   depth: number;
 };
 
-/** Describes the message acme.common.Part.Inner. Use `create(Part_InnerSchema)` to make one. */
+/** Describes the message acme.common.Part.Inner. Use `create(Part_InnerSchema)` to create one. */
 export const Part_InnerSchema: GenMessage<Part_Inner> = /*@__PURE__*/
   messageDesc(file_acme_common_shared, 0, 0);
 
@@ -32,7 +32,7 @@ export const Part_InnerSchema: GenMessage<Part_Inner> = /*@__PURE__*/
 export type Nothing = Message<"acme.common.Nothing"> & {
 };
 
-/** Describes the message acme.common.Nothing. Use `create(NothingSchema)` to make one. */
+/** Describes the message acme.common.Nothing. Use `create(NothingSchema)` to create one. */
 export const NothingSchema: GenMessage<Nothing> = /*@__PURE__*/
   messageDesc(file_acme_common_shared, 1);
 

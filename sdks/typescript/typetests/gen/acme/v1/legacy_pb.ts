@@ -20,7 +20,7 @@ export type Legacy = Message<"acme.v1.Legacy"> & {
   children: Legacy[];
 };
 
-/** Describes the message acme.v1.Legacy. Use `create(LegacySchema)` to make one. */
+/** Describes the message acme.v1.Legacy. Use `create(LegacySchema)` to create one. */
 export const LegacySchema: GenMessage<Legacy> = /*@__PURE__*/
   messageDesc(file_acme_v1_legacy, 0);
 

@@ -13,7 +13,7 @@ import { DurationSchema, EmptySchema, StringValueSchema } from "@bufbuild/protob
 import type { Awaitable, CallOptions, Ctx, Invoker, Next, ReadCtx } from "@callboard/sdk/codegenv1";
 import { Actor, ActorRef, protobufAction, protobufStreamingAction } from "@callboard/sdk/codegenv1";
 
-/** What the server, hosts and callers know of the actor type "acme.Shop". */
+/** The definition of actor type "acme.Shop", shared by the server, hosts and callers. */
 export const ShopDef = {
   type: "acme.Shop",
   service: Shop,
@@ -54,15 +54,15 @@ export const ShopDef = {
 /** The context of Shop's actions that may change state. */
 export type ShopCtx = Ctx<Everything_Nested>;
 
-/** The context of Shop's actions that only read. */
+/** The context of Shop's actions that are read-only. */
 export type ShopReadCtx = ReadCtx<Everything_Nested>;
 
 /** A shop with settings of every kind. */
 export abstract class ShopActor extends Actor<MessageInitShape<typeof Everything_NestedSchema>> {
-  /** What this class implements. */
+  /** The actor type that this class implements. */
   static readonly def = ShopDef;
 
-  /** The state of an actor that has none yet: an empty message, unless overridden. */
+  /** Returns the initial state of a new actor. Defaults to an empty message. */
   override initial(): MessageInitShape<typeof Everything_NestedSchema> {
     return {};
   }
@@ -95,7 +95,7 @@ export abstract class ShopActor extends Actor<MessageInitShape<typeof Everything
   ): Awaitable<MessageInitShape<typeof PartSchema> | Next<Duration, Part>>;
 }
 
-/** A reference to one Shop. */
+/** A reference to one Shop actor. */
 export class ShopRef extends ActorRef {
   /** Adds. */
   add(
@@ -146,14 +146,14 @@ export class ShopClient {
     this.#invoker = invoker;
   }
 
-  /** The only actor of the type. */
+  /** Returns a reference to the only actor of this type. */
   ref(key: string = "acme.Shop"): ShopRef {
     const { system } = this.#invoker;
     return new ShopRef(this.#invoker, { system, type: "acme.Shop", key });
   }
 }
 
-/** What the server, hosts and callers know of the actor type "Notes". */
+/** The definition of actor type "Notes", shared by the server, hosts and callers. */
 export const NotesDef = {
   type: "Notes",
   service: Notes,
@@ -174,12 +174,12 @@ export const NotesDef = {
 /** The context of Notes's actions that may change state. */
 export type NotesCtx<State> = Ctx<State>;
 
-/** The context of Notes's actions that only read. */
+/** The context of Notes's actions that are read-only. */
 export type NotesReadCtx<State> = ReadCtx<State>;
 
 /** An actor whose state is JSON. */
 export abstract class NotesActor<State = void> extends Actor<State> {
-  /** What this class implements. */
+  /** The actor type that this class implements. */
   static readonly def = NotesDef;
 
   abstract write(
@@ -193,7 +193,7 @@ export abstract class NotesActor<State = void> extends Actor<State> {
   ): Awaitable<MessageInitShape<typeof LoneSchema>>;
 }
 
-/** A reference to one Notes. */
+/** A reference to one Notes actor. */
 export class NotesRef extends ActorRef {
   write(
     request: MessageInitShape<typeof LoneSchema>,
@@ -221,14 +221,14 @@ export class NotesClient {
     this.#invoker = invoker;
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   ref(key: string): NotesRef {
     const { system } = this.#invoker;
     return new NotesRef(this.#invoker, { system, type: "Notes", key });
   }
 }
 
-/** What the server, hosts and callers know of the actor type "Ticker". */
+/** The definition of actor type "Ticker", shared by the server, hosts and callers. */
 export const TickerDef = {
   type: "Ticker",
   service: Ticker,
@@ -248,12 +248,12 @@ export const TickerDef = {
 /** The context of Ticker's actions that may change state. */
 export type TickerCtx<State> = Ctx<State>;
 
-/** The context of Ticker's actions that only read. */
+/** The context of Ticker's actions that are read-only. */
 export type TickerReadCtx<State> = ReadCtx<State>;
 
 /** An actor that streams. */
 export abstract class TickerActor<State = void> extends Actor<State> {
-  /** What this class implements. */
+  /** The actor type that this class implements. */
   static readonly def = TickerDef;
 
   abstract count(
@@ -262,7 +262,7 @@ export abstract class TickerActor<State = void> extends Actor<State> {
   ): AsyncIterable<MessageInitShape<typeof TickSchema>>;
 }
 
-/** A reference to one Ticker. */
+/** A reference to one Ticker actor. */
 export class TickerRef extends ActorRef {
   count(
     request: MessageInitShape<typeof TickSchema>,
@@ -283,7 +283,7 @@ export class TickerClient {
     this.#invoker = invoker;
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   ref(key: string): TickerRef {
     const { system } = this.#invoker;
     return new TickerRef(this.#invoker, { system, type: "Ticker", key });

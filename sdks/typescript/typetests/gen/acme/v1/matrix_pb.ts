@@ -114,7 +114,7 @@ export type Everything = Message<"acme.v1.Everything"> & {
   default: string;
 };
 
-/** Describes the message acme.v1.Everything. Use `create(EverythingSchema)` to make one. */
+/** Describes the message acme.v1.Everything. Use `create(EverythingSchema)` to create one. */
 export const EverythingSchema: GenMessage<Everything> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 0);
 
@@ -125,7 +125,7 @@ export type Everything_Nested = Message<"acme.v1.Everything.Nested"> & {
   outer?: Everything | undefined;
 };
 
-/** Describes the message acme.v1.Everything.Nested. Use `create(Everything_NestedSchema)` to make one. */
+/** Describes the message acme.v1.Everything.Nested. Use `create(Everything_NestedSchema)` to create one. */
 export const Everything_NestedSchema: GenMessage<Everything_Nested> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 0, 0);
 
@@ -134,7 +134,7 @@ export type Part = Message<"acme.v1.Part"> & {
   count: number;
 };
 
-/** Describes the message acme.v1.Part. Use `create(PartSchema)` to make one. */
+/** Describes the message acme.v1.Part. Use `create(PartSchema)` to create one. */
 export const PartSchema: GenMessage<Part> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 1);
 
@@ -142,14 +142,14 @@ export const PartSchema: GenMessage<Part> = /*@__PURE__*/
 export type Name = Message<"acme.v1.Name"> & {
 };
 
-/** Describes the message acme.v1.Name. Use `create(NameSchema$)` to make one. */
+/** Describes the message acme.v1.Name. Use `create(NameSchema$)` to create one. */
 export const NameSchema$: GenMessage<Name> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 2);
 
 export type NameSchema = Message<"acme.v1.NameSchema"> & {
 };
 
-/** Describes the message acme.v1.NameSchema. Use `create(NameSchemaSchema)` to make one. */
+/** Describes the message acme.v1.NameSchema. Use `create(NameSchemaSchema)` to create one. */
 export const NameSchemaSchema: GenMessage<NameSchema> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 3);
 
@@ -158,7 +158,7 @@ export type Object$ = Message<"acme.v1.Object"> & {
   in: string;
 };
 
-/** Describes the message acme.v1.Object. Use `create(ObjectSchema)` to make one. */
+/** Describes the message acme.v1.Object. Use `create(ObjectSchema)` to create one. */
 export const ObjectSchema: GenMessage<Object$> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 4);
 
@@ -168,7 +168,7 @@ export type AddRequest = Message<"acme.v1.AddRequest"> & {
   part?: Part | undefined;
 };
 
-/** Describes the message acme.v1.AddRequest. Use `create(AddRequestSchema)` to make one. */
+/** Describes the message acme.v1.AddRequest. Use `create(AddRequestSchema)` to create one. */
 export const AddRequestSchema: GenMessage<AddRequest> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 5);
 
@@ -176,7 +176,7 @@ export type AddReply = Message<"acme.v1.AddReply"> & {
   parts: { [key: string]: Part };
 };
 
-/** Describes the message acme.v1.AddReply. Use `create(AddReplySchema)` to make one. */
+/** Describes the message acme.v1.AddReply. Use `create(AddReplySchema)` to create one. */
 export const AddReplySchema: GenMessage<AddReply> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 6);
 
@@ -187,7 +187,7 @@ export type Tick = Message<"acme.v1.Tick"> & {
   n: number;
 };
 
-/** Describes the message acme.v1.Tick. Use `create(TickSchema)` to make one. */
+/** Describes the message acme.v1.Tick. Use `create(TickSchema)` to create one. */
 export const TickSchema: GenMessage<Tick> = /*@__PURE__*/
   messageDesc(file_acme_v1_matrix, 7);
 

@@ -14,9 +14,9 @@ from google.protobuf import descriptor_pb2 as _google_protobuf_descriptor_pb2
 
 _pool = _descriptor_pool.Default()
 try:
-    # The official module of this file, if there is one, does not load behind another.
+    # Import the official module first, if any: it fails to load after another copy.
     _importlib.import_module("google.api.annotations_pb2")
-except Exception:  # It is not there, or made for another protobuf.
+except Exception:  # Not installed, or built for another protobuf version.
     pass
 try:
     _pool.AddSerializedFile(
@@ -26,14 +26,14 @@ try:
         b"sProtoP\x01b\x06proto3"
     )
 except TypeError as _refused:
-    # Another module may have brought another version of this file. It counts, if it has the same types.
+    # Another module may have registered a different version of this file. Use it if it has the same types.
     try:
         _known = _pool.FindFileByName("google/api/annotations.proto")
     except KeyError:
         raise _refused from None
 DESCRIPTOR = _pool.FindFileByName("google/api/annotations.proto")
 
-# The official module may be older, and not know them all.
+# The official module may be older and lack some of these declarations.
 with _contextlib.suppress(KeyError, AttributeError, NameError):
     http = DESCRIPTOR.extensions_by_name["http"]
     HTTP_FIELD_NUMBER = 72295728

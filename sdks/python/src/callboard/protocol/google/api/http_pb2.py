@@ -12,9 +12,9 @@ from google.protobuf import message_factory as _message_factory
 
 _pool = _descriptor_pool.Default()
 try:
-    # The official module of this file, if there is one, does not load behind another.
+    # Import the official module first, if any: it fails to load after another copy.
     _importlib.import_module("google.api.http_pb2")
-except Exception:  # It is not there, or made for another protobuf.
+except Exception:  # Not installed, or built for another protobuf version.
     pass
 try:
     _pool.AddSerializedFile(
@@ -31,14 +31,14 @@ try:
         b"b\x06proto3"
     )
 except TypeError as _refused:
-    # Another module may have brought another version of this file. It counts, if it has the same types.
+    # Another module may have registered a different version of this file. Use it if it has the same types.
     try:
         _known = _pool.FindFileByName("google/api/http.proto")
     except KeyError:
         raise _refused from None
 DESCRIPTOR = _pool.FindFileByName("google/api/http.proto")
 
-# The official module may be older, and not know them all.
+# The official module may be older and lack some of these declarations.
 with _contextlib.suppress(KeyError, AttributeError, NameError):
     Http = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["Http"])
     Http.__module__ = __name__

@@ -13,9 +13,9 @@ from google.protobuf import any_pb2 as _google_protobuf_any_pb2
 
 _pool = _descriptor_pool.Default()
 try:
-    # The official module of this file, if there is one, does not load behind another.
+    # Import the official module first, if any: it fails to load after another copy.
     _importlib.import_module("google.api.httpbody_pb2")
-except Exception:  # It is not there, or made for another protobuf.
+except Exception:  # Not installed, or built for another protobuf version.
     pass
 try:
     _pool.AddSerializedFile(
@@ -25,14 +25,14 @@ try:
         b"\x0ecom.google.apiB\x0dHttpBodyProtoP\x01b\x06proto3"
     )
 except TypeError as _refused:
-    # Another module may have brought another version of this file. It counts, if it has the same types.
+    # Another module may have registered a different version of this file. Use it if it has the same types.
     try:
         _known = _pool.FindFileByName("google/api/httpbody.proto")
     except KeyError:
         raise _refused from None
 DESCRIPTOR = _pool.FindFileByName("google/api/httpbody.proto")
 
-# The official module may be older, and not know them all.
+# The official module may be older and lack some of these declarations.
 with _contextlib.suppress(KeyError, AttributeError, NameError):
     HttpBody = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["HttpBody"])
     HttpBody.__module__ = __name__

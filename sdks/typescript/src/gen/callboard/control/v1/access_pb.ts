@@ -14,29 +14,30 @@ export const file_callboard_control_v1_access: GenFile = /*@__PURE__*/ fileDesc(
 );
 
 /**
- * Somebody has a role, or does not. A pattern is a text, or one with a `*` at its end for any rest; empty means `*`.
- * In the system, type and key, `{subject}` stands for the caller's name without its kind, and `{claim:NAME}` for a claim.
+ * Grants or denies a role to principals. A pattern is literal text with an optional trailing `*` that matches any
+ * suffix; empty means `*`. In the system, type and key, `{subject}` is replaced by the caller's name without its
+ * prefix, and `{claim:NAME}` by a claim of the caller's token.
  */
 export type Rule = Message<"callboard.control.v1.Rule"> & {
-  /** True if the rule forbids what the role allows, whatever other rules say. */
+  /** True to deny the role's permissions. Deny rules override all allow rules. */
   deny: boolean;
 
-  /** Who: `key:NAME`, `cert:NAME`, `jwt:SUBJECT`, `group:NAME`, `anonymous`; a pattern. */
+  /** A pattern for the principal: `key:NAME`, `cert:NAME`, `jwt:SUBJECT`, `group:NAME` or `anonymous`. */
   who: string;
 
   /** The role. */
   role: Role;
 
-  /** In which systems. */
+  /** A pattern for the system. */
   system: string;
 
-  /** For which types. A channel counts as the type `#CHANNEL`. */
+  /** A pattern for the actor type. A channel is matched as the type `#CHANNEL`. */
   type: string;
 
-  /** For which keys. */
+  /** A pattern for the actor key. */
   key: string;
 
-  /** For which actions. Only with ROLE_CALLER and ROLE_SCHEDULER. */
+  /** A pattern for the action. Only valid with ROLE_CALLER and ROLE_SCHEDULER. */
   action: string;
 
   /**
@@ -46,112 +47,112 @@ export type Rule = Message<"callboard.control.v1.Rule"> & {
   literal: boolean;
 };
 
-/** Describes the message callboard.control.v1.Rule. Use `create(RuleSchema)` to make one. */
+/** Describes the message callboard.control.v1.Rule. Use `create(RuleSchema)` to create one. */
 export const RuleSchema: GenMessage<Rule> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 0);
 
-/** An API key as others see it. */
+/** An API key, without its secret. */
 export type ApiKey = Message<"callboard.control.v1.ApiKey"> & {
-  /** Its name; rules call its holder `key:NAME`. */
+  /** The key's name. Rules refer to it as `key:NAME`. */
   name: string;
 
-  /** When it was made, in Unix milliseconds. */
+  /** The creation time, in Unix milliseconds. */
   createdAtMs: bigint;
 
-  /** When it ends, in Unix milliseconds; 0 is never. */
+  /** The expiry time, in Unix milliseconds; 0 means never. */
   expiresAtMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.ApiKey. Use `create(ApiKeySchema)` to make one. */
+/** Describes the message callboard.control.v1.ApiKey. Use `create(ApiKeySchema)` to create one. */
 export const ApiKeySchema: GenMessage<ApiKey> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 1);
 
-/** Asks who the caller is. */
+/** The request for GetIdentity. */
 export type GetIdentityRequest = Message<"callboard.control.v1.GetIdentityRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.GetIdentityRequest. Use `create(GetIdentityRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetIdentityRequest. Use `create(GetIdentityRequestSchema)` to create one. */
 export const GetIdentityRequestSchema: GenMessage<GetIdentityRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 2);
 
-/** Who the caller is. */
+/** The caller's identity. */
 export type GetIdentityResponse = Message<"callboard.control.v1.GetIdentityResponse"> & {
-  /** The name that rules use; empty if the node asks nobody. */
+  /** The caller's name as used in rules. Empty if the node has authentication disabled. */
   principal: string;
 
-  /** Its groups. */
+  /** The caller's groups. */
   groups: string[];
 
-  /** When what it showed ends, in Unix milliseconds; 0 is never. */
+  /** When the caller's credentials expire, in Unix milliseconds; 0 means never. */
   expiresAtMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.GetIdentityResponse. Use `create(GetIdentityResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetIdentityResponse. Use `create(GetIdentityResponseSchema)` to create one. */
 export const GetIdentityResponseSchema: GenMessage<GetIdentityResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 3);
 
-/** Asks for a key. */
+/** The request for CreateApiKey. */
 export type CreateApiKeyRequest = Message<"callboard.control.v1.CreateApiKeyRequest"> & {
-  /** Its name: ASCII letters, digits, '.', '_' and '-'. */
+  /** The key's name: ASCII letters, digits, '.', '_' and '-'. */
   name: string;
 
-  /** How long it holds, in milliseconds; 0 is for ever. */
+  /** How long the key is valid, in milliseconds; 0 means no expiry. */
   lastsMs: bigint;
 
-  /** What its holder may do. `who` is filled in. */
+  /** The rules to add for the key. The server fills in `who`. */
   rules: Rule[];
 };
 
-/** Describes the message callboard.control.v1.CreateApiKeyRequest. Use `create(CreateApiKeyRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateApiKeyRequest. Use `create(CreateApiKeyRequestSchema)` to create one. */
 export const CreateApiKeyRequestSchema: GenMessage<CreateApiKeyRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 4);
 
 /** A new key. */
 export type CreateApiKeyResponse = Message<"callboard.control.v1.CreateApiKeyResponse"> & {
-  /** What its holder shows. It is told nowhere else. */
+  /** The secret to authenticate with. It cannot be retrieved again. */
   secret: string;
 
-  /** What is kept of it. */
+  /** The stored properties of the key. */
   key?: ApiKey | undefined;
 };
 
-/** Describes the message callboard.control.v1.CreateApiKeyResponse. Use `create(CreateApiKeyResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateApiKeyResponse. Use `create(CreateApiKeyResponseSchema)` to create one. */
 export const CreateApiKeyResponseSchema: GenMessage<CreateApiKeyResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 5);
 
-/** Asks for the keys. */
+/** The request for ListApiKeys. */
 export type ListApiKeysRequest = Message<"callboard.control.v1.ListApiKeysRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.ListApiKeysRequest. Use `create(ListApiKeysRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListApiKeysRequest. Use `create(ListApiKeysRequestSchema)` to create one. */
 export const ListApiKeysRequestSchema: GenMessage<ListApiKeysRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 6);
 
 /** The keys. */
 export type ListApiKeysResponse = Message<"callboard.control.v1.ListApiKeysResponse"> & {
-  /** By name. */
+  /** The keys, ordered by name. */
   keys: ApiKey[];
 };
 
-/** Describes the message callboard.control.v1.ListApiKeysResponse. Use `create(ListApiKeysResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListApiKeysResponse. Use `create(ListApiKeysResponseSchema)` to create one. */
 export const ListApiKeysResponseSchema: GenMessage<ListApiKeysResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 7);
 
-/** Ends a key. */
+/** The request for RevokeApiKey. */
 export type RevokeApiKeyRequest = Message<"callboard.control.v1.RevokeApiKeyRequest"> & {
   /** Its name. */
   name: string;
 };
 
-/** Describes the message callboard.control.v1.RevokeApiKeyRequest. Use `create(RevokeApiKeyRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RevokeApiKeyRequest. Use `create(RevokeApiKeyRequestSchema)` to create one. */
 export const RevokeApiKeyRequestSchema: GenMessage<RevokeApiKeyRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 8);
 
-/** The key has ended. */
+/** Confirms that the key was revoked. */
 export type RevokeApiKeyResponse = Message<"callboard.control.v1.RevokeApiKeyResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.RevokeApiKeyResponse. Use `create(RevokeApiKeyResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RevokeApiKeyResponse. Use `create(RevokeApiKeyResponseSchema)` to create one. */
 export const RevokeApiKeyResponseSchema: GenMessage<RevokeApiKeyResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 9);
 
@@ -161,15 +162,15 @@ export type AddRuleRequest = Message<"callboard.control.v1.AddRuleRequest"> & {
   rule?: Rule | undefined;
 };
 
-/** Describes the message callboard.control.v1.AddRuleRequest. Use `create(AddRuleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.AddRuleRequest. Use `create(AddRuleRequestSchema)` to create one. */
 export const AddRuleRequestSchema: GenMessage<AddRuleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 10);
 
-/** The rule holds. */
+/** Confirms that the rule was added. */
 export type AddRuleResponse = Message<"callboard.control.v1.AddRuleResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.AddRuleResponse. Use `create(AddRuleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.AddRuleResponse. Use `create(AddRuleResponseSchema)` to create one. */
 export const AddRuleResponseSchema: GenMessage<AddRuleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 11);
 
@@ -179,45 +180,45 @@ export type RemoveRuleRequest = Message<"callboard.control.v1.RemoveRuleRequest"
   rule?: Rule | undefined;
 };
 
-/** Describes the message callboard.control.v1.RemoveRuleRequest. Use `create(RemoveRuleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RemoveRuleRequest. Use `create(RemoveRuleRequestSchema)` to create one. */
 export const RemoveRuleRequestSchema: GenMessage<RemoveRuleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 12);
 
-/** The rule is gone. */
+/** Confirms that the rule was removed. */
 export type RemoveRuleResponse = Message<"callboard.control.v1.RemoveRuleResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.RemoveRuleResponse. Use `create(RemoveRuleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RemoveRuleResponse. Use `create(RemoveRuleResponseSchema)` to create one. */
 export const RemoveRuleResponseSchema: GenMessage<RemoveRuleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 13);
 
-/** Asks for the rules. */
+/** The request for ListRules. */
 export type ListRulesRequest = Message<"callboard.control.v1.ListRulesRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.ListRulesRequest. Use `create(ListRulesRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListRulesRequest. Use `create(ListRulesRequestSchema)` to create one. */
 export const ListRulesRequestSchema: GenMessage<ListRulesRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 14);
 
 /** The rules. */
 export type ListRulesResponse = Message<"callboard.control.v1.ListRulesResponse"> & {
-  /** All of them. */
+  /** All rules of the cluster. */
   rules: Rule[];
 };
 
-/** Describes the message callboard.control.v1.ListRulesResponse. Use `create(ListRulesResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListRulesResponse. Use `create(ListRulesResponseSchema)` to create one. */
 export const ListRulesResponseSchema: GenMessage<ListRulesResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 15);
 
-/** Asks whether somebody may do something. */
+/** The request for ExplainAccess. */
 export type ExplainAccessRequest = Message<"callboard.control.v1.ExplainAccessRequest"> & {
   /** The caller's name, as in a rule, without a pattern. */
   principal: string;
 
-  /** Its groups, as `group:NAME`. */
+  /** The caller's groups, as `group:NAME`. */
   groups: string[];
 
-  /** What is needed. */
+  /** The permission to check. */
   permission: Permission;
 
   /** The system; empty for the whole cluster. */
@@ -226,17 +227,17 @@ export type ExplainAccessRequest = Message<"callboard.control.v1.ExplainAccessRe
   /** The type; empty for all. */
   type: string;
 
-  /** The actor's key; empty for all, or for the only one of a NAMED type. */
+  /** The actor's key. Empty means all actors, or the only actor of a NAMED type. */
   key: string;
 
   /** The action; empty for all. */
   action: string;
 
-  /** The claims of the caller's token, for rules with placeholders. A name that is given again has several values. */
+  /** The claims of the caller's token, for rules with placeholders. Repeat a name to give a claim several values. */
   claims: ExplainedClaim[];
 };
 
-/** Describes the message callboard.control.v1.ExplainAccessRequest. Use `create(ExplainAccessRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ExplainAccessRequest. Use `create(ExplainAccessRequestSchema)` to create one. */
 export const ExplainAccessRequestSchema: GenMessage<ExplainAccessRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 16);
 
@@ -249,27 +250,27 @@ export type ExplainedClaim = Message<"callboard.control.v1.ExplainedClaim"> & {
   value: string;
 };
 
-/** Describes the message callboard.control.v1.ExplainedClaim. Use `create(ExplainedClaimSchema)` to make one. */
+/** Describes the message callboard.control.v1.ExplainedClaim. Use `create(ExplainedClaimSchema)` to create one. */
 export const ExplainedClaimSchema: GenMessage<ExplainedClaim> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 17);
 
-/** Whether somebody may do something. */
+/** The result of an access check. */
 export type ExplainAccessResponse = Message<"callboard.control.v1.ExplainAccessResponse"> & {
-  /** True if it may. */
+  /** True if the principal has the permission. */
   allowed: boolean;
 
-  /** The rule that decides. Unset if none is about it. */
+  /** The deciding rule. Unset if no rule matches. */
   rule?: Rule | undefined;
 
-  /** A cause of the refusal that the rule does not show: an internal action, or a placeholder without a usable value. */
+  /** A reason for the denial that the rule does not show: an internal action, or a placeholder without a usable value. */
   cause: string;
 };
 
-/** Describes the message callboard.control.v1.ExplainAccessResponse. Use `create(ExplainAccessResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ExplainAccessResponse. Use `create(ExplainAccessResponseSchema)` to create one. */
 export const ExplainAccessResponseSchema: GenMessage<ExplainAccessResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_access, 18);
 
-/** What a rule gives or takes. */
+/** A set of permissions that a rule grants or denies. */
 export const Role = {
   /** Not a role. */
   UNSPECIFIED: 0,
@@ -277,11 +278,11 @@ export const Role = {
   CALLER: 1,
   /** Registers types and runs their actors. */
   HOST: 2,
-  /** Looks at states, types, schedules, hosts and the cluster. */
+  /** Views state, types, schedules, hosts and the cluster. */
   VIEWER: 3,
-  /** What callers and viewers may, and saves, deletes and restores actors, retries dead letters, drains nodes. */
+  /** Has the roles caller and viewer. Also saves, deletes and restores actors, retries dead letters and drains nodes. */
   OPERATOR: 4,
-  /** Everything. */
+  /** Has all permissions. */
   ADMIN: 5,
   /** Publishes to channels. */
   PUBLISHER: 6,
@@ -291,40 +292,40 @@ export const Role = {
   SCHEDULER: 8,
 } as const;
 
-/** What a rule gives or takes. */
+/** A set of permissions that a rule grants or denies. */
 export type Role = (typeof Role)[keyof typeof Role] | UnknownEnum;
 
 /** Describes the enum callboard.control.v1.Role. */
 export const RoleSchema: GenEnum<Role> = /*@__PURE__*/
   enumDesc(file_callboard_control_v1_access, 0);
 
-/** API keys and rules. What is changed holds on every node within a second, on long streams too. */
+/** Manages API keys and access rules. Changes take effect on every node within a second, including on open streams. */
 export const AccessService: GenService<{
-  /** Says who the node takes the caller for. */
+  /** Returns the identity that the node authenticates the caller as. */
   getIdentity: {
     methodKind: "unary";
     input: typeof GetIdentityRequestSchema;
     output: typeof GetIdentityResponseSchema;
   };
-  /** Makes an API key. It is shown this once; only its hash is kept. */
+  /** Creates an API key. The secret is returned only once; the cluster stores only its hash. */
   createApiKey: {
     methodKind: "unary";
     input: typeof CreateApiKeyRequestSchema;
     output: typeof CreateApiKeyResponseSchema;
   };
-  /** Lists the API keys by name, without what they are. */
+  /** Lists the API keys by name, without their secrets. */
   listApiKeys: {
     methodKind: "unary";
     input: typeof ListApiKeysRequestSchema;
     output: typeof ListApiKeysResponseSchema;
   };
-  /** Ends an API key, and the rules that are about nobody else. */
+  /** Revokes an API key and removes the rules that apply only to it. */
   revokeApiKey: {
     methodKind: "unary";
     input: typeof RevokeApiKeyRequestSchema;
     output: typeof RevokeApiKeyResponseSchema;
   };
-  /** Adds a rule. One that is there already stays. */
+  /** Adds a rule. Has no effect if the rule already exists. */
   addRule: {
     methodKind: "unary";
     input: typeof AddRuleRequestSchema;
@@ -342,7 +343,7 @@ export const AccessService: GenService<{
     input: typeof ListRulesRequestSchema;
     output: typeof ListRulesResponseSchema;
   };
-  /** Says whether somebody may do something, and which rule decides. */
+  /** Checks whether a principal has a permission, and returns the deciding rule. */
   explainAccess: {
     methodKind: "unary";
     input: typeof ExplainAccessRequestSchema;

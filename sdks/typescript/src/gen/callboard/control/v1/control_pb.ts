@@ -18,89 +18,89 @@ export const file_callboard_control_v1_control: GenFile = /*@__PURE__*/ fileDesc
   [file_callboard_control_v1_insight, file_callboard_options_v1_permission, file_callboard_type_v1_type, file_google_protobuf_struct],
 );
 
-/** Asks for the systems. */
+/** The request for ListSystems. */
 export type ListSystemsRequest = Message<"callboard.control.v1.ListSystemsRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.ListSystemsRequest. Use `create(ListSystemsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListSystemsRequest. Use `create(ListSystemsRequestSchema)` to create one. */
 export const ListSystemsRequestSchema: GenMessage<ListSystemsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 0);
 
 /** The systems. */
 export type ListSystemsResponse = Message<"callboard.control.v1.ListSystemsResponse"> & {
-  /** By name. */
+  /** The systems, ordered by name. */
   systems: System[];
 };
 
-/** Describes the message callboard.control.v1.ListSystemsResponse. Use `create(ListSystemsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListSystemsResponse. Use `create(ListSystemsResponseSchema)` to create one. */
 export const ListSystemsResponseSchema: GenMessage<ListSystemsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 1);
 
 /** A group of actors. */
 export type System = Message<"callboard.control.v1.System"> & {
-  /** Its name. */
+  /** The system's name. */
   name: string;
 
   /** How many actor types it has. */
   types: number;
 };
 
-/** Describes the message callboard.control.v1.System. Use `create(SystemSchema)` to make one. */
+/** Describes the message callboard.control.v1.System. Use `create(SystemSchema)` to create one. */
 export const SystemSchema: GenMessage<System> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 2);
 
-/** Asks for types. */
+/** The request for ListActorTypes. */
 export type ListActorTypesRequest = Message<"callboard.control.v1.ListActorTypesRequest"> & {
   /** Only this system. Empty means all. */
   system: string;
 };
 
-/** Describes the message callboard.control.v1.ListActorTypesRequest. Use `create(ListActorTypesRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListActorTypesRequest. Use `create(ListActorTypesRequestSchema)` to create one. */
 export const ListActorTypesRequestSchema: GenMessage<ListActorTypesRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 3);
 
-/** Types. */
+/** A list of actor types. */
 export type ListActorTypesResponse = Message<"callboard.control.v1.ListActorTypesResponse"> & {
-  /** By system and name. */
+  /** The types, ordered by system and name. */
   types: ActorType[];
 };
 
-/** Describes the message callboard.control.v1.ListActorTypesResponse. Use `create(ListActorTypesResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListActorTypesResponse. Use `create(ListActorTypesResponseSchema)` to create one. */
 export const ListActorTypesResponseSchema: GenMessage<ListActorTypesResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 4);
 
 /** A registered type. */
 export type ActorType = Message<"callboard.control.v1.ActorType"> & {
-  /** Its system. */
+  /** The type's system. */
   system: string;
 
-  /** What hosts registered, with every default filled in. */
+  /** The registered definition, with all defaults filled in. */
   definition?: ActorTypeDefinition | undefined;
 
-  /** Names the descriptor set that belongs to it. Empty if it has none. */
+  /** The hash of the type's descriptor set. Empty if it has none. */
   descriptorHash: string;
 
-  /** Sessions that offer the type on the node that answers. */
+  /** The number of host sessions that offer the type on the connected node. */
   hosts: number;
 
-  /** Activations of the type on the node that answers. */
+  /** The number of activations of the type on the connected node. */
   active: bigint;
 };
 
-/** Describes the message callboard.control.v1.ActorType. Use `create(ActorTypeSchema)` to make one. */
+/** Describes the message callboard.control.v1.ActorType. Use `create(ActorTypeSchema)` to create one. */
 export const ActorTypeSchema: GenMessage<ActorType> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 5);
 
-/** Asks for one type. */
+/** The request for GetActorType. */
 export type GetActorTypeRequest = Message<"callboard.control.v1.GetActorTypeRequest"> & {
-  /** Its system. Empty means "default". */
+  /** The type's system. Empty means "default". */
   system: string;
 
-  /** Its name. */
+  /** The type's name. */
   type: string;
 };
 
-/** Describes the message callboard.control.v1.GetActorTypeRequest. Use `create(GetActorTypeRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetActorTypeRequest. Use `create(GetActorTypeRequestSchema)` to create one. */
 export const GetActorTypeRequestSchema: GenMessage<GetActorTypeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 6);
 
@@ -116,142 +116,142 @@ export type GetActorTypeResponse = Message<"callboard.control.v1.GetActorTypeRes
   shards: ShardOwner[];
 };
 
-/** Describes the message callboard.control.v1.GetActorTypeResponse. Use `create(GetActorTypeResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetActorTypeResponse. Use `create(GetActorTypeResponseSchema)` to create one. */
 export const GetActorTypeResponseSchema: GenMessage<GetActorTypeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 7);
 
-/** Asks to remove a type. */
+/** The request for RemoveActorType. */
 export type RemoveActorTypeRequest = Message<"callboard.control.v1.RemoveActorTypeRequest"> & {
-  /** Its system. Empty means "default". */
+  /** The type's system. Empty means "default". */
   system: string;
 
-  /** Its name. */
+  /** The type's name. */
   type: string;
 };
 
-/** Describes the message callboard.control.v1.RemoveActorTypeRequest. Use `create(RemoveActorTypeRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RemoveActorTypeRequest. Use `create(RemoveActorTypeRequestSchema)` to create one. */
 export const RemoveActorTypeRequestSchema: GenMessage<RemoveActorTypeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 8);
 
-/** The type is gone. */
+/** Confirms that the type was removed. */
 export type RemoveActorTypeResponse = Message<"callboard.control.v1.RemoveActorTypeResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.RemoveActorTypeResponse. Use `create(RemoveActorTypeResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RemoveActorTypeResponse. Use `create(RemoveActorTypeResponseSchema)` to create one. */
 export const RemoveActorTypeResponseSchema: GenMessage<RemoveActorTypeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 9);
 
-/** Asks to cancel a call. */
+/** The request for CancelCall. */
 export type CancelCallRequest = Message<"callboard.control.v1.CancelCallRequest"> & {
-  /** The actor that it is for, or that lists it in Actor.pending. */
+  /** The actor that receives the call, or that lists it in Actor.pending. */
   actor?: ActorId | undefined;
 
-  /** Its request id. Empty means the call that runs. */
+  /** The call's request id. Empty means the call that runs. */
   requestId: string;
 };
 
-/** Describes the message callboard.control.v1.CancelCallRequest. Use `create(CancelCallRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.CancelCallRequest. Use `create(CancelCallRequestSchema)` to create one. */
 export const CancelCallRequestSchema: GenMessage<CancelCallRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 10);
 
-/** What became of it. */
+/** The result of CancelCall. */
 export type CancelCallResponse = Message<"callboard.control.v1.CancelCallResponse"> & {
-  /** True if such a call was there. It is false if the call has ended. */
+  /** True if the call was found and cancelled. False if it had already completed. */
   cancelled: boolean;
 };
 
-/** Describes the message callboard.control.v1.CancelCallResponse. Use `create(CancelCallResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.CancelCallResponse. Use `create(CancelCallResponseSchema)` to create one. */
 export const CancelCallResponseSchema: GenMessage<CancelCallResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 11);
 
-/** Who owns a shard. */
+/** The ownership of a shard. */
 export type ShardOwner = Message<"callboard.control.v1.ShardOwner"> & {
   /** The shard's number, from 0. */
   shard: number;
 
-  /** The owner. 0 if nobody owns it. */
+  /** The owning node. 0 if the shard has no owner. */
   nodeId: bigint;
 
   /** Raised each time the shard changes owner. */
   epoch: bigint;
 };
 
-/** Describes the message callboard.control.v1.ShardOwner. Use `create(ShardOwnerSchema)` to make one. */
+/** Describes the message callboard.control.v1.ShardOwner. Use `create(ShardOwnerSchema)` to create one. */
 export const ShardOwnerSchema: GenMessage<ShardOwner> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 12);
 
-/** Asks for actors of one type. */
+/** The request for ListActors. */
 export type ListActorsRequest = Message<"callboard.control.v1.ListActorsRequest"> & {
-  /** Its system. Empty means "default". */
+  /** The type's system. Empty means "default". */
   system: string;
 
-  /** Its name. */
+  /** The type's name. */
   type: string;
 
-  /** Only keys that begin with this. */
+  /** Only keys with this prefix. */
   keyPrefix: string;
 
-  /** How many at most; 0 means 100, and 1,000 is the limit. */
+  /** The maximum number of actors to return; 0 means 100, and 1,000 is the limit. */
   pageSize: number;
 
-  /** From the previous page. */
+  /** The next_page_token of the previous page. */
   pageToken: string;
 
   /** Only actors that have all these tags. A page may then be short or empty, and still have a next one. */
   tags: { [key: string]: string };
 
-  /** Only actors of which this is so. */
+  /** A filter on the actors' activity. */
   only: ActorFilter;
 
-  /** Which come first. */
+  /** The sort order. */
   order: ActorOrder;
 };
 
-/** Describes the message callboard.control.v1.ListActorsRequest. Use `create(ListActorsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListActorsRequest. Use `create(ListActorsRequestSchema)` to create one. */
 export const ListActorsRequestSchema: GenMessage<ListActorsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 13);
 
-/** A call that an actor holds. */
+/** A queued or running call of an actor. */
 export type HeldCall = Message<"callboard.control.v1.HeldCall"> & {
-  /** Its action. */
+  /** The call's action. */
   action: string;
 
-  /** Its request id. */
+  /** The call's request id. */
   requestId: string;
 
   /** When its turn began, or when it arrived if it waits, in Unix milliseconds. */
   sinceMs: bigint;
 
-  /** How often it has been handed to a host. */
+  /** The number of times the call was dispatched to a host. */
   attempts: number;
 
   /** The host that runs it. Unset if it waits. */
   host?: HostRef | undefined;
 };
 
-/** Describes the message callboard.control.v1.HeldCall. Use `create(HeldCallSchema)` to make one. */
+/** Describes the message callboard.control.v1.HeldCall. Use `create(HeldCallSchema)` to create one. */
 export const HeldCallSchema: GenMessage<HeldCall> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 14);
 
 /** A page of actors. */
 export type ListActorsResponse = Message<"callboard.control.v1.ListActorsResponse"> & {
-  /** In the order that was asked for. */
+  /** The actors, in the requested order. */
   actors: Actor[];
 
-  /** For the next page. Empty on the last one. */
+  /** The token for the next page. Empty on the last page. */
   nextPageToken: string;
 
-  /** Nodes that did not answer; what they have in memory is missing. */
+  /** Nodes that did not respond. Their in-memory actors are missing from the result. */
   silentNodes: bigint[];
 };
 
-/** Describes the message callboard.control.v1.ListActorsResponse. Use `create(ListActorsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListActorsResponse. Use `create(ListActorsResponseSchema)` to create one. */
 export const ListActorsResponseSchema: GenMessage<ListActorsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 15);
 
 /** One actor. */
 export type Actor = Message<"callboard.control.v1.Actor"> & {
-  /** Its name. */
+  /** The actor's name. */
   actor?: ActorId | undefined;
 
   /** True if it is in memory at its owner. */
@@ -263,25 +263,25 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
   /** Size of its committed state in bytes. */
   stateBytes: bigint;
 
-  /** Calls that wait for it or run. */
+  /** The number of queued and running calls. */
   mailboxDepth: number;
 
-  /** Its shard. */
+  /** The actor's shard. */
   shard?: ShardOwner | undefined;
 
   /** When it was last committed, in Unix milliseconds; 0 if never. */
   updatedAtMs: bigint;
 
-  /** Why the actor does not get on: the newest error that keeps its calls waiting. */
+  /** The latest error that blocks the actor's calls. */
   trouble?: CallError | undefined;
 
-  /** What it is doing. */
+  /** The actor's current activity. */
   condition: ActorCondition;
 
-  /** True if it holds calls and has ended none for five seconds. */
+  /** True if the actor has queued or running calls and has completed none for five seconds. */
   stuck: boolean;
 
-  /** The call whose turn runs. Unset if none does. */
+  /** The running call, if any. */
   running?: HeldCall | undefined;
 
   /** The first 20 calls that wait in its mailbox. Only in GetActor. */
@@ -293,24 +293,24 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
    */
   pending: PendingCall[];
 
-  /** True if the actor has more of them. */
+  /** True if the actor has more pending calls than `pending` lists. */
   morePending: boolean;
 };
 
-/** Describes the message callboard.control.v1.Actor. Use `create(ActorSchema)` to make one. */
+/** Describes the message callboard.control.v1.Actor. Use `create(ActorSchema)` to create one. */
 export const ActorSchema: GenMessage<Actor> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 16);
 
-/** Asks for one actor. */
+/** The request for GetActor. */
 export type GetActorRequest = Message<"callboard.control.v1.GetActorRequest"> & {
-  /** Its name. */
+  /** The actor's name. */
   actor?: ActorId | undefined;
 
   /** If set, Actor.pending lists only the named timer with this name. */
   timer: string;
 };
 
-/** Describes the message callboard.control.v1.GetActorRequest. Use `create(GetActorRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetActorRequest. Use `create(GetActorRequestSchema)` to create one. */
 export const GetActorRequestSchema: GenMessage<GetActorRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 17);
 
@@ -320,30 +320,30 @@ export type GetActorResponse = Message<"callboard.control.v1.GetActorResponse"> 
   actor?: Actor | undefined;
 };
 
-/** Describes the message callboard.control.v1.GetActorResponse. Use `create(GetActorResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetActorResponse. Use `create(GetActorResponseSchema)` to create one. */
 export const GetActorResponseSchema: GenMessage<GetActorResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 18);
 
-/** Asks for host sessions. */
+/** The request for ListHosts. */
 export type ListHostsRequest = Message<"callboard.control.v1.ListHostsRequest"> & {
-  /** Those of all nodes, and not only of the one that answers. A host in cluster mode has a session at each. */
+  /** True to list the sessions of all nodes. A host in cluster mode has one session per node. */
   allNodes: boolean;
 };
 
-/** Describes the message callboard.control.v1.ListHostsRequest. Use `create(ListHostsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListHostsRequest. Use `create(ListHostsRequestSchema)` to create one. */
 export const ListHostsRequestSchema: GenMessage<ListHostsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 19);
 
 /** Host sessions. */
 export type ListHostsResponse = Message<"callboard.control.v1.ListHostsResponse"> & {
-  /** By node and session id. */
+  /** The hosts, ordered by node and session id. */
   hosts: Host[];
 
-  /** Nodes that did not answer; their sessions are missing. */
+  /** Nodes that did not respond. Their sessions are missing from the result. */
   silentNodes: bigint[];
 };
 
-/** Describes the message callboard.control.v1.ListHostsResponse. Use `create(ListHostsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListHostsResponse. Use `create(ListHostsResponseSchema)` to create one. */
 export const ListHostsResponseSchema: GenMessage<ListHostsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 20);
 
@@ -358,19 +358,19 @@ export type Host = Message<"callboard.control.v1.Host"> & {
   /** The SDK and its version. */
   sdk: string;
 
-  /** What it runs on. */
+  /** The host's language runtime. */
   runtime: string;
 
   /** The types it offers, as "system/type". */
   types: string[];
 
-  /** Turns that it runs now. */
+  /** The number of turns that the host is running. */
   inFlight: number;
 
-  /** Turns that it takes at a time. */
+  /** The maximum number of concurrent turns that the host accepts. */
   credits: number;
 
-  /** True once it asked to leave. */
+  /** True if the host has asked to drain. */
   draining: boolean;
 
   /** When the session began, in Unix milliseconds. */
@@ -386,24 +386,24 @@ export type Host = Message<"callboard.control.v1.Host"> & {
   nodeId: bigint;
 };
 
-/** Describes the message callboard.control.v1.Host. Use `create(HostSchema)` to make one. */
+/** Describes the message callboard.control.v1.Host. Use `create(HostSchema)` to create one. */
 export const HostSchema: GenMessage<Host> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 21);
 
-/** Asks for the cluster's status. */
+/** The request for GetClusterStatus. */
 export type GetClusterStatusRequest = Message<"callboard.control.v1.GetClusterStatusRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.GetClusterStatusRequest. Use `create(GetClusterStatusRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetClusterStatusRequest. Use `create(GetClusterStatusRequestSchema)` to create one. */
 export const GetClusterStatusRequestSchema: GenMessage<GetClusterStatusRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 22);
 
 /** The cluster's status. */
 export type GetClusterStatusResponse = Message<"callboard.control.v1.GetClusterStatusResponse"> & {
-  /** Names the cluster; a UUID drawn when it was bootstrapped. */
+  /** The cluster's id, a UUID generated at bootstrap. */
   clusterId: string;
 
-  /** The node that answers. */
+  /** The node that sent this response. */
   nodeId: bigint;
 
   /** The leader of the control plane; 0 if none is known. */
@@ -412,29 +412,29 @@ export type GetClusterStatusResponse = Message<"callboard.control.v1.GetClusterS
   /** The term of the control plane. */
   term: bigint;
 
-  /** The version of the view that the answer is made from. */
+  /** The version of the cluster view that this response is based on. */
   viewVersion: bigint;
 
   /** The nodes by id. */
   nodes: Node[];
 
-  /** The newest kind of command that the cluster agrees on; it rises when every node knows the next one. */
+  /** The Raft command version in use. It increases once every node supports the next version. */
   clusterVersion: number;
 
-  /** True if the node that answers may serve its shards now. */
+  /** True if the responding node holds a valid lease and may serve its shards. */
   leaseHeld: boolean;
 
-  /** True if the leader answered, so that the leases in `nodes` are what it knows. Without it they are unset. */
+  /** True if the leader responded. Otherwise the lease fields in `nodes` are unset. */
   leaderAnswered: boolean;
 };
 
-/** Describes the message callboard.control.v1.GetClusterStatusResponse. Use `create(GetClusterStatusResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetClusterStatusResponse. Use `create(GetClusterStatusResponseSchema)` to create one. */
 export const GetClusterStatusResponseSchema: GenMessage<GetClusterStatusResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 23);
 
 /** One node. */
 export type Node = Message<"callboard.control.v1.Node"> & {
-  /** Its number. */
+  /** The node's number. */
   nodeId: bigint;
 
   /** host:port of its gateway. */
@@ -446,46 +446,46 @@ export type Node = Message<"callboard.control.v1.Node"> & {
   /** How many shards it owns. */
   shardsOwned: number;
 
-  /** What the cluster thinks of it. */
+  /** The node's state in the cluster metadata. */
   state: NodeState;
 
-  /** host:port at which other nodes reach it. Empty on a node that is alone. */
+  /** host:port at which other nodes reach it. Empty on a standalone node. */
   peerAddress: string;
 
   /** The version of Callboard that it runs, as the leader knows it. */
   version: string;
 
-  /** Shards that are on their way from it to others. */
+  /** The number of shards moving away from the node. */
   shardsLeaving: number;
 
-  /** Shards that are on their way to it. */
+  /** The number of shards moving to the node. */
   shardsArriving: number;
 
-  /** How long ago the leader heard of it, in milliseconds. */
+  /** The time since the leader received the node's last lease renewal, in milliseconds. */
   renewedAgoMs?: bigint | undefined;
 
-  /** How long the leader still counts it as alive if it hears nothing more, in milliseconds. */
+  /** The time until the leader considers the node down unless it renews its lease, in milliseconds. */
   leaseRemainingMs?: bigint | undefined;
 
-  /** The view version that it serves by, as the leader knows it. */
+  /** The version of the node's cluster view, as last reported to the leader. */
   viewVersion: bigint;
 
-  /** The version of the time zone rules by which it computes schedules, as the leader knows it; for example `2026f`. */
+  /** The version of the node's time zone database, as last reported to the leader; for example `2026f`. */
   timeZones: string;
 
   /** True if the node is not down yet, but the leader has missed several of its renewals or did not answer. */
   unresponsive: boolean;
 };
 
-/** Describes the message callboard.control.v1.Node. Use `create(NodeSchema)` to make one. */
+/** Describes the message callboard.control.v1.Node. Use `create(NodeSchema)` to create one. */
 export const NodeSchema: GenMessage<Node> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 24);
 
-/** Asks for the status and its changes. */
+/** The request for WatchClusterStatus. */
 export type WatchClusterStatusRequest = Message<"callboard.control.v1.WatchClusterStatusRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.WatchClusterStatusRequest. Use `create(WatchClusterStatusRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.WatchClusterStatusRequest. Use `create(WatchClusterStatusRequestSchema)` to create one. */
 export const WatchClusterStatusRequestSchema: GenMessage<WatchClusterStatusRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 25);
 
@@ -494,60 +494,60 @@ export type WatchClusterStatusResponse = Message<"callboard.control.v1.WatchClus
   /** The status. */
   status?: GetClusterStatusResponse | undefined;
 
-  /** What differs from the message before, in the order of nodes. Empty in the first message. */
+  /** The changes since the previous message, ordered by node. Empty in the first message. */
   events: ClusterEvent[];
 
-  /** How many changes are told at once. More than 1 if the watcher was slower: states in between are not told. */
+  /** The number of changes that this message covers. More than 1 if a slow watcher skipped intermediate states. */
   changes: number;
 };
 
-/** Describes the message callboard.control.v1.WatchClusterStatusResponse. Use `create(WatchClusterStatusResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.WatchClusterStatusResponse. Use `create(WatchClusterStatusResponseSchema)` to create one. */
 export const WatchClusterStatusResponseSchema: GenMessage<WatchClusterStatusResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 26);
 
 /** Something that happened to the cluster. */
 export type ClusterEvent = Message<"callboard.control.v1.ClusterEvent"> & {
-  /** What happened. */
+  /** The kind of event. */
   kind: ClusterEventKind;
 
-  /** The node that it happened to; 0 if it was the cluster as a whole. */
+  /** The affected node; 0 for the cluster as a whole. */
   nodeId: bigint;
 
-  /** In words. */
+  /** A human-readable description. */
   text: string;
 };
 
-/** Describes the message callboard.control.v1.ClusterEvent. Use `create(ClusterEventSchema)` to make one. */
+/** Describes the message callboard.control.v1.ClusterEvent. Use `create(ClusterEventSchema)` to create one. */
 export const ClusterEventSchema: GenMessage<ClusterEvent> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 27);
 
-/** Asks to drain a node. */
+/** The request for DrainNode. */
 export type DrainNodeRequest = Message<"callboard.control.v1.DrainNodeRequest"> & {
-  /** Which; 0 means the node that answers. */
+  /** The node to drain; 0 means the connected node. */
   nodeId: bigint;
 };
 
-/** Describes the message callboard.control.v1.DrainNodeRequest. Use `create(DrainNodeRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.DrainNodeRequest. Use `create(DrainNodeRequestSchema)` to create one. */
 export const DrainNodeRequestSchema: GenMessage<DrainNodeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 28);
 
 /** The drain has begun. */
 export type DrainNodeResponse = Message<"callboard.control.v1.DrainNodeResponse"> & {
-  /** How many shards it still owns. WatchClusterStatus tells how they leave. */
+  /** The number of shards that the node still owns. Use WatchClusterStatus to follow the drain. */
   shardsOwned: number;
 };
 
-/** Describes the message callboard.control.v1.DrainNodeResponse. Use `create(DrainNodeResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.DrainNodeResponse. Use `create(DrainNodeResponseSchema)` to create one. */
 export const DrainNodeResponseSchema: GenMessage<DrainNodeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 29);
 
-/** Asks to end a drain. */
+/** The request for UndrainNode. */
 export type UndrainNodeRequest = Message<"callboard.control.v1.UndrainNodeRequest"> & {
-  /** Which; 0 means the node that answers. */
+  /** The node to undrain; 0 means the connected node. */
   nodeId: bigint;
 };
 
-/** Describes the message callboard.control.v1.UndrainNodeRequest. Use `create(UndrainNodeRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.UndrainNodeRequest. Use `create(UndrainNodeRequestSchema)` to create one. */
 export const UndrainNodeRequestSchema: GenMessage<UndrainNodeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 30);
 
@@ -555,112 +555,112 @@ export const UndrainNodeRequestSchema: GenMessage<UndrainNodeRequest> = /*@__PUR
 export type UndrainNodeResponse = Message<"callboard.control.v1.UndrainNodeResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.UndrainNodeResponse. Use `create(UndrainNodeResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.UndrainNodeResponse. Use `create(UndrainNodeResponseSchema)` to create one. */
 export const UndrainNodeResponseSchema: GenMessage<UndrainNodeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 31);
 
-/** Asks to remove a node. */
+/** The request for RemoveNode. */
 export type RemoveNodeRequest = Message<"callboard.control.v1.RemoveNodeRequest"> & {
-  /** Which. */
+  /** The node to remove. */
   nodeId: bigint;
 };
 
-/** Describes the message callboard.control.v1.RemoveNodeRequest. Use `create(RemoveNodeRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RemoveNodeRequest. Use `create(RemoveNodeRequestSchema)` to create one. */
 export const RemoveNodeRequestSchema: GenMessage<RemoveNodeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 32);
 
-/** The node is out. */
+/** Confirms that the node was removed. */
 export type RemoveNodeResponse = Message<"callboard.control.v1.RemoveNodeResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.RemoveNodeResponse. Use `create(RemoveNodeResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RemoveNodeResponse. Use `create(RemoveNodeResponseSchema)` to create one. */
 export const RemoveNodeResponseSchema: GenMessage<RemoveNodeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 33);
 
-/** Asks for an even spread. */
+/** The request for Rebalance. */
 export type RebalanceRequest = Message<"callboard.control.v1.RebalanceRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.RebalanceRequest. Use `create(RebalanceRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RebalanceRequest. Use `create(RebalanceRequestSchema)` to create one. */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 34);
 
-/** The spread is decided. */
+/** Confirms that the shard moves are planned. */
 export type RebalanceResponse = Message<"callboard.control.v1.RebalanceResponse"> & {
-  /** How many shards are on their way. */
+  /** The number of shards that are moving. */
   shardsMoving: number;
 };
 
-/** Describes the message callboard.control.v1.RebalanceResponse. Use `create(RebalanceResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RebalanceResponse. Use `create(RebalanceResponseSchema)` to create one. */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 35);
 
-/** Asks for a snapshot. */
+/** The request for TakeSnapshot. */
 export type TakeSnapshotRequest = Message<"callboard.control.v1.TakeSnapshotRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.TakeSnapshotRequest. Use `create(TakeSnapshotRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.TakeSnapshotRequest. Use `create(TakeSnapshotRequestSchema)` to create one. */
 export const TakeSnapshotRequestSchema: GenMessage<TakeSnapshotRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 36);
 
 /** The snapshot is on disk. */
 export type TakeSnapshotResponse = Message<"callboard.control.v1.TakeSnapshotResponse"> & {
-  /** The log index up to which it holds everything. */
+  /** The last log index that the snapshot includes. */
   logIndex: bigint;
 };
 
-/** Describes the message callboard.control.v1.TakeSnapshotResponse. Use `create(TakeSnapshotResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.TakeSnapshotResponse. Use `create(TakeSnapshotResponseSchema)` to create one. */
 export const TakeSnapshotResponseSchema: GenMessage<TakeSnapshotResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 37);
 
-/** Asks for another leader. */
+/** The request for TransferLeader. */
 export type TransferLeaderRequest = Message<"callboard.control.v1.TransferLeaderRequest"> & {
-  /** Which voter is to lead; 0 means any but the one that leads. */
+  /** The voter that becomes the leader; 0 means any voter other than the current leader. */
   nodeId: bigint;
 };
 
-/** Describes the message callboard.control.v1.TransferLeaderRequest. Use `create(TransferLeaderRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.TransferLeaderRequest. Use `create(TransferLeaderRequestSchema)` to create one. */
 export const TransferLeaderRequestSchema: GenMessage<TransferLeaderRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 38);
 
-/** Another node leads. */
+/** The result of a leadership transfer. */
 export type TransferLeaderResponse = Message<"callboard.control.v1.TransferLeaderResponse"> & {
-  /** It. */
+  /** The new leader. */
   leaderId: bigint;
 
-  /** Its term. */
+  /** The leader's term. */
   term: bigint;
 };
 
-/** Describes the message callboard.control.v1.TransferLeaderResponse. Use `create(TransferLeaderResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.TransferLeaderResponse. Use `create(TransferLeaderResponseSchema)` to create one. */
 export const TransferLeaderResponseSchema: GenMessage<TransferLeaderResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 39);
 
-/** Asks for what the cluster agreed on. */
+/** Requests a backup of the cluster metadata. */
 export type BackupControlPlaneRequest = Message<"callboard.control.v1.BackupControlPlaneRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.BackupControlPlaneRequest. Use `create(BackupControlPlaneRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.BackupControlPlaneRequest. Use `create(BackupControlPlaneRequestSchema)` to create one. */
 export const BackupControlPlaneRequestSchema: GenMessage<BackupControlPlaneRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 40);
 
 /** A piece of a backup. */
 export type BackupControlPlaneResponse = Message<"callboard.control.v1.BackupControlPlaneResponse"> & {
-  /** Bytes, in order. */
+  /** The next bytes of the backup. */
   chunk: Uint8Array;
 };
 
-/** Describes the message callboard.control.v1.BackupControlPlaneResponse. Use `create(BackupControlPlaneResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.BackupControlPlaneResponse. Use `create(BackupControlPlaneResponseSchema)` to create one. */
 export const BackupControlPlaneResponseSchema: GenMessage<BackupControlPlaneResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 41);
 
-/** Asks to save an actor. */
+/** The request for CheckpointActor. */
 export type CheckpointActorRequest = Message<"callboard.control.v1.CheckpointActorRequest"> & {
-  /** Which actor. */
+  /** The actor. */
   actor?: ActorId | undefined;
 };
 
-/** Describes the message callboard.control.v1.CheckpointActorRequest. Use `create(CheckpointActorRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.CheckpointActorRequest. Use `create(CheckpointActorRequestSchema)` to create one. */
 export const CheckpointActorRequestSchema: GenMessage<CheckpointActorRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 42);
 
@@ -670,77 +670,77 @@ export type CheckpointActorResponse = Message<"callboard.control.v1.CheckpointAc
   revision: bigint;
 };
 
-/** Describes the message callboard.control.v1.CheckpointActorResponse. Use `create(CheckpointActorResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.CheckpointActorResponse. Use `create(CheckpointActorResponseSchema)` to create one. */
 export const CheckpointActorResponseSchema: GenMessage<CheckpointActorResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 43);
 
-/** Asks to take an actor out of memory. */
+/** The request for DeactivateActor. */
 export type DeactivateActorRequest = Message<"callboard.control.v1.DeactivateActorRequest"> & {
-  /** Which actor. */
+  /** The actor. */
   actor?: ActorId | undefined;
 };
 
-/** Describes the message callboard.control.v1.DeactivateActorRequest. Use `create(DeactivateActorRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeactivateActorRequest. Use `create(DeactivateActorRequestSchema)` to create one. */
 export const DeactivateActorRequestSchema: GenMessage<DeactivateActorRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 44);
 
-/** It is out of memory. */
+/** Confirms that the actor was deactivated. */
 export type DeactivateActorResponse = Message<"callboard.control.v1.DeactivateActorResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.DeactivateActorResponse. Use `create(DeactivateActorResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeactivateActorResponse. Use `create(DeactivateActorResponseSchema)` to create one. */
 export const DeactivateActorResponseSchema: GenMessage<DeactivateActorResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 45);
 
-/** Asks to delete an actor. */
+/** The request for DeleteActor. */
 export type DeleteActorRequest = Message<"callboard.control.v1.DeleteActorRequest"> & {
-  /** Which actor. */
+  /** The actor. */
   actor?: ActorId | undefined;
 };
 
-/** Describes the message callboard.control.v1.DeleteActorRequest. Use `create(DeleteActorRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeleteActorRequest. Use `create(DeleteActorRequestSchema)` to create one. */
 export const DeleteActorRequestSchema: GenMessage<DeleteActorRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 46);
 
-/** It is deleted, or never was. */
+/** Confirms that the actor was deleted or did not exist. */
 export type DeleteActorResponse = Message<"callboard.control.v1.DeleteActorResponse"> & {
   /** The revision of the deletion. */
   revision: bigint;
 };
 
-/** Describes the message callboard.control.v1.DeleteActorResponse. Use `create(DeleteActorResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeleteActorResponse. Use `create(DeleteActorResponseSchema)` to create one. */
 export const DeleteActorResponseSchema: GenMessage<DeleteActorResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 47);
 
-/** Asks for an actor's kept revisions. */
+/** The request for ListRevisions. */
 export type ListRevisionsRequest = Message<"callboard.control.v1.ListRevisionsRequest"> & {
-  /** Which actor. */
+  /** The actor. */
   actor?: ActorId | undefined;
 
-  /** At most 1,000; 0 stands for 100. */
+  /** The maximum number of revisions, at most 1,000; 0 means 100. */
   pageSize: number;
 
   /** Only revisions below this one; 0 begins with the newest. */
   below: bigint;
 };
 
-/** Describes the message callboard.control.v1.ListRevisionsRequest. Use `create(ListRevisionsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListRevisionsRequest. Use `create(ListRevisionsRequestSchema)` to create one. */
 export const ListRevisionsRequestSchema: GenMessage<ListRevisionsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 48);
 
 /** Kept revisions. */
 export type ListRevisionsResponse = Message<"callboard.control.v1.ListRevisionsResponse"> & {
-  /** The newest first. */
+  /** The revisions, newest first. */
   revisions: Revision[];
 };
 
-/** Describes the message callboard.control.v1.ListRevisionsResponse. Use `create(ListRevisionsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListRevisionsResponse. Use `create(ListRevisionsResponseSchema)` to create one. */
 export const ListRevisionsResponseSchema: GenMessage<ListRevisionsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 49);
 
 /** A kept revision. */
 export type Revision = Message<"callboard.control.v1.Revision"> & {
-  /** Its number. */
+  /** The revision's number. */
   revision: bigint;
 
   /** When it was committed, in milliseconds since 1970. */
@@ -750,16 +750,16 @@ export type Revision = Message<"callboard.control.v1.Revision"> & {
   stateBytes: bigint;
 };
 
-/** Describes the message callboard.control.v1.Revision. Use `create(RevisionSchema)` to make one. */
+/** Describes the message callboard.control.v1.Revision. Use `create(RevisionSchema)` to create one. */
 export const RevisionSchema: GenMessage<Revision> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 50);
 
-/** Asks for a past state. */
+/** The request for GetRevision. */
 export type GetRevisionRequest = Message<"callboard.control.v1.GetRevisionRequest"> & {
-  /** Which actor. */
+  /** The actor. */
   actor?: ActorId | undefined;
 
-  /** Which state. */
+  /** The revision or time that selects the state. */
   at:
     | {
       /** A kept revision. */
@@ -777,35 +777,35 @@ export type GetRevisionRequest = Message<"callboard.control.v1.GetRevisionReques
   asJson: boolean;
 };
 
-/** Describes the message callboard.control.v1.GetRevisionRequest. Use `create(GetRevisionRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetRevisionRequest. Use `create(GetRevisionRequestSchema)` to create one. */
 export const GetRevisionRequestSchema: GenMessage<GetRevisionRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 51);
 
 /** A past state. */
 export type GetRevisionResponse = Message<"callboard.control.v1.GetRevisionResponse"> & {
-  /** Its number. */
+  /** The revision's number. */
   revision?: Revision | undefined;
 
-  /** No content type if the actor had no state. */
+  /** The state. Its content type is empty if the actor had no state. */
   state?: Payload | undefined;
 
   /** Set if JSON was asked for. */
   json?: Value | undefined;
 
-  /** Its tags at that time. */
+  /** The revision's tags at that time. */
   tags: { [key: string]: string };
 };
 
-/** Describes the message callboard.control.v1.GetRevisionResponse. Use `create(GetRevisionResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetRevisionResponse. Use `create(GetRevisionResponseSchema)` to create one. */
 export const GetRevisionResponseSchema: GenMessage<GetRevisionResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 52);
 
-/** Asks to go back to a past state. */
+/** The request for RestoreActor. */
 export type RestoreActorRequest = Message<"callboard.control.v1.RestoreActorRequest"> & {
-  /** Which actor. */
+  /** The actor. */
   actor?: ActorId | undefined;
 
-  /** Which state. */
+  /** The revision or time that selects the state. */
   at:
     | {
       /** A kept revision. */
@@ -820,32 +820,32 @@ export type RestoreActorRequest = Message<"callboard.control.v1.RestoreActorRequ
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.control.v1.RestoreActorRequest. Use `create(RestoreActorRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RestoreActorRequest. Use `create(RestoreActorRequestSchema)` to create one. */
 export const RestoreActorRequestSchema: GenMessage<RestoreActorRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 53);
 
-/** It has that state again. */
+/** Confirms that the state was restored. */
 export type RestoreActorResponse = Message<"callboard.control.v1.RestoreActorResponse"> & {
   /** The new revision. */
   revision: bigint;
 
-  /** The revision whose state it has. */
+  /** The revision whose state was restored. */
   restored: bigint;
 };
 
-/** Describes the message callboard.control.v1.RestoreActorResponse. Use `create(RestoreActorResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RestoreActorResponse. Use `create(RestoreActorResponseSchema)` to create one. */
 export const RestoreActorResponseSchema: GenMessage<RestoreActorResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 54);
 
 /** Which actors are listed. */
 export const ActorFilter = {
-  /** All. */
+  /** No filter. */
   UNSPECIFIED: 0,
-  /** Those that hold calls. */
+  /** Actors with queued or running calls. */
   BUSY: 1,
-  /** Those that hold calls and have ended none for five seconds. */
+  /** Actors with queued or running calls that have completed none for five seconds. */
   STUCK: 2,
-  /** Those in memory that have a trouble. */
+  /** In-memory actors that are blocked by an error (see Actor.trouble). */
   FAILING: 3,
 } as const;
 
@@ -858,13 +858,13 @@ export const ActorFilterSchema: GenEnum<ActorFilter> = /*@__PURE__*/
 
 /** In which order actors are listed. */
 export const ActorOrder = {
-  /** By key. */
+  /** Ordered by key. */
   UNSPECIFIED: 0,
-  /** Of those that hold calls, the ones with the most. There is no next page. */
+  /** The actors with the most queued or running calls. There is no next page. */
   MAILBOX: 1,
   /**
-   * The largest states. No index has their sizes: a page has the largest of the next 20,000 keys, and the largest of all are
-   * the largest of all pages.
+   * By state size. Sizes are not indexed, so each page has the largest states among the next 20,000 keys. Merge all
+   * pages to find the largest overall.
    */
   STATE: 2,
 } as const;
@@ -878,9 +878,9 @@ export const ActorOrderSchema: GenEnum<ActorOrder> = /*@__PURE__*/
 
 /** What an actor is doing, or what its next call waits for. */
 export const ActorCondition = {
-  /** It is not in memory. */
+  /** The actor is not in memory. */
   UNSPECIFIED: 0,
-  /** It holds no calls. */
+  /** The actor has no queued or running calls. */
   IDLE: 1,
   /** A host runs a turn. */
   RUNNING: 2,
@@ -888,13 +888,13 @@ export const ActorCondition = {
   LOADING: 3,
   /** It waits for the store to make turns durable. */
   COMMITTING: 4,
-  /** No host that has the next action is connected. */
+  /** No connected host implements the next call's action. */
   NO_HOST: 5,
-  /** Its hosts run as many turns as they take, or the node holds new turns back. */
+  /** The actor's hosts are at capacity, or the node is delaying new turns. */
   QUEUED: 6,
   /** A call that failed waits for its next attempt. */
   RETRYING: 7,
-  /** A caller waits for the actor that its call was passed on to. */
+  /** The call was forwarded to another actor, and the caller is waiting for that actor. */
   PASSED_ON: 8,
 } as const;
 
@@ -905,26 +905,26 @@ export type ActorCondition = (typeof ActorCondition)[keyof typeof ActorCondition
 export const ActorConditionSchema: GenEnum<ActorCondition> = /*@__PURE__*/
   enumDesc(file_callboard_control_v1_control, 2);
 
-/** What the cluster thinks of a node. */
+/** The state of a node in the cluster metadata. */
 export const NodeState = {
   /** Not known. */
   UNSPECIFIED: 0,
-  /** It serves. */
+  /** The node is serving. */
   UP: 1,
-  /** It gives its shards away and gets none. */
+  /** The node is handing off its shards and receives no new ones. */
   DRAINING: 2,
-  /** It missed its lease: it owns nothing. */
+  /** The node's lease expired, and it owns no shards. */
   DOWN: 3,
 } as const;
 
-/** What the cluster thinks of a node. */
+/** The state of a node in the cluster metadata. */
 export type NodeState = (typeof NodeState)[keyof typeof NodeState] | UnknownEnum;
 
 /** Describes the enum callboard.control.v1.NodeState. */
 export const NodeStateSchema: GenEnum<NodeState> = /*@__PURE__*/
   enumDesc(file_callboard_control_v1_control, 3);
 
-/** What can happen to a cluster. */
+/** The kinds of cluster events. */
 export const ClusterEventKind = {
   /** Not known. */
   UNSPECIFIED: 0,
@@ -934,23 +934,23 @@ export const ClusterEventKind = {
   NODE_LEFT: 2,
   /** A node serves. */
   NODE_UP: 3,
-  /** A node gives its shards away. */
+  /** A node started draining. */
   NODE_DRAINING: 4,
   /** A node missed its lease. */
   NODE_DOWN: 5,
-  /** A node is reached elsewhere. */
+  /** A node's address changed. */
   NODE_MOVED: 6,
   /** A node votes now. */
   VOTER_ADDED: 7,
   /** A node no longer votes. */
   VOTER_REMOVED: 8,
-  /** Another node leads, or none. */
+  /** The leader changed, or the cluster lost its leader. */
   LEADER_CHANGED: 9,
   /** Shards changed their owner. */
   SHARDS_MOVED: 10,
 } as const;
 
-/** What can happen to a cluster. */
+/** The kinds of cluster events. */
 export type ClusterEventKind = (typeof ClusterEventKind)[keyof typeof ClusterEventKind] | UnknownEnum;
 
 /** Describes the enum callboard.control.v1.ClusterEventKind. */
@@ -968,7 +968,7 @@ export const SystemsService: GenService<{
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_control, 0);
 
-/** Behaviours that hosts registered. */
+/** Actor types that hosts have registered. */
 export const ActorTypesService: GenService<{
   /** Lists the types of a system, or of all, by system and name. */
   listActorTypes: {
@@ -982,7 +982,7 @@ export const ActorTypesService: GenService<{
     input: typeof GetActorTypeRequestSchema;
     output: typeof GetActorTypeResponseSchema;
   };
-  /** Removes a type that no host offers and of which no actor is stored. Its name is free for any other afterwards. */
+  /** Removes a type that has no connected hosts and no stored actors. Its name can then be reused. */
   removeActorType: {
     methodKind: "unary";
     input: typeof RemoveActorTypeRequestSchema;
@@ -991,18 +991,15 @@ export const ActorTypesService: GenService<{
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_control, 1);
 
-/** Single actors. */
+/** Inspects and manages individual actors. */
 export const ActorsService: GenService<{
-  /**
-   * Lists the actors of one type, a page at a time: those that are stored, and those in the memory of any node that hold
-   * calls or a state.
-   */
+  /** Lists one page of a type's actors: stored actors, and in-memory actors on any node that have calls or state. */
   listActors: {
     methodKind: "unary";
     input: typeof ListActorsRequestSchema;
     output: typeof ListActorsResponseSchema;
   };
-  /** Describes one actor: where it lives, whether it is active, how much waits for it. */
+  /** Returns an actor's location, activity and queued calls. */
   getActor: {
     methodKind: "unary";
     input: typeof GetActorRequestSchema;
@@ -1014,13 +1011,13 @@ export const ActorsService: GenService<{
     input: typeof CheckpointActorRequestSchema;
     output: typeof CheckpointActorResponseSchema;
   };
-  /** Takes an actor out of memory once nothing waits for it. A NAMED actor comes back at once, and so is initialised anew. */
+  /** Removes an actor from memory once its mailbox is empty. A NAMED actor is reactivated and initialised immediately. */
   deactivateActor: {
     methodKind: "unary";
     input: typeof DeactivateActorRequestSchema;
     output: typeof DeactivateActorResponseSchema;
   };
-  /** Deletes an actor's state, tags and history. Its pending effects still go; a later life goes on from its revision. */
+  /** Deletes an actor's state, tags and history. Pending effects are still delivered, and revisions keep counting up. */
   deleteActor: {
     methodKind: "unary";
     input: typeof DeleteActorRequestSchema;
@@ -1038,13 +1035,13 @@ export const ActorsService: GenService<{
     input: typeof GetRevisionRequestSchema;
     output: typeof GetRevisionResponseSchema;
   };
-  /** Gives an actor the state that it had at a revision or a time, as a new revision. */
+  /** Restores an actor's state from a past revision or time, as a new revision. */
   restoreActor: {
     methodKind: "unary";
     input: typeof RestoreActorRequestSchema;
     output: typeof RestoreActorResponseSchema;
   };
-  /** Cancels a call that waits for an actor or runs there, for good: its turn does not count, and callers get CANCELLED. */
+  /** Permanently cancels a queued or running call. Its turn is discarded, and callers get CANCELLED. */
   cancelCall: {
     methodKind: "unary";
     input: typeof CancelCallRequestSchema;
@@ -1064,21 +1061,21 @@ export const HostsService: GenService<{
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_control, 3);
 
-/** The cluster as a whole. */
+/** Inspects and manages the cluster. */
 export const ClusterService: GenService<{
-  /** Describes nodes and shard ownership as this node sees them, and the leases as the leader knows them. */
+  /** Returns the nodes and shard ownership from this node's view, and the leases as reported by the leader. */
   getClusterStatus: {
     methodKind: "unary";
     input: typeof GetClusterStatusRequestSchema;
     output: typeof GetClusterStatusResponseSchema;
   };
-  /** Sends the status, and again after each change, with what happened in between as events. */
+  /** Streams the cluster's status, initially and after each change, with events that describe the changes. */
   watchClusterStatus: {
     methodKind: "server_streaming";
     input: typeof WatchClusterStatusRequestSchema;
     output: typeof WatchClusterStatusResponseSchema;
   };
-  /** Takes every shard from a node, call by call, and gives it none until UndrainNode. Returns when the drain has begun. */
+  /** Moves all shards off a node and assigns it none until UndrainNode. Returns when the drain has started. */
   drainNode: {
     methodKind: "unary";
     input: typeof DrainNodeRequestSchema;
@@ -1090,31 +1087,31 @@ export const ClusterService: GenService<{
     input: typeof UndrainNodeRequestSchema;
     output: typeof UndrainNodeResponseSchema;
   };
-  /** Removes a node for good. One that is not down is drained first, for as long as the call's deadline allows. */
+  /** Removes a node permanently. A running node is drained first, for as long as the call's deadline allows. */
   removeNode: {
     methodKind: "unary";
     input: typeof RemoveNodeRequestSchema;
     output: typeof RemoveNodeResponseSchema;
   };
-  /** Spreads the shards evenly over the nodes that can run them, a few at a time. Returns when it is decided. */
+  /** Spreads the shards evenly over the eligible nodes, a few at a time. Returns when the moves are planned. */
   rebalance: {
     methodKind: "unary";
     input: typeof RebalanceRequestSchema;
     output: typeof RebalanceResponseSchema;
   };
-  /** Writes a snapshot of the control plane on the node that answers, and cuts its log. */
+  /** Takes a control plane snapshot on the connected node and truncates its Raft log. */
   takeSnapshot: {
     methodKind: "unary";
     input: typeof TakeSnapshotRequestSchema;
     output: typeof TakeSnapshotResponseSchema;
   };
-  /** Makes another voter lead the control plane. Returns when it does. */
+  /** Transfers leadership of the control plane to another voter. Returns when the transfer is complete. */
   transferLeader: {
     methodKind: "unary";
     input: typeof TransferLeaderRequestSchema;
     output: typeof TransferLeaderResponseSchema;
   };
-  /** Sends what the cluster agreed on, for `callboard cluster recover`: one piece of bytes with a checksum, in chunks. */
+  /** Streams a checksummed backup of the cluster metadata in chunks, for `callboard cluster recover`. */
   backupControlPlane: {
     methodKind: "server_streaming";
     input: typeof BackupControlPlaneRequestSchema;

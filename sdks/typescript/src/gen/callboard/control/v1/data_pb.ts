@@ -14,25 +14,25 @@ export const file_callboard_control_v1_data: GenFile = /*@__PURE__*/ fileDesc(
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
 
-/** What is exported of an actor. */
+/** The exported data of an actor. */
 export type ActorData = Message<"callboard.control.v1.ActorData"> & {
-  /** Its name. */
+  /** The actor's name. */
   actor?: ActorId | undefined;
 
-  /** Its state as its host encoded it; unset if it has none. The state's version is part of the content type. */
+  /** The actor's state as its host encoded it; unset if it has none. The state's version is part of the content type. */
   state?: Payload | undefined;
 
-  /** Its tags. */
+  /** The actor's tags. */
   tags: { [key: string]: string };
 };
 
-/** Describes the message callboard.control.v1.ActorData. Use `create(ActorDataSchema)` to make one. */
+/** Describes the message callboard.control.v1.ActorData. Use `create(ActorDataSchema)` to create one. */
 export const ActorDataSchema: GenMessage<ActorData> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 0);
 
 /** Asks for a page of actors that meet all conditions. */
 export type ExportActorsRequest = Message<"callboard.control.v1.ExportActorsRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The type. */
@@ -54,20 +54,20 @@ export type ExportActorsRequest = Message<"callboard.control.v1.ExportActorsRequ
   namesOnly: boolean;
 };
 
-/** Describes the message callboard.control.v1.ExportActorsRequest. Use `create(ExportActorsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ExportActorsRequest. Use `create(ExportActorsRequestSchema)` to create one. */
 export const ExportActorsRequestSchema: GenMessage<ExportActorsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 1);
 
 /** A page of actors. */
 export type ExportActorsResponse = Message<"callboard.control.v1.ExportActorsResponse"> & {
-  /** By key. There may be none although pages follow. */
+  /** The actors, ordered by key. A page can be empty even if more pages follow. */
   actors: ActorData[];
 
   /** The after_key of the next page; empty after the last one. */
   nextAfterKey: string;
 };
 
-/** Describes the message callboard.control.v1.ExportActorsResponse. Use `create(ExportActorsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ExportActorsResponse. Use `create(ExportActorsResponseSchema)` to create one. */
 export const ExportActorsResponseSchema: GenMessage<ExportActorsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 2);
 
@@ -83,17 +83,17 @@ export type ImportActorsRequest = Message<"callboard.control.v1.ImportActorsRequ
   validateOnly: boolean;
 };
 
-/** Describes the message callboard.control.v1.ImportActorsRequest. Use `create(ImportActorsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ImportActorsRequest. Use `create(ImportActorsRequestSchema)` to create one. */
 export const ImportActorsRequestSchema: GenMessage<ImportActorsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 3);
 
-/** What became of a batch. */
+/** The results of an import batch. */
 export type ImportActorsResponse = Message<"callboard.control.v1.ImportActorsResponse"> & {
   /** One per actor, in order; none with validate_only. */
   results: ImportResult[];
 };
 
-/** Describes the message callboard.control.v1.ImportActorsResponse. Use `create(ImportActorsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ImportActorsResponse. Use `create(ImportActorsResponseSchema)` to create one. */
 export const ImportActorsResponseSchema: GenMessage<ImportActorsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 4);
 
@@ -103,23 +103,23 @@ export type PurgeActorsRequest = Message<"callboard.control.v1.PurgeActorsReques
   actors: ActorId[];
 };
 
-/** Describes the message callboard.control.v1.PurgeActorsRequest. Use `create(PurgeActorsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.PurgeActorsRequest. Use `create(PurgeActorsRequestSchema)` to create one. */
 export const PurgeActorsRequestSchema: GenMessage<PurgeActorsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 5);
 
-/** They are gone, or never were. */
+/** Confirms that the actors were purged or did not exist. */
 export type PurgeActorsResponse = Message<"callboard.control.v1.PurgeActorsResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.PurgeActorsResponse. Use `create(PurgeActorsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.PurgeActorsResponse. Use `create(PurgeActorsResponseSchema)` to create one. */
 export const PurgeActorsResponseSchema: GenMessage<PurgeActorsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 6);
 
-/** Asks for a backup. */
+/** The request for CreateBackup. */
 export type CreateBackupRequest = Message<"callboard.control.v1.CreateBackupRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.CreateBackupRequest. Use `create(CreateBackupRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateBackupRequest. Use `create(CreateBackupRequestSchema)` to create one. */
 export const CreateBackupRequestSchema: GenMessage<CreateBackupRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 7);
 
@@ -128,29 +128,29 @@ export type CreateBackupResponse = Message<"callboard.control.v1.CreateBackupRes
   /** The next bytes of the file. */
   chunk: Uint8Array;
 
-  /** What whoever keeps the backup should know; mostly empty. */
+  /** A warning about the backup for the operator. Usually empty. */
   warning: string;
 };
 
-/** Describes the message callboard.control.v1.CreateBackupResponse. Use `create(CreateBackupResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateBackupResponse. Use `create(CreateBackupResponseSchema)` to create one. */
 export const CreateBackupResponseSchema: GenMessage<CreateBackupResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 8);
 
-/** What became of an actor of a batch. */
+/** The result of importing one actor. */
 export const ImportResult = {
   /** Never sent. */
   UNSPECIFIED: 0,
-  /** It had no state and no tags. */
+  /** The actor had no state and no tags before the import. */
   CREATED: 1,
-  /** It had others, which are overwritten. */
+  /** The actor's different state or tags were overwritten. */
   REPLACED: 2,
-  /** It had the same already. */
+  /** The actor already had the same state and tags. */
   UNCHANGED: 3,
-  /** It has others, and keeps them. */
+  /** The actor has a different state or different tags and was not changed. */
   CONFLICT: 4,
 } as const;
 
-/** What became of an actor of a batch. */
+/** The result of importing one actor. */
 export type ImportResult = (typeof ImportResult)[keyof typeof ImportResult] | UnknownEnum;
 
 /** Describes the enum callboard.control.v1.ImportResult. */
@@ -158,10 +158,11 @@ export const ImportResultSchema: GenEnum<ImportResult> = /*@__PURE__*/
   enumDesc(file_callboard_control_v1_data, 0);
 
 /**
- * Stored actors in bulk. Answered by every node; no host is needed.
+ * Bulk operations on stored actors. Any node can serve them, and no host is needed.
  *
- * A batch is no transaction: each actor is changed at its owner, between two turns. An error about one actor has its place
- * in the batch, from 0, in the metadata entry `index`. Others may have been changed then; the batch can be repeated.
+ * A batch is not a transaction: each actor is changed on its owning node, between two turns. If one actor fails, the
+ * error's metadata entry `index` gives its zero-based position in the batch. Other actors may already have been
+ * changed, and the batch can be retried safely.
  */
 export const DataService: GenService<{
   /** Reads the stored actors of a type in the order of their keys' bytes, a page at a time. */
@@ -170,7 +171,7 @@ export const DataService: GenService<{
     input: typeof ExportActorsRequestSchema;
     output: typeof ExportActorsResponseSchema;
   };
-  /** Gives actors their states and tags. They are durable when it answers. */
+  /** Sets the state and tags of actors. The changes are durable when the method returns. */
   importActors: {
     methodKind: "unary";
     input: typeof ImportActorsRequestSchema;
@@ -185,9 +186,9 @@ export const DataService: GenService<{
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_data, 0);
 
-/** Backups of a whole cluster. Answered by every node. */
+/** Backups of a whole cluster. Any node can serve them. */
 export const BackupService: GenService<{
-  /** Sends control plane and state store as they were at one moment: the file that `callboard restore` takes. */
+  /** Streams a consistent snapshot of the cluster metadata and the state store, in the format of `callboard restore`. */
   createBackup: {
     methodKind: "server_streaming";
     input: typeof CreateBackupRequestSchema;

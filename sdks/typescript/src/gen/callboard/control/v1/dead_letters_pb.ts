@@ -14,15 +14,15 @@ export const file_callboard_control_v1_dead_letters: GenFile = /*@__PURE__*/ fil
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
 
-/** An effect, or a message to a channel, that could not be delivered, or an accepted call that was given up. */
+/** An undeliverable effect or channel message, or an accepted call that failed permanently. */
 export type DeadLetter = Message<"callboard.control.v1.DeadLetter"> & {
-  /** Names it. */
+  /** The dead letter's id. */
   id: string;
 
-  /** The actor whose turn set it going; of an accepted call from outside, the actor that was called. */
+  /** The actor whose turn produced it. For an accepted call from an external client, the actor that was called. */
   source?: ActorId | undefined;
 
-  /** Whom it was for; unset for messages. */
+  /** The target actor; unset for channel messages. */
   target?: ActorId | undefined;
 
   /** The action that it calls; empty for messages. */
@@ -43,36 +43,36 @@ export type DeadLetter = Message<"callboard.control.v1.DeadLetter"> & {
   /** When its turn committed it, or when it was called, in milliseconds since 1970. */
   createdAtMs: bigint;
 
-  /** When it was given up. */
+  /** When it became a dead letter, in Unix milliseconds. */
   diedAtMs: bigint;
 
   /** The channel that the message was for; empty for effects and calls. */
   channel: string;
 };
 
-/** Describes the message callboard.control.v1.DeadLetter. Use `create(DeadLetterSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeadLetter. Use `create(DeadLetterSchema)` to create one. */
 export const DeadLetterSchema: GenMessage<DeadLetter> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 0);
 
-/** Asks for a page of dead letters. */
+/** The request for ListDeadLetters. */
 export type ListDeadLettersRequest = Message<"callboard.control.v1.ListDeadLettersRequest"> & {
-  /** The source's system; empty stands for `default`. */
+  /** The source's system; empty means `default`. */
   system: string;
 
-  /** Only those of this source type; empty for all. */
+  /** Only dead letters from this source type; empty for all. */
   sourceType: string;
 
-  /** At most 1,000; 0 stands for 100. */
+  /** The maximum number of dead letters, at most 1,000; 0 means 100. */
   pageSize: number;
 
-  /** From the page before; empty for the first one. */
+  /** The next_page_token of the previous page; empty for the first page. */
   pageToken: string;
 
-  /** Only those that match. With a filter, a page can be short or empty and still have a next page. */
+  /** An optional filter. With a filter, a page can be short or empty and still have a next page. */
   filter?: DeadLetterFilter | undefined;
 };
 
-/** Describes the message callboard.control.v1.ListDeadLettersRequest. Use `create(ListDeadLettersRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListDeadLettersRequest. Use `create(ListDeadLettersRequestSchema)` to create one. */
 export const ListDeadLettersRequestSchema: GenMessage<ListDeadLettersRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 1);
 
@@ -87,85 +87,85 @@ export type DeadLetterFilter = Message<"callboard.control.v1.DeadLetterFilter"> 
   /** The channel of a message. */
   channel: string;
 
-  /** The reason of the error, such as `UNKNOWN_ACTION`, in any case. */
+  /** The reason of the error, such as `UNKNOWN_ACTION`. Case-insensitive. */
   reason: string;
 
-  /** Given up at or after this time, in Unix milliseconds. */
+  /** Only dead letters that failed at or after this time, in Unix milliseconds. */
   diedSinceMs: bigint;
 
-  /** Given up before this time, in Unix milliseconds. */
+  /** Only dead letters that failed before this time, in Unix milliseconds. */
   diedBeforeMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.DeadLetterFilter. Use `create(DeadLetterFilterSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeadLetterFilter. Use `create(DeadLetterFilterSchema)` to create one. */
 export const DeadLetterFilterSchema: GenMessage<DeadLetterFilter> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 2);
 
 /** A page of dead letters. */
 export type ListDeadLettersResponse = Message<"callboard.control.v1.ListDeadLettersResponse"> & {
-  /** The oldest first. */
+  /** The dead letters, oldest first. */
   letters: DeadLetter[];
 
-  /** For the next page; empty after the last one. */
+  /** The token for the next page; empty on the last page. */
   nextPageToken: string;
 };
 
-/** Describes the message callboard.control.v1.ListDeadLettersResponse. Use `create(ListDeadLettersResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListDeadLettersResponse. Use `create(ListDeadLettersResponseSchema)` to create one. */
 export const ListDeadLettersResponseSchema: GenMessage<ListDeadLettersResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 3);
 
-/** Asks to deliver a dead letter again. */
+/** The request for RetryDeadLetter. */
 export type RetryDeadLetterRequest = Message<"callboard.control.v1.RetryDeadLetterRequest"> & {
-  /** Its name. */
+  /** The dead letter's id. */
   id: string;
 };
 
-/** Describes the message callboard.control.v1.RetryDeadLetterRequest. Use `create(RetryDeadLetterRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RetryDeadLetterRequest. Use `create(RetryDeadLetterRequestSchema)` to create one. */
 export const RetryDeadLetterRequestSchema: GenMessage<RetryDeadLetterRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 4);
 
-/** Its target, or every shard that listens, has it. */
+/** Confirms that the target, or every subscribing shard, accepted the delivery. */
 export type RetryDeadLetterResponse = Message<"callboard.control.v1.RetryDeadLetterResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.RetryDeadLetterResponse. Use `create(RetryDeadLetterResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RetryDeadLetterResponse. Use `create(RetryDeadLetterResponseSchema)` to create one. */
 export const RetryDeadLetterResponseSchema: GenMessage<RetryDeadLetterResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 5);
 
-/** Asks to forget a dead letter. */
+/** The request for DropDeadLetter. */
 export type DropDeadLetterRequest = Message<"callboard.control.v1.DropDeadLetterRequest"> & {
-  /** Its name. */
+  /** The dead letter's id. */
   id: string;
 };
 
-/** Describes the message callboard.control.v1.DropDeadLetterRequest. Use `create(DropDeadLetterRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.DropDeadLetterRequest. Use `create(DropDeadLetterRequestSchema)` to create one. */
 export const DropDeadLetterRequestSchema: GenMessage<DropDeadLetterRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 6);
 
-/** It is forgotten. */
+/** Confirms that the dead letter was deleted. */
 export type DropDeadLetterResponse = Message<"callboard.control.v1.DropDeadLetterResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.DropDeadLetterResponse. Use `create(DropDeadLetterResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.DropDeadLetterResponse. Use `create(DropDeadLetterResponseSchema)` to create one. */
 export const DropDeadLetterResponseSchema: GenMessage<DropDeadLetterResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 7);
 
 /** Asks to retry the next batch of matching dead letters. Letters that appear after the first request are left alone. */
 export type RetryDeadLettersRequest = Message<"callboard.control.v1.RetryDeadLettersRequest"> & {
-  /** The source's system; empty stands for `default`. */
+  /** The source's system; empty means `default`. */
   system: string;
 
-  /** Only those of this source type; empty for all. */
+  /** Only dead letters from this source type; empty for all. */
   sourceType: string;
 
-  /** Only those that match; unset for all. */
+  /** An optional filter; unset for all. */
   filter?: DeadLetterFilter | undefined;
 
   /** From the previous response; empty for the first request. */
   pageToken: string;
 };
 
-/** Describes the message callboard.control.v1.RetryDeadLettersRequest. Use `create(RetryDeadLettersRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.RetryDeadLettersRequest. Use `create(RetryDeadLettersRequestSchema)` to create one. */
 export const RetryDeadLettersRequestSchema: GenMessage<RetryDeadLettersRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 8);
 
@@ -174,33 +174,33 @@ export type RetryDeadLettersResponse = Message<"callboard.control.v1.RetryDeadLe
   /** How many letters were delivered. */
   retried: number;
 
-  /** The letters that are kept, at most 100. */
+  /** The dead letters that failed again and are kept, at most 100. */
   failures: DeadLetterFailure[];
 
   /** For the next request; empty after the last batch. */
   nextPageToken: string;
 };
 
-/** Describes the message callboard.control.v1.RetryDeadLettersResponse. Use `create(RetryDeadLettersResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.RetryDeadLettersResponse. Use `create(RetryDeadLettersResponseSchema)` to create one. */
 export const RetryDeadLettersResponseSchema: GenMessage<RetryDeadLettersResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 9);
 
 /** Asks to drop the next batch of matching dead letters. Letters that appear after the first request are left alone. */
 export type DropDeadLettersRequest = Message<"callboard.control.v1.DropDeadLettersRequest"> & {
-  /** The source's system; empty stands for `default`. */
+  /** The source's system; empty means `default`. */
   system: string;
 
-  /** Only those of this source type; empty for all. */
+  /** Only dead letters from this source type; empty for all. */
   sourceType: string;
 
-  /** Only those that match; unset for all. */
+  /** An optional filter; unset for all. */
   filter?: DeadLetterFilter | undefined;
 
   /** From the previous response; empty for the first request. */
   pageToken: string;
 };
 
-/** Describes the message callboard.control.v1.DropDeadLettersRequest. Use `create(DropDeadLettersRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.DropDeadLettersRequest. Use `create(DropDeadLettersRequestSchema)` to create one. */
 export const DropDeadLettersRequestSchema: GenMessage<DropDeadLettersRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 10);
 
@@ -209,14 +209,14 @@ export type DropDeadLettersResponse = Message<"callboard.control.v1.DropDeadLett
   /** How many letters were deleted. */
   dropped: number;
 
-  /** The letters that are kept, at most 100. */
+  /** The dead letters that could not be deleted, at most 100. */
   failures: DeadLetterFailure[];
 
   /** For the next request; empty after the last batch. */
   nextPageToken: string;
 };
 
-/** Describes the message callboard.control.v1.DropDeadLettersResponse. Use `create(DropDeadLettersResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.DropDeadLettersResponse. Use `create(DropDeadLettersResponseSchema)` to create one. */
 export const DropDeadLettersResponseSchema: GenMessage<DropDeadLettersResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 11);
 
@@ -229,11 +229,11 @@ export type DeadLetterFailure = Message<"callboard.control.v1.DeadLetterFailure"
   error?: CallError | undefined;
 };
 
-/** Describes the message callboard.control.v1.DeadLetterFailure. Use `create(DeadLetterFailureSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeadLetterFailure. Use `create(DeadLetterFailureSchema)` to create one. */
 export const DeadLetterFailureSchema: GenMessage<DeadLetterFailure> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 12);
 
-/** Effects, and messages to channels, that could not be delivered, and asynchronous calls that were accepted and given up. */
+/** Manages dead letters: undeliverable effects and channel messages, and accepted calls that failed permanently. */
 export const DeadLettersService: GenService<{
   /** Lists dead letters of a system, the oldest first, a page at a time. */
   listDeadLetters: {
@@ -242,16 +242,16 @@ export const DeadLettersService: GenService<{
     output: typeof ListDeadLettersResponseSchema;
   };
   /**
-   * Delivers a dead letter again, with its own request id; if an error is stored under that, with one made from the
-   * letter's. It goes once its target accepted it, or every shard that listens to its channel recorded it. A repetition
-   * finds no letter and delivers nothing.
+   * Delivers a dead letter again with its original request id, or with a derived id if an error is stored under the
+   * original. The dead letter is deleted once its target has accepted it, or every subscribing shard has recorded it. A
+   * repeated request finds no dead letter and delivers nothing.
    */
   retryDeadLetter: {
     methodKind: "unary";
     input: typeof RetryDeadLetterRequestSchema;
     output: typeof RetryDeadLetterResponseSchema;
   };
-  /** Forgets a dead letter. A repetition finds no letter. */
+  /** Deletes a dead letter. A repeated request finds no dead letter. */
   dropDeadLetter: {
     methodKind: "unary";
     input: typeof DropDeadLetterRequestSchema;

@@ -12,19 +12,19 @@ export const file_callboard_control_v1_evolution: GenFile = /*@__PURE__*/ fileDe
   [file_callboard_options_v1_permission],
 );
 
-/** Shares of a type's actors. */
+/** The percentage of a type's actors that each host version runs. */
 export type RolloutWeights = Message<"callboard.control.v1.RolloutWeights"> & {
   /** Percent by host version, at most 100 together. The rest runs on hosts whose version is not named here. */
   percents: { [key: string]: number };
 };
 
-/** Describes the message callboard.control.v1.RolloutWeights. Use `create(RolloutWeightsSchema)` to make one. */
+/** Describes the message callboard.control.v1.RolloutWeights. Use `create(RolloutWeightsSchema)` to create one. */
 export const RolloutWeightsSchema: GenMessage<RolloutWeights> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 0);
 
-/** Actors that run on one version whatever the weights are. */
+/** Pins actors to one host version, overriding the weights. */
 export type RolloutPin = Message<"callboard.control.v1.RolloutPin"> & {
-  /** The key, or how the keys begin. */
+  /** The actor key, or a key prefix. */
   key: string;
 
   /** True if `key` is a prefix. */
@@ -34,16 +34,16 @@ export type RolloutPin = Message<"callboard.control.v1.RolloutPin"> & {
   version: string;
 };
 
-/** Describes the message callboard.control.v1.RolloutPin. Use `create(RolloutPinSchema)` to make one. */
+/** Describes the message callboard.control.v1.RolloutPin. Use `create(RolloutPinSchema)` to create one. */
 export const RolloutPinSchema: GenMessage<RolloutPin> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 1);
 
-/** How one type changes. */
+/** The compatibility policy and rollout of one type. */
 export type Evolution = Message<"callboard.control.v1.Evolution"> & {
   /** The type. */
   type: string;
 
-  /** What registration refuses. */
+  /** The policy that registration enforces. */
   policy: CompatibilityPolicy;
 
   /** The weights of its rollout. */
@@ -65,34 +65,34 @@ export type Evolution = Message<"callboard.control.v1.Evolution"> & {
   removed: string[];
 };
 
-/** Describes the message callboard.control.v1.Evolution. Use `create(EvolutionSchema)` to make one. */
+/** Describes the message callboard.control.v1.Evolution. Use `create(EvolutionSchema)` to create one. */
 export const EvolutionSchema: GenMessage<Evolution> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 2);
 
-/** Which types to show. */
+/** The request for ListEvolutions. */
 export type ListEvolutionsRequest = Message<"callboard.control.v1.ListEvolutionsRequest"> & {
   /** The system. Empty means "default". */
   system: string;
 
-  /** One type. Empty means those with a rollout, or with another policy than the default. */
+  /** One type. Empty means all types that have a rollout or a non-default policy. */
   type: string;
 };
 
-/** Describes the message callboard.control.v1.ListEvolutionsRequest. Use `create(ListEvolutionsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListEvolutionsRequest. Use `create(ListEvolutionsRequestSchema)` to create one. */
 export const ListEvolutionsRequestSchema: GenMessage<ListEvolutionsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 3);
 
 /** The types. */
 export type ListEvolutionsResponse = Message<"callboard.control.v1.ListEvolutionsResponse"> & {
-  /** By name. */
+  /** The evolutions, ordered by name. */
   evolutions: Evolution[];
 };
 
-/** Describes the message callboard.control.v1.ListEvolutionsResponse. Use `create(ListEvolutionsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListEvolutionsResponse. Use `create(ListEvolutionsResponseSchema)` to create one. */
 export const ListEvolutionsResponseSchema: GenMessage<ListEvolutionsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 4);
 
-/** One change. */
+/** One change to a type's policy or rollout. */
 export type UpdateEvolutionRequest = Message<"callboard.control.v1.UpdateEvolutionRequest"> & {
   /** The system. Empty means "default". */
   system: string;
@@ -100,7 +100,7 @@ export type UpdateEvolutionRequest = Message<"callboard.control.v1.UpdateEvoluti
   /** The type. */
   type: string;
 
-  /** One of these. */
+  /** Exactly one of these fields is set. */
   change:
     | {
       /** Sets the policy. */
@@ -118,29 +118,29 @@ export type UpdateEvolutionRequest = Message<"callboard.control.v1.UpdateEvoluti
       case: "pin";
     }
     | {
-      /** Takes a pin away, whatever its version. */
+      /** Removes a pin. Its version is ignored. */
       value: RolloutPin;
       case: "unpin";
     }
     | {
-      /** True takes all weights and pins away. */
+      /** True to remove all weights and pins. */
       value: boolean;
       case: "clearRollout";
     }
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.control.v1.UpdateEvolutionRequest. Use `create(UpdateEvolutionRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.UpdateEvolutionRequest. Use `create(UpdateEvolutionRequestSchema)` to create one. */
 export const UpdateEvolutionRequestSchema: GenMessage<UpdateEvolutionRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 5);
 
 /** The change is made. */
 export type UpdateEvolutionResponse = Message<"callboard.control.v1.UpdateEvolutionResponse"> & {
-  /** The type as it stands now. */
+  /** The type's policy and rollout after the change. */
   evolution?: Evolution | undefined;
 };
 
-/** Describes the message callboard.control.v1.UpdateEvolutionResponse. Use `create(UpdateEvolutionResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.UpdateEvolutionResponse. Use `create(UpdateEvolutionResponseSchema)` to create one. */
 export const UpdateEvolutionResponseSchema: GenMessage<UpdateEvolutionResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 6);
 
@@ -153,7 +153,7 @@ export type PruneActorTypeRequest = Message<"callboard.control.v1.PruneActorType
   type: string;
 };
 
-/** Describes the message callboard.control.v1.PruneActorTypeRequest. Use `create(PruneActorTypeRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.PruneActorTypeRequest. Use `create(PruneActorTypeRequestSchema)` to create one. */
 export const PruneActorTypeRequestSchema: GenMessage<PruneActorTypeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 7);
 
@@ -161,21 +161,21 @@ export const PruneActorTypeRequestSchema: GenMessage<PruneActorTypeRequest> = /*
 export type PruneActorTypeResponse = Message<"callboard.control.v1.PruneActorTypeResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.PruneActorTypeResponse. Use `create(PruneActorTypeResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.PruneActorTypeResponse. Use `create(PruneActorTypeResponseSchema)` to create one. */
 export const PruneActorTypeResponseSchema: GenMessage<PruneActorTypeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 8);
 
 /** Which breaking changes registration refuses. */
 export const CompatibilityPolicy = {
-  /** Not said. */
+  /** No policy specified. */
   UNSPECIFIED: 0,
-  /** None. */
+  /** Rejects nothing. */
   NONE: 1,
-  /** Those after which encoded messages are misread. The default. */
+  /** Rejects changes that make encoded messages decode incorrectly. The default. */
   WIRE: 2,
-  /** Also those that change names or the JSON form. */
+  /** Also rejects changes to names or the JSON form. */
   JSON: 3,
-  /** Also removals. */
+  /** Also rejects removals. */
   STRICT: 4,
 } as const;
 
@@ -186,9 +186,9 @@ export type CompatibilityPolicy = (typeof CompatibilityPolicy)[keyof typeof Comp
 export const CompatibilityPolicySchema: GenEnum<CompatibilityPolicy> = /*@__PURE__*/
   enumDesc(file_callboard_control_v1_evolution, 0);
 
-/** Compatibility policies and rollouts. What is changed holds on every node within a second. */
+/** Manages compatibility policies and rollouts. Changes take effect on every node within a second. */
 export const EvolutionService: GenService<{
-  /** Shows the types of a system that the caller may look at, by name. */
+  /** Lists the policy and rollout of each type in a system that the caller may view, ordered by name. */
   listEvolutions: {
     methodKind: "unary";
     input: typeof ListEvolutionsRequestSchema;
@@ -200,7 +200,7 @@ export const EvolutionService: GenService<{
     input: typeof UpdateEvolutionRequestSchema;
     output: typeof UpdateEvolutionResponseSchema;
   };
-  /** Forgets the fields, enum values, messages and actions of a type that no host of the answering node has. */
+  /** Removes the fields, enum values, messages and actions of a type that no host on the connected node defines. */
   pruneActorType: {
     methodKind: "unary";
     input: typeof PruneActorTypeRequestSchema;

@@ -14,7 +14,7 @@ export const file_callboard_control_v1_insight: GenFile = /*@__PURE__*/ fileDesc
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
 
-/** Asks for counters. */
+/** The request for GetActivity. */
 export type GetActivityRequest = Message<"callboard.control.v1.GetActivityRequest"> & {
   /** Only this system. Empty means all. */
   system: string;
@@ -23,13 +23,13 @@ export type GetActivityRequest = Message<"callboard.control.v1.GetActivityReques
   type: string;
 };
 
-/** Describes the message callboard.control.v1.GetActivityRequest. Use `create(GetActivityRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetActivityRequest. Use `create(GetActivityRequestSchema)` to create one. */
 export const GetActivityRequestSchema: GenMessage<GetActivityRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 0);
 
 /** Counters of the whole cluster. */
 export type GetActivityResponse = Message<"callboard.control.v1.GetActivityResponse"> & {
-  /** By system and name. */
+  /** The types, ordered by system and name. */
   types: TypeActivity[];
 
   /** The upper bounds of the buckets of every Timing, in microseconds. A last bucket has the rest. */
@@ -38,73 +38,73 @@ export type GetActivityResponse = Message<"callboard.control.v1.GetActivityRespo
   /** When they were read, in Unix milliseconds. */
   atMs: bigint;
 
-  /** Nodes that did not answer; their share is missing. */
+  /** Nodes that did not respond. Their data is missing from the result. */
   silentNodes: bigint[];
 };
 
-/** Describes the message callboard.control.v1.GetActivityResponse. Use `create(GetActivityResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetActivityResponse. Use `create(GetActivityResponseSchema)` to create one. */
 export const GetActivityResponseSchema: GenMessage<GetActivityResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 1);
 
-/** What the actors of a type do. */
+/** The activity of one type's actors. */
 export type TypeActivity = Message<"callboard.control.v1.TypeActivity"> & {
-  /** Its system. */
+  /** The type's system. */
   system: string;
 
-  /** Its name. */
+  /** The type's name. */
   type: string;
 
   /** Actors in memory. */
   active: bigint;
 
-  /** Those that hold calls. */
+  /** Actors with queued or running calls. */
   busy: bigint;
 
-  /** Those that hold calls and have ended none for five seconds. */
+  /** Actors with queued or running calls that have completed none for five seconds. */
   stuck: bigint;
 
   /** Calls that wait in mailboxes or run. */
   mailboxCalls: bigint;
 
-  /** Accepted calls that wait in the store for room in memory. */
+  /** Accepted calls that wait in the store until memory is available. */
   storedCalls: bigint;
 
   /** Host sessions that offer the type. */
   sessions: number;
 
-  /** By name; those that have had a turn. */
+  /** The actions that have run at least one turn, ordered by name. */
   actions: ActionActivity[];
 };
 
-/** Describes the message callboard.control.v1.TypeActivity. Use `create(TypeActivitySchema)` to make one. */
+/** Describes the message callboard.control.v1.TypeActivity. Use `create(TypeActivitySchema)` to create one. */
 export const TypeActivitySchema: GenMessage<TypeActivity> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 2);
 
 /** The turns of an action. */
 export type ActionActivity = Message<"callboard.control.v1.ActionActivity"> & {
-  /** Its name; "(other)" for all that a node has no room to count apart. */
+  /** The action's name, or "(other)" for the actions beyond the node's limit on separate counters. */
   action: string;
 
   /** From a call's arrival at its actor until its turn began. */
   wait?: Timing | undefined;
 
-  /** From then until the host's answer was back. Its count is the number of turns. */
+  /** The time from the start of the turn until the host's result arrived. Its count is the number of turns. */
   host?: Timing | undefined;
 
-  /** From then until the turn was durable. Turns without a commit are not counted. */
+  /** The time from the host's result until the turn was durable. Turns without a commit are not counted. */
   commit?: Timing | undefined;
 
   /** Turns that failed, by the reason of their error. */
   failures: { [key: string]: bigint };
 };
 
-/** Describes the message callboard.control.v1.ActionActivity. Use `create(ActionActivitySchema)` to make one. */
+/** Describes the message callboard.control.v1.ActionActivity. Use `create(ActionActivitySchema)` to create one. */
 export const ActionActivitySchema: GenMessage<ActionActivity> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 3);
 
 /** A histogram of times. */
 export type Timing = Message<"callboard.control.v1.Timing"> & {
-  /** How many times it holds. */
+  /** The number of recorded times. */
   count: bigint;
 
   /** Their sum, in microseconds. */
@@ -114,13 +114,13 @@ export type Timing = Message<"callboard.control.v1.Timing"> & {
   buckets: bigint[];
 };
 
-/** Describes the message callboard.control.v1.Timing. Use `create(TimingSchema)` to make one. */
+/** Describes the message callboard.control.v1.Timing. Use `create(TimingSchema)` to create one. */
 export const TimingSchema: GenMessage<Timing> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 4);
 
-/** Asks for failures. */
+/** The request for ListFailures. */
 export type ListFailuresRequest = Message<"callboard.control.v1.ListFailuresRequest"> & {
-  /** Their system. Empty means "default". */
+  /** The system. Empty means "default". */
   system: string;
 
   /** Only of this type. Empty means all. */
@@ -136,29 +136,29 @@ export type ListFailuresRequest = Message<"callboard.control.v1.ListFailuresRequ
   requestId: string;
 };
 
-/** Describes the message callboard.control.v1.ListFailuresRequest. Use `create(ListFailuresRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListFailuresRequest. Use `create(ListFailuresRequestSchema)` to create one. */
 export const ListFailuresRequestSchema: GenMessage<ListFailuresRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 5);
 
-/** Failures. */
+/** Recent failed turns. */
 export type ListFailuresResponse = Message<"callboard.control.v1.ListFailuresResponse"> & {
-  /** The newest first, without values. */
+  /** The failures, newest first, without values. */
   failures: EndedTurn[];
 
-  /** Nodes that did not answer; their share is missing. */
+  /** Nodes that did not respond. Their failures are missing from the result. */
   silentNodes: bigint[];
 };
 
-/** Describes the message callboard.control.v1.ListFailuresResponse. Use `create(ListFailuresResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListFailuresResponse. Use `create(ListFailuresResponseSchema)` to create one. */
 export const ListFailuresResponseSchema: GenMessage<ListFailuresResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 6);
 
 /** A turn that has ended. */
 export type EndedTurn = Message<"callboard.control.v1.EndedTurn"> & {
-  /** Its actor. */
+  /** The turn's actor. */
   actor?: ActorId | undefined;
 
-  /** Its action. */
+  /** The turn's action. */
   action: string;
 
   /** The request id of its call. */
@@ -167,10 +167,10 @@ export type EndedTurn = Message<"callboard.control.v1.EndedTurn"> & {
   /** When the call arrived at the actor, in Unix microseconds. */
   arrivedAtMicros: bigint;
 
-  /** How long it waited there. */
+  /** How long the call waited in the mailbox. */
   waitMicros: bigint;
 
-  /** How long the host took, the way there and back included. */
+  /** How long the host took, including the network round trip. */
   hostMicros: bigint;
 
   /** How long it took from then until it was durable; 0 without a commit. */
@@ -197,26 +197,26 @@ export type EndedTurn = Message<"callboard.control.v1.EndedTurn"> & {
   /** Where in the host's code it failed, as the host prints it; at most 8 KiB. Empty for errors that the action declared. */
   stackTrace: string;
 
-  /** With values: the argument. Unset if there is none, like the next three. */
+  /** The argument. This field and the next three are set only if values were requested and the value exists. */
   argument?: TracedValue | undefined;
 
-  /** With values: the reply. */
+  /** The reply. */
   reply?: TracedValue | undefined;
 
-  /** With values: the state that the turn began with. */
+  /** The state before the turn. */
   stateBefore?: TracedValue | undefined;
 
-  /** With values: the state that it left. */
+  /** The state after the turn. */
   stateAfter?: TracedValue | undefined;
 };
 
-/** Describes the message callboard.control.v1.EndedTurn. Use `create(EndedTurnSchema)` to make one. */
+/** Describes the message callboard.control.v1.EndedTurn. Use `create(EndedTurnSchema)` to create one. */
 export const EndedTurnSchema: GenMessage<EndedTurn> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 7);
 
 /** Names a host. */
 export type HostRef = Message<"callboard.control.v1.HostRef"> & {
-  /** Its session at the node. */
+  /** The host's session at the node. */
   sessionId: bigint;
 
   /** The host process (Hello.instance_id). */
@@ -232,7 +232,7 @@ export type HostRef = Message<"callboard.control.v1.HostRef"> & {
   version: string;
 };
 
-/** Describes the message callboard.control.v1.HostRef. Use `create(HostRefSchema)` to make one. */
+/** Describes the message callboard.control.v1.HostRef. Use `create(HostRefSchema)` to create one. */
 export const HostRefSchema: GenMessage<HostRef> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 8);
 
@@ -241,7 +241,7 @@ export type TracedValue = Message<"callboard.control.v1.TracedValue"> & {
   /** The value; without its data if it is cut. */
   payload?: Payload | undefined;
 
-  /** Its size in bytes. */
+  /** The value's size in bytes. */
   bytes: bigint;
 
   /** True if it is larger than the trace allows. */
@@ -251,16 +251,16 @@ export type TracedValue = Message<"callboard.control.v1.TracedValue"> & {
   json: string;
 };
 
-/** Describes the message callboard.control.v1.TracedValue. Use `create(TracedValueSchema)` to make one. */
+/** Describes the message callboard.control.v1.TracedValue. Use `create(TracedValueSchema)` to create one. */
 export const TracedValueSchema: GenMessage<TracedValue> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 9);
 
-/** Asks for turns as they end. Every limit has a default and a maximum, and holds at the nodes that own the actors. */
+/** Requests a live trace. Each limit has a default and a maximum, and is enforced by the nodes that own the actors. */
 export type TraceTurnsRequest = Message<"callboard.control.v1.TraceTurnsRequest"> & {
-  /** Their system. Empty means "default". */
+  /** The system. Empty means "default". */
   system: string;
 
-  /** Their type. */
+  /** The actor type to trace. */
   type: string;
 
   /** Only of the actor with this key. Empty means all. */
@@ -269,10 +269,10 @@ export type TraceTurnsRequest = Message<"callboard.control.v1.TraceTurnsRequest"
   /** Only of this action. Empty means all. */
   action: string;
 
-  /** Only those that failed. */
+  /** Only turns that failed. */
   errors: boolean;
 
-  /** Only those whose wait, host and commit times add up to at least this many microseconds. */
+  /** Only turns whose wait, host and commit times add up to at least this many microseconds. */
   slowerThanMicros: bigint;
 
   /** Send arguments, replies and states too. */
@@ -281,7 +281,7 @@ export type TraceTurnsRequest = Message<"callboard.control.v1.TraceTurnsRequest"
   /** End after this many turns; 0 means 100, and 100,000 is the limit. */
   count: number;
 
-  /** Leave out what comes faster than this many turns a second at a node; 0 means 10, and 1,000 is the limit. */
+  /** The maximum turns per second from each node; additional turns are dropped. 0 means 10, and 1,000 is the limit. */
   rate: number;
 
   /** End after this many milliseconds; 0 means a minute, and an hour is the limit. */
@@ -291,23 +291,23 @@ export type TraceTurnsRequest = Message<"callboard.control.v1.TraceTurnsRequest"
   valueBytes: number;
 };
 
-/** Describes the message callboard.control.v1.TraceTurnsRequest. Use `create(TraceTurnsRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.TraceTurnsRequest. Use `create(TraceTurnsRequestSchema)` to create one. */
 export const TraceTurnsRequestSchema: GenMessage<TraceTurnsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 10);
 
 /** Turns that have ended. */
 export type TraceTurnsResponse = Message<"callboard.control.v1.TraceTurnsResponse"> & {
-  /** Those of one actor in order. */
+  /** The completed turns. The turns of one actor are in order. */
   turns: EndedTurn[];
 
-  /** How many were left out since the message before: for the rate, or because the reader is slow. */
+  /** The number of turns dropped since the previous message, because of the rate limit or a slow reader. */
   dropped: bigint;
 
   /** Nodes whose turns are missing from here on. */
   silentNodes: bigint[];
 };
 
-/** Describes the message callboard.control.v1.TraceTurnsResponse. Use `create(TraceTurnsResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.TraceTurnsResponse. Use `create(TraceTurnsResponseSchema)` to create one. */
 export const TraceTurnsResponseSchema: GenMessage<TraceTurnsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 11);
 
@@ -335,13 +335,13 @@ export type PendingCall = Message<"callboard.control.v1.PendingCall"> & {
   createdAtMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.PendingCall. Use `create(PendingCallSchema)` to make one. */
+/** Describes the message callboard.control.v1.PendingCall. Use `create(PendingCallSchema)` to create one. */
 export const PendingCallSchema: GenMessage<PendingCall> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 12);
 
-/** The turns of actors: how many, how slow, which failed, and each as it ends. */
+/** Turn statistics, recent failures and live traces. */
 export const InsightService: GenService<{
-  /** Counts turns and their times by type and action. Counters only rise while a node runs: subtract two answers for rates. */
+  /** Returns turn counts and timings by type and action. Counters are cumulative: subtract two responses to get rates. */
   getActivity: {
     methodKind: "unary";
     input: typeof GetActivityRequestSchema;
@@ -353,7 +353,7 @@ export const InsightService: GenService<{
     input: typeof ListFailuresRequestSchema;
     output: typeof ListFailuresResponseSchema;
   };
-  /** Sends turns as they end, until a limit is reached. The first message has none: it says that the trace has begun. */
+  /** Streams turns as they complete, until a limit is reached. The first message is empty and marks the start. */
   traceTurns: {
     methodKind: "server_streaming";
     input: typeof TraceTurnsRequestSchema;

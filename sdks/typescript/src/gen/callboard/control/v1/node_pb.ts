@@ -12,11 +12,11 @@ export const file_callboard_control_v1_node: GenFile = /*@__PURE__*/ fileDesc(
   [file_callboard_options_v1_permission],
 );
 
-/** Asks for the filter. */
+/** The request for GetLogFilter. */
 export type GetLogFilterRequest = Message<"callboard.control.v1.GetLogFilterRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.GetLogFilterRequest. Use `create(GetLogFilterRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetLogFilterRequest. Use `create(GetLogFilterRequestSchema)` to create one. */
 export const GetLogFilterRequestSchema: GenMessage<GetLogFilterRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 0);
 
@@ -26,40 +26,43 @@ export type GetLogFilterResponse = Message<"callboard.control.v1.GetLogFilterRes
   filter: string;
 };
 
-/** Describes the message callboard.control.v1.GetLogFilterResponse. Use `create(GetLogFilterResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetLogFilterResponse. Use `create(GetLogFilterResponseSchema)` to create one. */
 export const GetLogFilterResponseSchema: GenMessage<GetLogFilterResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 1);
 
-/** Asks for another filter. */
+/** The request for SetLogFilter. */
 export type SetLogFilterRequest = Message<"callboard.control.v1.SetLogFilterRequest"> & {
-  /** In the form of the setting `log.filter`: `debug`, or `info,callboard_data_plane=debug`. Empty for what the settings say. */
+  /**
+   * The filter, in the format of the setting `log.filter`: `debug`, or `info,callboard_data_plane=debug`. Empty
+   * restores the configured filter.
+   */
   filter: string;
 
-  /** How long it holds, in milliseconds; until the node ends if it is 0. */
+  /** How long the filter applies, in milliseconds; 0 means until the node stops. */
   lastsMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.SetLogFilterRequest. Use `create(SetLogFilterRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.SetLogFilterRequest. Use `create(SetLogFilterRequestSchema)` to create one. */
 export const SetLogFilterRequestSchema: GenMessage<SetLogFilterRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 2);
 
-/** The filter from here on. */
+/** The filter now in effect. */
 export type SetLogFilterResponse = Message<"callboard.control.v1.SetLogFilterResponse"> & {
   /** In the form of the setting `log.filter`. */
   filter: string;
 };
 
-/** Describes the message callboard.control.v1.SetLogFilterResponse. Use `create(SetLogFilterResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.SetLogFilterResponse. Use `create(SetLogFilterResponseSchema)` to create one. */
 export const SetLogFilterResponseSchema: GenMessage<SetLogFilterResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 3);
 
-/** Asks for a join token. */
+/** The request for CreateJoinToken. */
 export type CreateJoinTokenRequest = Message<"callboard.control.v1.CreateJoinTokenRequest"> & {
   /** How long it is valid, in milliseconds: more than 0, and at most seven days. */
   lastsMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.CreateJoinTokenRequest. Use `create(CreateJoinTokenRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateJoinTokenRequest. Use `create(CreateJoinTokenRequestSchema)` to create one. */
 export const CreateJoinTokenRequestSchema: GenMessage<CreateJoinTokenRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 4);
 
@@ -72,22 +75,19 @@ export type CreateJoinTokenResponse = Message<"callboard.control.v1.CreateJoinTo
   expiresAtMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.CreateJoinTokenResponse. Use `create(CreateJoinTokenResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateJoinTokenResponse. Use `create(CreateJoinTokenResponseSchema)` to create one. */
 export const CreateJoinTokenResponseSchema: GenMessage<CreateJoinTokenResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_node, 5);
 
-/** The process of the node that answers. */
+/** Manages the process of the connected node. */
 export const NodeService: GenService<{
-  /** Says what the node writes to its log. */
+  /** Returns the node's log filter. */
   getLogFilter: {
     methodKind: "unary";
     input: typeof GetLogFilterRequestSchema;
     output: typeof GetLogFilterResponseSchema;
   };
-  /**
-   * Changes what the node writes to its log. The settings apply again after a time, after an empty filter, or when the node
-   * starts again.
-   */
+  /** Changes the node's log filter until the given time passes, an empty filter is set, or the node restarts. */
   setLogFilter: {
     methodKind: "unary";
     input: typeof SetLogFilterRequestSchema;

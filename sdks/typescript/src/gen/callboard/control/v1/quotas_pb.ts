@@ -12,9 +12,9 @@ export const file_callboard_control_v1_quotas: GenFile = /*@__PURE__*/ fileDesc(
   [file_callboard_options_v1_permission],
 );
 
-/** Amounts of what a system may use, or uses. Of what is not set it may use any amount, or nobody measures it. */
+/** A system's limits or usage. An unset field means unlimited for limits, and not measured for usage. */
 export type Amounts = Message<"callboard.control.v1.Amounts"> & {
-  /** Calls that come in a second. */
+  /** Calls per second. */
   callsPerSecond?: bigint | undefined;
 
   /** Calls that run or wait at a time. */
@@ -26,14 +26,14 @@ export type Amounts = Message<"callboard.control.v1.Amounts"> & {
   /** Bytes of the stored states. */
   storedBytes?: bigint | undefined;
 
-  /** Schedules, with delayed calls among them. */
+  /** Schedules, including delayed calls. */
   schedules?: bigint | undefined;
 
   /** Streams of calls and subscriptions that are open at a time. */
   streams?: bigint | undefined;
 };
 
-/** Describes the message callboard.control.v1.Amounts. Use `create(AmountsSchema)` to make one. */
+/** Describes the message callboard.control.v1.Amounts. Use `create(AmountsSchema)` to create one. */
 export const AmountsSchema: GenMessage<Amounts> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 0);
 
@@ -42,50 +42,50 @@ export type Quota = Message<"callboard.control.v1.Quota"> & {
   /** The system. */
   system: string;
 
-  /** What it may use. */
+  /** The system's limits. */
   limits?: Amounts | undefined;
 
-  /** What it uses. */
+  /** The system's current usage. */
   used?: Amounts | undefined;
 };
 
-/** Describes the message callboard.control.v1.Quota. Use `create(QuotaSchema)` to make one. */
+/** Describes the message callboard.control.v1.Quota. Use `create(QuotaSchema)` to create one. */
 export const QuotaSchema: GenMessage<Quota> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 1);
 
 /** A quota to be set. */
 export type SetQuotaRequest = Message<"callboard.control.v1.SetQuotaRequest"> & {
-  /** The system. It need not be there yet. */
+  /** The system. It does not have to exist yet. */
   system: string;
 
-  /** What it may use: at least one limit. */
+  /** The limits. At least one must be set. */
   limits?: Amounts | undefined;
 };
 
-/** Describes the message callboard.control.v1.SetQuotaRequest. Use `create(SetQuotaRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.SetQuotaRequest. Use `create(SetQuotaRequestSchema)` to create one. */
 export const SetQuotaRequestSchema: GenMessage<SetQuotaRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 2);
 
 /** The quota is set. */
 export type SetQuotaResponse = Message<"callboard.control.v1.SetQuotaResponse"> & {
-  /** The quota as it stands now. */
+  /** The resulting quota. */
   quota?: Quota | undefined;
 
   /** False if no host has registered anything in the system yet. */
   systemExists: boolean;
 };
 
-/** Describes the message callboard.control.v1.SetQuotaResponse. Use `create(SetQuotaResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.SetQuotaResponse. Use `create(SetQuotaResponseSchema)` to create one. */
 export const SetQuotaResponseSchema: GenMessage<SetQuotaResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 3);
 
-/** A quota to be taken away. */
+/** The request for DeleteQuota. */
 export type DeleteQuotaRequest = Message<"callboard.control.v1.DeleteQuotaRequest"> & {
   /** The system. */
   system: string;
 };
 
-/** Describes the message callboard.control.v1.DeleteQuotaRequest. Use `create(DeleteQuotaRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeleteQuotaRequest. Use `create(DeleteQuotaRequestSchema)` to create one. */
 export const DeleteQuotaRequestSchema: GenMessage<DeleteQuotaRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 4);
 
@@ -93,43 +93,43 @@ export const DeleteQuotaRequestSchema: GenMessage<DeleteQuotaRequest> = /*@__PUR
 export type DeleteQuotaResponse = Message<"callboard.control.v1.DeleteQuotaResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.DeleteQuotaResponse. Use `create(DeleteQuotaResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeleteQuotaResponse. Use `create(DeleteQuotaResponseSchema)` to create one. */
 export const DeleteQuotaResponseSchema: GenMessage<DeleteQuotaResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 5);
 
-/** Nothing can be chosen. */
+/** The request for ListQuotas, which has no parameters. */
 export type ListQuotasRequest = Message<"callboard.control.v1.ListQuotasRequest"> & {
 };
 
-/** Describes the message callboard.control.v1.ListQuotasRequest. Use `create(ListQuotasRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListQuotasRequest. Use `create(ListQuotasRequestSchema)` to create one. */
 export const ListQuotasRequestSchema: GenMessage<ListQuotasRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 6);
 
 /** The quotas. */
 export type ListQuotasResponse = Message<"callboard.control.v1.ListQuotasResponse"> & {
-  /** By system. */
+  /** The quotas, ordered by system. */
   quotas: Quota[];
 };
 
-/** Describes the message callboard.control.v1.ListQuotasResponse. Use `create(ListQuotasResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListQuotasResponse. Use `create(ListQuotasResponseSchema)` to create one. */
 export const ListQuotasResponseSchema: GenMessage<ListQuotasResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 7);
 
-/** Quotas of systems. What is changed holds on every node within a second. */
+/** Manages the quotas of systems. Changes take effect on every node within a second. */
 export const QuotasService: GenService<{
-  /** Gives a system a quota, in the place of the one that it has. */
+  /** Sets a system's quota, replacing any existing one. */
   setQuota: {
     methodKind: "unary";
     input: typeof SetQuotaRequestSchema;
     output: typeof SetQuotaResponseSchema;
   };
-  /** Takes the quota of a system away. */
+  /** Deletes a system's quota. */
   deleteQuota: {
     methodKind: "unary";
     input: typeof DeleteQuotaRequestSchema;
     output: typeof DeleteQuotaResponseSchema;
   };
-  /** Lists the quotas of the systems that the caller may look at, by name, with what is used of them. */
+  /** Lists the quotas and usage of the systems that the caller may view, ordered by name. */
   listQuotas: {
     methodKind: "unary";
     input: typeof ListQuotasRequestSchema;

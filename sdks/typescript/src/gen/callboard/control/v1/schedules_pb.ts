@@ -16,7 +16,7 @@ export const file_callboard_control_v1_schedules: GenFile = /*@__PURE__*/ fileDe
   [file_callboard_options_v1_permission, file_callboard_type_v1_type, file_google_protobuf_struct],
 );
 
-/** When, whom and how a schedule calls. */
+/** The timing and the call of a schedule. */
 export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
   /** The actor that is called; an empty system is the schedule's own. */
   target?: ActorId | undefined;
@@ -24,7 +24,7 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
   /** The action that it calls. */
   action: string;
 
-  /** What the action gets; unset for no value. */
+  /** The action's argument; unset for no value. */
   argument:
     | {
       /** The argument as bytes. */
@@ -38,7 +38,7 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
     }
     | { case: undefined; value?: undefined };
 
-  /** What the actor sees beside the argument. */
+  /** Metadata to send with each call. */
   metadata: { [key: string]: string };
 
   /** When it is due. */
@@ -49,12 +49,12 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
       case: "atMs";
     }
     | {
-      /** Once, this many milliseconds after it was made. */
+      /** Once, this many milliseconds after the schedule is created. */
       value: bigint;
       case: "delayMs";
     }
     | {
-      /** Every so many milliseconds, counted from starts_at_ms or from when it was made. At least 100. */
+      /** Repeatedly at this interval in milliseconds, from starts_at_ms or the creation time. At least 100. */
       value: bigint;
       case: "intervalMs";
     }
@@ -65,8 +65,8 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
     }
     | {
       /**
-       * Every so many calendar months, at the day and time of starts_at_ms or of when it was made. A month without that day
-       * has its last one: the 31st of January is followed by the 28th of February and the 31st of March.
+       * Repeatedly at this interval in calendar months, on the day and time of starts_at_ms or of the creation time. A
+       * month without that day uses its last day: January 31 is followed by February 28 and March 31.
        */
       value: number;
       case: "intervalMonths";
@@ -74,22 +74,22 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
     | { case: undefined; value?: undefined };
 
   /**
-   * Cron and interval_months: the time zone, as `Europe/Berlin`; empty stands for UTC. A time that a change of clocks skips
-   * fires at the first instant after the gap; one that it repeats fires the first time only. A line that goes on hour by
-   * hour, as `0 * * * *` does, neither fires for the gap nor pauses in the repetition; nor does one pause there that has a
-   * wildcard or a step among its minutes or hours, as `*\/15 1-2 * * *`.
+   * The time zone for cron and interval_months, such as `Europe/Berlin`; empty means UTC. When the clocks change, a
+   * skipped time fires at the first instant after the gap, and a repeated time fires only the first time. An hourly
+   * expression such as `0 * * * *` does not fire for the gap and keeps firing in the repeated hour. An expression with
+   * a wildcard or step in its minutes or hours, such as `*\/15 1-2 * * *`, also keeps firing in the repeated hour.
    */
   timeZone: string;
 
-  /** Each occurrence is put off by up to this many milliseconds, evenly spread and the same at each attempt. */
+  /** The maximum delay added to each occurrence, in milliseconds. Delays are spread evenly and do not change on retry. */
   jitterMs: bigint;
 
-  /** What to do when the one before still runs. */
+  /** What to do when the previous occurrence is still running. */
   overlap: Overlap;
 
   /**
-   * Occurrences that are later than this, in milliseconds, are missed and not made up for. 0: until the next one is due, and
-   * for a minute at least, so that the latest one is always made up for; one that is the only one is, however late.
+   * The maximum delay of a late occurrence, in milliseconds; after that it counts as missed. With 0, a late occurrence
+   * fires until the next one is due, and for at least a minute. A one-time schedule then fires after any delay.
    */
   catchupWindowMs: bigint;
 
@@ -103,22 +103,22 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
   maxFirings: bigint;
 };
 
-/** Describes the message callboard.control.v1.ScheduleSpec. Use `create(ScheduleSpecSchema)` to make one. */
+/** Describes the message callboard.control.v1.ScheduleSpec. Use `create(ScheduleSpecSchema)` to create one. */
 export const ScheduleSpecSchema: GenMessage<ScheduleSpec> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 0);
 
-/** A schedule as it stands. */
+/** A schedule and its current status. */
 export type Schedule = Message<"callboard.control.v1.Schedule"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The name within the system. */
   name: string;
 
-  /** What it does. */
+  /** The schedule's timing and call. */
   spec?: ScheduleSpec | undefined;
 
-  /** True if it does not fire. */
+  /** True if the schedule is paused. */
   paused: boolean;
 
   /** Raised with each update; a part of the request ids of its calls. */
@@ -146,252 +146,252 @@ export type Schedule = Message<"callboard.control.v1.Schedule"> & {
   createdMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.Schedule. Use `create(ScheduleSchema)` to make one. */
+/** Describes the message callboard.control.v1.Schedule. Use `create(ScheduleSchema)` to create one. */
 export const ScheduleSchema: GenMessage<Schedule> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 1);
 
-/** Asks for a schedule. */
+/** The request for CreateSchedule. */
 export type CreateScheduleRequest = Message<"callboard.control.v1.CreateScheduleRequest"> & {
-  /** The system; empty stands for `default`. It is made if it does not exist. */
+  /** The system; empty means `default`. It is created if it does not exist. */
   system: string;
 
-  /** Unique within the system: 1 to 128 bytes without control characters. Made up if empty. */
+  /** Unique within the system: 1 to 128 bytes without control characters. Generated if empty. */
   name: string;
 
-  /** What it does. */
+  /** The schedule's timing and call. */
   spec?: ScheduleSpec | undefined;
 
-  /** True to make it paused. */
+  /** True to create the schedule in the paused state. */
   paused: boolean;
 
   /**
-   * Names the request: a repetition within ten minutes makes nothing anew, and a delay is counted from the attempt that
-   * made the schedule. Best a UUID that is drawn for each schedule to be made and kept for all attempts; at most 128
-   * bytes. Empty: a repetition does nothing as long as the schedule is there, or once it has fired at its at_ms. Ignored
-   * as long as nodes of an older version are members.
+   * The idempotency key, at most 128 bytes. A retry within ten minutes creates nothing, and a delay is measured from
+   * the attempt that created the schedule. Use a new UUID for each schedule and keep it for all attempts. If empty, a
+   * retry does nothing while the schedule exists, or once it has fired at its at_ms. Ignored while the cluster has
+   * nodes of an older version.
    */
   requestId: string;
 
   /**
-   * True to give a schedule that has the name already this spec, as UpdateSchedule does: a delay counts from now. False: one
-   * that asks for something else is a conflict. Nodes of an older version take it for false.
+   * True to replace the spec of an existing schedule with this name, as UpdateSchedule does; a delay is measured from
+   * now. If false, an existing schedule with a different spec is a conflict. Older nodes treat this as false.
    */
   replace: boolean;
 };
 
-/** Describes the message callboard.control.v1.CreateScheduleRequest. Use `create(CreateScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateScheduleRequest. Use `create(CreateScheduleRequestSchema)` to create one. */
 export const CreateScheduleRequestSchema: GenMessage<CreateScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 2);
 
-/** The schedule is there, or was. */
+/** The result of CreateSchedule. */
 export type CreateScheduleResponse = Message<"callboard.control.v1.CreateScheduleResponse"> & {
-  /** It, as it stands; as it was asked for and without a next time if it is gone. */
+  /** The schedule. If `gone` is true, it is the schedule as requested, without a next time. */
   schedule?: Schedule | undefined;
 
-  /** True if an earlier attempt with the request id made it, and it has fired or was deleted since. */
+  /** True if an earlier attempt with this request id created the schedule, and it has since fired or been deleted. */
   gone: boolean;
 };
 
-/** Describes the message callboard.control.v1.CreateScheduleResponse. Use `create(CreateScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.CreateScheduleResponse. Use `create(CreateScheduleResponseSchema)` to create one. */
 export const CreateScheduleResponseSchema: GenMessage<CreateScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 3);
 
-/** Asks for another spec. */
+/** The request for UpdateSchedule. */
 export type UpdateScheduleRequest = Message<"callboard.control.v1.UpdateScheduleRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The name within the system. */
   name: string;
 
-  /** What it does. */
+  /** The new timing and call. */
   spec?: ScheduleSpec | undefined;
 
   /** Refuse unless the schedule has this generation; 0 for any. */
   ifGeneration: bigint;
 };
 
-/** Describes the message callboard.control.v1.UpdateScheduleRequest. Use `create(UpdateScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.UpdateScheduleRequest. Use `create(UpdateScheduleRequestSchema)` to create one. */
 export const UpdateScheduleRequestSchema: GenMessage<UpdateScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 4);
 
 /** The schedule has its new spec. */
 export type UpdateScheduleResponse = Message<"callboard.control.v1.UpdateScheduleResponse"> & {
-  /** It, as it stands. */
+  /** The updated schedule. */
   schedule?: Schedule | undefined;
 };
 
-/** Describes the message callboard.control.v1.UpdateScheduleResponse. Use `create(UpdateScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.UpdateScheduleResponse. Use `create(UpdateScheduleResponseSchema)` to create one. */
 export const UpdateScheduleResponseSchema: GenMessage<UpdateScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 5);
 
-/** Asks about a schedule. */
+/** The request for GetSchedule. */
 export type GetScheduleRequest = Message<"callboard.control.v1.GetScheduleRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The name within the system. */
   name: string;
 };
 
-/** Describes the message callboard.control.v1.GetScheduleRequest. Use `create(GetScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetScheduleRequest. Use `create(GetScheduleRequestSchema)` to create one. */
 export const GetScheduleRequestSchema: GenMessage<GetScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 6);
 
-/** A schedule as it stands. */
+/** The result of GetSchedule. */
 export type GetScheduleResponse = Message<"callboard.control.v1.GetScheduleResponse"> & {
-  /** It, as it stands. */
+  /** The schedule. */
   schedule?: Schedule | undefined;
 };
 
-/** Describes the message callboard.control.v1.GetScheduleResponse. Use `create(GetScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.GetScheduleResponse. Use `create(GetScheduleResponseSchema)` to create one. */
 export const GetScheduleResponseSchema: GenMessage<GetScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 7);
 
-/** Asks for a page of schedules. */
+/** The request for ListSchedules. */
 export type ListSchedulesRequest = Message<"callboard.control.v1.ListSchedulesRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** Only names with this prefix. */
   namePrefix: string;
 
-  /** At most 1,000; 0 stands for 100. */
+  /** The maximum number of schedules, at most 1,000; 0 means 100. */
   pageSize: number;
 
-  /** From the page before; empty for the first one. */
+  /** The next_page_token of the previous page; empty for the first page. */
   pageToken: string;
 };
 
-/** Describes the message callboard.control.v1.ListSchedulesRequest. Use `create(ListSchedulesRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListSchedulesRequest. Use `create(ListSchedulesRequestSchema)` to create one. */
 export const ListSchedulesRequestSchema: GenMessage<ListSchedulesRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 8);
 
 /** A page of schedules. */
 export type ListSchedulesResponse = Message<"callboard.control.v1.ListSchedulesResponse"> & {
-  /** By name. */
+  /** The schedules, ordered by name. */
   schedules: Schedule[];
 
-  /** For the next page; empty after the last one. */
+  /** The token for the next page; empty on the last page. */
   nextPageToken: string;
 };
 
-/** Describes the message callboard.control.v1.ListSchedulesResponse. Use `create(ListSchedulesResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ListSchedulesResponse. Use `create(ListSchedulesResponseSchema)` to create one. */
 export const ListSchedulesResponseSchema: GenMessage<ListSchedulesResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 9);
 
-/** Asks to keep a schedule from firing. */
+/** The request for PauseSchedule. */
 export type PauseScheduleRequest = Message<"callboard.control.v1.PauseScheduleRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The name within the system. */
   name: string;
 };
 
-/** Describes the message callboard.control.v1.PauseScheduleRequest. Use `create(PauseScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.PauseScheduleRequest. Use `create(PauseScheduleRequestSchema)` to create one. */
 export const PauseScheduleRequestSchema: GenMessage<PauseScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 10);
 
-/** It fires no more. */
+/** The result of PauseSchedule. */
 export type PauseScheduleResponse = Message<"callboard.control.v1.PauseScheduleResponse"> & {
-  /** It, as it stands. */
+  /** The paused schedule. */
   schedule?: Schedule | undefined;
 };
 
-/** Describes the message callboard.control.v1.PauseScheduleResponse. Use `create(PauseScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.PauseScheduleResponse. Use `create(PauseScheduleResponseSchema)` to create one. */
 export const PauseScheduleResponseSchema: GenMessage<PauseScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 11);
 
-/** Asks to let a schedule fire again. */
+/** The request for ResumeSchedule. */
 export type ResumeScheduleRequest = Message<"callboard.control.v1.ResumeScheduleRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The name within the system. */
   name: string;
 };
 
-/** Describes the message callboard.control.v1.ResumeScheduleRequest. Use `create(ResumeScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.ResumeScheduleRequest. Use `create(ResumeScheduleRequestSchema)` to create one. */
 export const ResumeScheduleRequestSchema: GenMessage<ResumeScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 12);
 
-/** It fires again. */
+/** The result of ResumeSchedule. */
 export type ResumeScheduleResponse = Message<"callboard.control.v1.ResumeScheduleResponse"> & {
-  /** It, as it stands. */
+  /** The resumed schedule. */
   schedule?: Schedule | undefined;
 };
 
-/** Describes the message callboard.control.v1.ResumeScheduleResponse. Use `create(ResumeScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.ResumeScheduleResponse. Use `create(ResumeScheduleResponseSchema)` to create one. */
 export const ResumeScheduleResponseSchema: GenMessage<ResumeScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 13);
 
-/** Asks to fire a schedule now. */
+/** The request for TriggerSchedule. */
 export type TriggerScheduleRequest = Message<"callboard.control.v1.TriggerScheduleRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The name within the system. */
   name: string;
 
-  /** Names the trigger, so that a repetition does not fire twice; made up if empty. */
+  /** The idempotency key, so that a retry does not fire twice. Generated if empty. */
   requestId: string;
 };
 
-/** Describes the message callboard.control.v1.TriggerScheduleRequest. Use `create(TriggerScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.TriggerScheduleRequest. Use `create(TriggerScheduleRequestSchema)` to create one. */
 export const TriggerScheduleRequestSchema: GenMessage<TriggerScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 14);
 
-/** It is due now. */
+/** The result of TriggerSchedule. */
 export type TriggerScheduleResponse = Message<"callboard.control.v1.TriggerScheduleResponse"> & {
-  /** It, as it stands. */
+  /** The triggered schedule. */
   schedule?: Schedule | undefined;
 };
 
-/** Describes the message callboard.control.v1.TriggerScheduleResponse. Use `create(TriggerScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.TriggerScheduleResponse. Use `create(TriggerScheduleResponseSchema)` to create one. */
 export const TriggerScheduleResponseSchema: GenMessage<TriggerScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 15);
 
-/** Asks to delete a schedule. */
+/** The request for DeleteSchedule. */
 export type DeleteScheduleRequest = Message<"callboard.control.v1.DeleteScheduleRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The name within the system. */
   name: string;
 
   /**
-   * Names the request: a repetition within ten minutes does not delete a schedule that was made under the name since. As
-   * that of CreateScheduleRequest. Empty: a repetition deletes again.
+   * The idempotency key, as in CreateScheduleRequest. A retry within ten minutes does not delete a newer schedule with
+   * the same name. If empty, a retry deletes again.
    */
   requestId: string;
 };
 
-/** Describes the message callboard.control.v1.DeleteScheduleRequest. Use `create(DeleteScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeleteScheduleRequest. Use `create(DeleteScheduleRequestSchema)` to create one. */
 export const DeleteScheduleRequestSchema: GenMessage<DeleteScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 16);
 
-/** It is gone, or never was. */
+/** Confirms that the schedule was deleted or did not exist. */
 export type DeleteScheduleResponse = Message<"callboard.control.v1.DeleteScheduleResponse"> & {
 };
 
-/** Describes the message callboard.control.v1.DeleteScheduleResponse. Use `create(DeleteScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.DeleteScheduleResponse. Use `create(DeleteScheduleResponseSchema)` to create one. */
 export const DeleteScheduleResponseSchema: GenMessage<DeleteScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 17);
 
-/** Asks when a spec would fire. */
+/** The request for PreviewSchedule. */
 export type PreviewScheduleRequest = Message<"callboard.control.v1.PreviewScheduleRequest"> & {
-  /** What it does. */
+  /** The spec to preview. */
   spec?: ScheduleSpec | undefined;
 
-  /** How many times to tell, at most 1,000; 0 stands for 5. */
+  /** The number of times to return, at most 1,000; 0 means 5. */
   count: number;
 
-  /** From when on, in milliseconds since 1970; 0 for now. */
+  /** Return times after this one, in Unix milliseconds; 0 means now. */
   afterMs: bigint;
 };
 
-/** Describes the message callboard.control.v1.PreviewScheduleRequest. Use `create(PreviewScheduleRequestSchema)` to make one. */
+/** Describes the message callboard.control.v1.PreviewScheduleRequest. Use `create(PreviewScheduleRequestSchema)` to create one. */
 export const PreviewScheduleRequestSchema: GenMessage<PreviewScheduleRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 18);
 
@@ -401,19 +401,19 @@ export type PreviewScheduleResponse = Message<"callboard.control.v1.PreviewSched
   timesMs: bigint[];
 };
 
-/** Describes the message callboard.control.v1.PreviewScheduleResponse. Use `create(PreviewScheduleResponseSchema)` to make one. */
+/** Describes the message callboard.control.v1.PreviewScheduleResponse. Use `create(PreviewScheduleResponseSchema)` to create one. */
 export const PreviewScheduleResponseSchema: GenMessage<PreviewScheduleResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_schedules, 19);
 
 /** What to do when an occurrence is due while the one before it still runs. */
 export const Overlap = {
-  /** Stands for SKIP. */
+  /** Treated as OVERLAP_SKIP. */
   UNSPECIFIED: 0,
-  /** It is missed. */
+  /** The new occurrence is skipped and counts as missed. */
   SKIP: 1,
-  /** It waits until the one before it ended; of several that wait, one is made up for. */
+  /** The new occurrence waits until the previous one completes. If several are waiting, only one runs. */
   QUEUE: 2,
-  /** It goes into the actor's mailbox at once. */
+  /** The new occurrence goes into the actor's mailbox immediately. */
   ALLOW: 3,
 } as const;
 
@@ -424,11 +424,12 @@ export type Overlap = (typeof Overlap)[keyof typeof Overlap] | UnknownEnum;
 export const OverlapSchema: GenEnum<Overlap> = /*@__PURE__*/
   enumDesc(file_callboard_control_v1_schedules, 0);
 
-/** Calls that are made by the clock. Answered by every node. */
+/** Manages schedules. Any node can serve these methods. */
 export const SchedulesService: GenService<{
   /**
-   * Makes a schedule. Making one again that is the same changes nothing. An attempt whose answer was lost is repeated
-   * with the same request id: it does nothing if the first one did it, even if the schedule has fired or was deleted since.
+   * Creates a schedule. Creating an identical schedule again has no effect. If the response is lost, retry with the
+   * same request id: the retry does nothing if the first attempt succeeded, even if the schedule has since fired or
+   * been deleted.
    */
   createSchedule: {
     methodKind: "unary";
@@ -436,8 +437,8 @@ export const SchedulesService: GenService<{
     output: typeof CreateScheduleResponseSchema;
   };
   /**
-   * Gives a schedule another spec; it keeps its counters, and occurrences that were due before are as they were.
-   * An interval without starts_at_ms starts again when the spec changes.
+   * Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. An
+   * interval without starts_at_ms restarts when the spec changes.
    */
   updateSchedule: {
     methodKind: "unary";
@@ -462,13 +463,13 @@ export const SchedulesService: GenService<{
     input: typeof PauseScheduleRequestSchema;
     output: typeof PauseScheduleResponseSchema;
   };
-  /** Lets a schedule fire again; what was due meanwhile counts as missed. */
+  /** Resumes a paused schedule. Occurrences that were due during the pause count as missed. */
   resumeSchedule: {
     methodKind: "unary";
     input: typeof ResumeScheduleRequestSchema;
     output: typeof ResumeScheduleResponseSchema;
   };
-  /** Fires a schedule now, beside its own times; a paused one too. */
+  /** Fires a schedule immediately, in addition to its regular times. Also works on a paused schedule. */
   triggerSchedule: {
     methodKind: "unary";
     input: typeof TriggerScheduleRequestSchema;
@@ -480,7 +481,7 @@ export const SchedulesService: GenService<{
     input: typeof DeleteScheduleRequestSchema;
     output: typeof DeleteScheduleResponseSchema;
   };
-  /** Says when a spec would fire, without making a schedule. */
+  /** Returns the times at which a spec would fire, without creating a schedule. */
   previewSchedule: {
     methodKind: "unary";
     input: typeof PreviewScheduleRequestSchema;

@@ -18,10 +18,10 @@ export const file_callboard_gateway_v1_gateway: GenFile = /*@__PURE__*/ fileDesc
 
 /** One call. */
 export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
-  /** Whom to call. */
+  /** The actor to call. */
   actor?: ActorId | undefined;
 
-  /** Which action. */
+  /** The name of the action. */
   action: string;
 
   /** The argument. Unset means "no argument". */
@@ -41,24 +41,23 @@ export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
       case: "json";
     }
     | {
-      /** The same as JSON text, in which every number arrives as it was written. The reply comes back as JSON text. */
+      /** The argument as JSON text, which preserves numbers exactly. The reply is returned as JSON text. */
       value: string;
       case: "jsonText";
     }
     | { case: undefined; value?: undefined };
 
   /**
-   * Identifies the logical call within (system, actor); the same on every retry, 1 to 128 bytes. An action is applied at
-   * most once per id. If empty the server makes one up, and then a retry of yours is a new call.
+   * The idempotency key, unique per actor and the same on every retry, 1 to 128 bytes. An action is applied at most
+   * once per id. If empty, the server generates one, so a retry counts as a new call.
    */
   requestId: string;
 
   /**
-   * When the logical call was first made, in Unix milliseconds by the caller's clock; the same on every retry. Calls
-   * older than the server's outcome window are refused with REQUEST_EXPIRED. 0 means not known: then the time in a
-   * request id that is a hyphenated UUIDv7 counts, unless age_ms is set, and
-   * for other ids the server looks through all outcomes that it keeps, which
-   * costs more, and cannot tell a retry from a new call once the window has passed.
+   * The time of the first attempt, in Unix milliseconds by the caller's clock; the same on every retry. Calls older
+   * than the server's outcome window are rejected with REQUEST_EXPIRED. 0 means unknown. In that case, unless age_ms is
+   * set, the server uses the timestamp in the request id if that is a hyphenated UUIDv7. For other ids it searches all
+   * stored outcomes, which is slower, and cannot distinguish a retry from a new call once the window has passed.
    */
   createdAtMs: bigint;
 
@@ -77,16 +76,15 @@ export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
   /** Whether to wait for the action to end. */
   mode: InvokeMode;
 
-  /** Makes the call later: this many milliseconds after it was accepted. The reply says only that it was accepted. */
+  /** Delays the call by this many milliseconds after it is accepted. The response only confirms the acceptance. */
   delayMs: bigint;
 
   /** Makes the call at this time, in milliseconds since 1970. Only one of delay_ms and due_at_ms may be set. */
   dueAtMs: bigint;
 
   /**
-   * How long before this attempt the logical call was first made, in milliseconds; 0 on the first attempt. If set, it counts
-   * in the place of created_at_ms, so that a caller whose clock is wrong can call. Nodes of an older version go by
-   * created_at_ms.
+   * The time since the first attempt, in milliseconds; 0 on the first attempt. If set, it overrides created_at_ms, so
+   * that calls work even if the caller's clock is wrong. Older nodes use created_at_ms.
    */
   ageMs?: bigint | undefined;
 
@@ -98,11 +96,11 @@ export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
   afterRequestId: string;
 };
 
-/** Describes the message callboard.gateway.v1.InvokeRequest. Use `create(InvokeRequestSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.InvokeRequest. Use `create(InvokeRequestSchema)` to create one. */
 export const InvokeRequestSchema: GenMessage<InvokeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 0);
 
-/** What the action answered. */
+/** The result of a successful call. */
 export type InvokeResponse = Message<"callboard.gateway.v1.InvokeResponse"> & {
   /** The reply. Unset for accepted asynchronous calls. */
   reply:
@@ -123,7 +121,7 @@ export type InvokeResponse = Message<"callboard.gateway.v1.InvokeResponse"> & {
     }
     | { case: undefined; value?: undefined };
 
-  /** The request id that the call ran under. On InvokeStream only set if the server made it up. */
+  /** The request id that the call ran under. On InvokeStream, set only if the server generated it. */
   requestId: string;
 
   /** The revision of the actor's state that the reply was computed on or produced. 0 for types without durable state. */
@@ -142,23 +140,23 @@ export type InvokeResponse = Message<"callboard.gateway.v1.InvokeResponse"> & {
   metadata: { [key: string]: string };
 };
 
-/** Describes the message callboard.gateway.v1.InvokeResponse. Use `create(InvokeResponseSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.InvokeResponse. Use `create(InvokeResponseSchema)` to create one. */
 export const InvokeResponseSchema: GenMessage<InvokeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 1);
 
 /** One call of a streaming action. */
 export type StreamActionRequest = Message<"callboard.gateway.v1.StreamActionRequest"> & {
-  /** The call; neither asynchronous nor for later. */
+  /** The call. It must not be asynchronous or delayed. */
   call?: InvokeRequest | undefined;
 };
 
-/** Describes the message callboard.gateway.v1.StreamActionRequest. Use `create(StreamActionRequestSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.StreamActionRequest. Use `create(StreamActionRequestSchema)` to create one. */
 export const StreamActionRequestSchema: GenMessage<StreamActionRequest> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 2);
 
-/** Something of a streaming action. */
+/** One item in the response stream of a streaming action. */
 export type StreamActionResponse = Message<"callboard.gateway.v1.StreamActionResponse"> & {
-  /** One of these. */
+  /** Exactly one of these fields is set. */
   item:
     | {
       /** A message, in `reply`. The first one has the request id too, and the metadata that was attached before it. */
@@ -166,14 +164,14 @@ export type StreamActionResponse = Message<"callboard.gateway.v1.StreamActionRes
       case: "message";
     }
     | {
-      /** The turn has committed: all but `reply`, with the metadata that no message had. The last item. */
+      /** The last item, sent when the turn has committed. It has no `reply`, and carries any metadata not yet sent. */
       value: InvokeResponse;
       case: "end";
     }
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.gateway.v1.StreamActionResponse. Use `create(StreamActionResponseSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.StreamActionResponse. Use `create(StreamActionResponseSchema)` to create one. */
 export const StreamActionResponseSchema: GenMessage<StreamActionResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 3);
 
@@ -186,7 +184,7 @@ export type InvokeStreamRequest = Message<"callboard.gateway.v1.InvokeStreamRequ
   cancels: bigint[];
 };
 
-/** Describes the message callboard.gateway.v1.InvokeStreamRequest. Use `create(InvokeStreamRequestSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.InvokeStreamRequest. Use `create(InvokeStreamRequestSchema)` to create one. */
 export const InvokeStreamRequestSchema: GenMessage<InvokeStreamRequest> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 4);
 
@@ -199,7 +197,7 @@ export type StreamCall = Message<"callboard.gateway.v1.StreamCall"> & {
   call?: InvokeRequest | undefined;
 };
 
-/** Describes the message callboard.gateway.v1.StreamCall. Use `create(StreamCallSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.StreamCall. Use `create(StreamCallSchema)` to create one. */
 export const StreamCallSchema: GenMessage<StreamCall> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 5);
 
@@ -209,16 +207,16 @@ export type InvokeStreamResponse = Message<"callboard.gateway.v1.InvokeStreamRes
   replies: StreamReply[];
 };
 
-/** Describes the message callboard.gateway.v1.InvokeStreamResponse. Use `create(InvokeStreamResponseSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.InvokeStreamResponse. Use `create(InvokeStreamResponseSchema)` to create one. */
 export const InvokeStreamResponseSchema: GenMessage<InvokeStreamResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 6);
 
-/** The end of one call on a stream. */
+/** The result of one call on a stream. */
 export type StreamReply = Message<"callboard.gateway.v1.StreamReply"> & {
   /** The caller's number for the call. */
   streamId: bigint;
 
-  /** What came of it. */
+  /** The reply or the error. */
   outcome:
     | {
       /** The action's reply. */
@@ -226,14 +224,14 @@ export type StreamReply = Message<"callboard.gateway.v1.StreamReply"> & {
       case: "response";
     }
     | {
-      /** Why there is none. */
+      /** The error, if the call failed. */
       value: CallError;
       case: "error";
     }
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.gateway.v1.StreamReply. Use `create(StreamReplySchema)` to make one. */
+/** Describes the message callboard.gateway.v1.StreamReply. Use `create(StreamReplySchema)` to create one. */
 export const StreamReplySchema: GenMessage<StreamReply> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 7);
 
@@ -243,21 +241,21 @@ export type SpawnRequest = Message<"callboard.gateway.v1.SpawnRequest"> & {
   actors: ActorId[];
 };
 
-/** Describes the message callboard.gateway.v1.SpawnRequest. Use `create(SpawnRequestSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.SpawnRequest. Use `create(SpawnRequestSchema)` to create one. */
 export const SpawnRequestSchema: GenMessage<SpawnRequest> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 8);
 
-/** What came of it. */
+/** The results of Spawn. */
 export type SpawnResponse = Message<"callboard.gateway.v1.SpawnResponse"> & {
   /** One result for each actor of the request, in its order. */
   results: SpawnResult[];
 };
 
-/** Describes the message callboard.gateway.v1.SpawnResponse. Use `create(SpawnResponseSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.SpawnResponse. Use `create(SpawnResponseSchema)` to create one. */
 export const SpawnResponseSchema: GenMessage<SpawnResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 9);
 
-/** What came of activating one actor. */
+/** The result of activating one actor. */
 export type SpawnResult = Message<"callboard.gateway.v1.SpawnResult"> & {
   /** The actor. */
   actor?: ActorId | undefined;
@@ -269,11 +267,11 @@ export type SpawnResult = Message<"callboard.gateway.v1.SpawnResult"> & {
   revision: bigint;
 };
 
-/** Describes the message callboard.gateway.v1.SpawnResult. Use `create(SpawnResultSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.SpawnResult. Use `create(SpawnResultSchema)` to create one. */
 export const SpawnResultSchema: GenMessage<SpawnResult> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 10);
 
-/** Whose state to read. */
+/** The request for GetState. */
 export type GetStateRequest = Message<"callboard.gateway.v1.GetStateRequest"> & {
   /** The actor. */
   actor?: ActorId | undefined;
@@ -285,7 +283,7 @@ export type GetStateRequest = Message<"callboard.gateway.v1.GetStateRequest"> & 
   asJsonText: boolean;
 };
 
-/** Describes the message callboard.gateway.v1.GetStateRequest. Use `create(GetStateRequestSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.GetStateRequest. Use `create(GetStateRequestSchema)` to create one. */
 export const GetStateRequestSchema: GenMessage<GetStateRequest> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 11);
 
@@ -310,16 +308,16 @@ export type GetStateResponse = Message<"callboard.gateway.v1.GetStateResponse"> 
   jsonText: string;
 };
 
-/** Describes the message callboard.gateway.v1.GetStateResponse. Use `create(GetStateResponseSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.GetStateResponse. Use `create(GetStateResponseSchema)` to create one. */
 export const GetStateResponseSchema: GenMessage<GetStateResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 12);
 
-/** Something to say on a channel. */
+/** A message to publish to a channel. */
 export type PublishRequest = Message<"callboard.gateway.v1.PublishRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
-  /** The channel: 1 to 128 bytes without control characters. It need not have been made before. */
+  /** The channel: 1 to 128 bytes without control characters. Channels do not need to be created first. */
   channel: string;
 
   /** The message. */
@@ -341,64 +339,64 @@ export type PublishRequest = Message<"callboard.gateway.v1.PublishRequest"> & {
     }
     | { case: undefined; value?: undefined };
 
-  /** Names the publication; made up if empty. At most 128 bytes. */
+  /** The idempotency key, at most 128 bytes. Generated if empty. */
   requestId: string;
 
-  /** When it was first made, by the caller's clock, in milliseconds since 1970; 0 if not known. */
+  /** The time of the first attempt, in Unix milliseconds by the caller's clock; 0 if unknown. */
   createdAtMs: bigint;
 
-  /** What subscribers see beside the message. */
+  /** Metadata delivered with the message. */
   metadata: { [key: string]: string };
 
-  /** How long to wait, in milliseconds; 0 stands for 30 s. */
+  /** How long to wait, in milliseconds; 0 means 30 s. */
   timeoutMs: number;
 
-  /** How long before this attempt it was first made, in milliseconds. If set, it counts in the place of created_at_ms. */
+  /** The time since the first attempt, in milliseconds. If set, it overrides created_at_ms. */
   ageMs?: bigint | undefined;
 };
 
-/** Describes the message callboard.gateway.v1.PublishRequest. Use `create(PublishRequestSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.PublishRequest. Use `create(PublishRequestSchema)` to create one. */
 export const PublishRequestSchema: GenMessage<PublishRequest> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 13);
 
-/** It was said. */
+/** Confirms that the message was published. */
 export type PublishResponse = Message<"callboard.gateway.v1.PublishResponse"> & {
   /** The publication's request id. */
   requestId: string;
 
-  /** How many actor types listen to the channel. */
+  /** The number of actor types that subscribe to the channel. */
   types: number;
 };
 
-/** Describes the message callboard.gateway.v1.PublishResponse. Use `create(PublishResponseSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.PublishResponse. Use `create(PublishResponseSchema)` to create one. */
 export const PublishResponseSchema: GenMessage<PublishResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 14);
 
-/** What to hear. */
+/** The request for Subscribe. */
 export type SubscribeRequest = Message<"callboard.gateway.v1.SubscribeRequest"> & {
-  /** The system; empty stands for `default`. */
+  /** The system; empty means `default`. */
   system: string;
 
   /** The channels, 1 to 64. */
   channels: string[];
 
-  /** Where an earlier stream ended: the newest token that it got. Empty to hear what is said from now on. */
+  /** The last resume token received on an earlier stream. Empty to receive only new messages. */
   resumeToken: string;
 
-  /** True to receive JSON as text, in which every number is as it was published. Nodes of an older version take it for false. */
+  /** True to receive JSON as text, which preserves numbers exactly. Older nodes treat this as false. */
   asJsonText: boolean;
 };
 
-/** Describes the message callboard.gateway.v1.SubscribeRequest. Use `create(SubscribeRequestSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.SubscribeRequest. Use `create(SubscribeRequestSchema)` to create one. */
 export const SubscribeRequestSchema: GenMessage<SubscribeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 15);
 
-/** Something of a subscription. */
+/** One item in a subscription stream. */
 export type SubscribeResponse = Message<"callboard.gateway.v1.SubscribeResponse"> & {
-  /** One of these. */
+  /** Exactly one of these fields is set. */
   item:
     | {
-      /** The subscription holds: whatever is said from now on is heard. The first item of each stream. */
+      /** The first item of each stream. All messages published after it are delivered. */
       value: Subscribed;
       case: "subscribed";
     }
@@ -415,29 +413,29 @@ export type SubscribeResponse = Message<"callboard.gateway.v1.SubscribeResponse"
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.gateway.v1.SubscribeResponse. Use `create(SubscribeResponseSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.SubscribeResponse. Use `create(SubscribeResponseSchema)` to create one. */
 export const SubscribeResponseSchema: GenMessage<SubscribeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 16);
 
-/** A subscription holds. */
+/** Confirms that the subscription is active. */
 export type Subscribed = Message<"callboard.gateway.v1.Subscribed"> & {
-  /** Where the stream is, before any message. */
+  /** The token for resuming from the start of this stream. */
   resumeToken: string;
 };
 
-/** Describes the message callboard.gateway.v1.Subscribed. Use `create(SubscribedSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.Subscribed. Use `create(SubscribedSchema)` to create one. */
 export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 17);
 
-/** What was said on a channel. */
+/** A message published to a channel. */
 export type ChannelMessage = Message<"callboard.gateway.v1.ChannelMessage"> & {
   /** The channel. */
   channel: string;
 
-  /** Names the message; the same each time it is sent. */
+  /** The message's id, which stays the same if it is redelivered. */
   id: string;
 
-  /** What was said. */
+  /** The content of the message. */
   body:
     | {
       /** The message as bytes. */
@@ -456,30 +454,30 @@ export type ChannelMessage = Message<"callboard.gateway.v1.ChannelMessage"> & {
     }
     | { case: undefined; value?: undefined };
 
-  /** What subscribers see beside the message. */
+  /** Metadata delivered with the message. */
   metadata: { [key: string]: string };
 
-  /** The actor that said it; unset for messages from outside. */
+  /** The publishing actor; unset for messages from external clients. */
   source?: ActorId | undefined;
 
-  /** When it was said, in milliseconds since 1970. */
+  /** When the message was published, in Unix milliseconds. */
   publishedAtMs: bigint;
 
-  /** Where the stream is after this message. */
+  /** The token for resuming after this message. */
   resumeToken: string;
 };
 
-/** Describes the message callboard.gateway.v1.ChannelMessage. Use `create(ChannelMessageSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.ChannelMessage. Use `create(ChannelMessageSchema)` to create one. */
 export const ChannelMessageSchema: GenMessage<ChannelMessage> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 18);
 
 /** Messages were lost to this subscriber, because it was too slow or came back too late. */
 export type Missed = Message<"callboard.gateway.v1.Missed"> & {
-  /** How many; 0 if that is not known. */
+  /** The number of missed messages; 0 if unknown. */
   messages: bigint;
 };
 
-/** Describes the message callboard.gateway.v1.Missed. Use `create(MissedSchema)` to make one. */
+/** Describes the message callboard.gateway.v1.Missed. Use `create(MissedSchema)` to create one. */
 export const MissedSchema: GenMessage<Missed> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 19);
 
@@ -487,10 +485,10 @@ export const MissedSchema: GenMessage<Missed> = /*@__PURE__*/
 export const InvokeMode = {
   /** Treated as INVOKE_MODE_SYNC. */
   UNSPECIFIED: 0,
-  /** Answer when the action has run. */
+  /** Respond when the action has run. */
   SYNC: 1,
   /**
-   * Answer when the call is accepted. For durable actors acceptance is committed: the call survives any crash and its
+   * Respond when the call is accepted. For durable actors acceptance is committed: the call survives any crash and its
    * deadline no longer applies.
    */
   ASYNC: 2,
@@ -508,7 +506,7 @@ export const InvokeModeSchema: GenEnum<InvokeMode> = /*@__PURE__*/
  * safe; see callboard.type.v1.CallError for the meaning of their fields.
  */
 export const GatewayService: GenService<{
-  /** Runs one action and answers with its reply. */
+  /** Runs one action and returns its reply. */
   invoke: {
     methodKind: "unary";
     input: typeof InvokeRequestSchema;
@@ -524,8 +522,8 @@ export const GatewayService: GenService<{
     output: typeof InvokeStreamResponseSchema;
   };
   /**
-   * Runs a streaming action and answers with its messages. They leave before the turn commits, which it has once the
-   * stream ends well. Of any other action, the reply is the only message.
+   * Runs a streaming action and streams its messages. Messages are sent before the turn commits; the turn has committed
+   * once the stream ends successfully. For a non-streaming action, the reply is the only message.
    */
   streamAction: {
     methodKind: "server_streaming";
@@ -545,8 +543,8 @@ export const GatewayService: GenService<{
     output: typeof GetStateResponseSchema;
   };
   /**
-   * Says something on a channel. Returns when everybody who gets it exactly once is sure to get it; a repetition with the
-   * same request id says it no second time.
+   * Publishes a message to a channel. Returns once delivery to all exactly-once subscribers is guaranteed. A retry with
+   * the same request id does not publish the message again.
    */
   publish: {
     methodKind: "unary";
@@ -554,8 +552,8 @@ export const GatewayService: GenService<{
     output: typeof PublishResponseSchema;
   };
   /**
-   * Hears what is said on channels, from outside. Each message is sent at least once while the stream holds; a stream that
-   * is too slow, or comes back too late, is told that it missed something.
+   * Subscribes an external client to channels. Each message is sent at least once while the stream is open. A client
+   * that reads too slowly or resumes too late is notified that it missed messages.
    */
   subscribe: {
     methodKind: "server_streaming";

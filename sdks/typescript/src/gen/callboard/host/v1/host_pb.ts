@@ -16,30 +16,30 @@ export const file_callboard_host_v1_host: GenFile = /*@__PURE__*/ fileDesc(
 
 /** Frames from the host. */
 export type ConnectRequest = Message<"callboard.host.v1.ConnectRequest"> & {
-  /** In order. */
+  /** The frames, in order. */
   frames: HostFrame[];
 };
 
-/** Describes the message callboard.host.v1.ConnectRequest. Use `create(ConnectRequestSchema)` to make one. */
+/** Describes the message callboard.host.v1.ConnectRequest. Use `create(ConnectRequestSchema)` to create one. */
 export const ConnectRequestSchema: GenMessage<ConnectRequest> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 0);
 
 /** Frames from the node. */
 export type ConnectResponse = Message<"callboard.host.v1.ConnectResponse"> & {
-  /** In order. */
+  /** The frames, in order. */
   frames: NodeFrame[];
 };
 
-/** Describes the message callboard.host.v1.ConnectResponse. Use `create(ConnectResponseSchema)` to make one. */
+/** Describes the message callboard.host.v1.ConnectResponse. Use `create(ConnectResponseSchema)` to create one. */
 export const ConnectResponseSchema: GenMessage<ConnectResponse> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 1);
 
 /** One frame from the host. */
 export type HostFrame = Message<"callboard.host.v1.HostFrame"> & {
-  /** Which one. */
+  /** The kind of frame. */
   frame:
     | {
-      /** Who the host is. First, and only once. */
+      /** Identifies the host. Must be the first frame, and is sent only once. */
       value: Hello;
       case: "hello";
     }
@@ -49,7 +49,7 @@ export type HostFrame = Message<"callboard.host.v1.HostFrame"> & {
       case: "register";
     }
     | {
-      /** The end of a turn. */
+      /** The result of a turn. */
       value: TurnResult;
       case: "result";
     }
@@ -59,12 +59,12 @@ export type HostFrame = Message<"callboard.host.v1.HostFrame"> & {
       case: "call";
     }
     | {
-      /** How many turns the host takes at a time from now on. */
+      /** Changes the maximum number of concurrent turns. */
       value: Credit;
       case: "credit";
     }
     | {
-      /** The host is about to leave. */
+      /** The host is shutting down. */
       value: Drain;
       case: "drain";
     }
@@ -74,12 +74,12 @@ export type HostFrame = Message<"callboard.host.v1.HostFrame"> & {
       case: "pong";
     }
     | {
-      /** Deprecated: every run carries its state in full, so that none can be missing. */
+      /** Deprecated: every run carries its full state. */
       value: StateMissing;
       case: "stateMissing";
     }
     | {
-      /** Turns that are alive: their time limits begin anew. */
+      /** A heartbeat for turns, which restarts their time limits. */
       value: TurnsAlive;
       case: "alive";
     }
@@ -91,13 +91,13 @@ export type HostFrame = Message<"callboard.host.v1.HostFrame"> & {
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.host.v1.HostFrame. Use `create(HostFrameSchema)` to make one. */
+/** Describes the message callboard.host.v1.HostFrame. Use `create(HostFrameSchema)` to create one. */
 export const HostFrameSchema: GenMessage<HostFrame> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 2);
 
 /** One frame from the node. */
 export type NodeFrame = Message<"callboard.host.v1.NodeFrame"> & {
-  /** Which one. */
+  /** The kind of frame. */
   frame:
     | {
       /** The answer to Hello. */
@@ -115,7 +115,7 @@ export type NodeFrame = Message<"callboard.host.v1.NodeFrame"> & {
       case: "run";
     }
     | {
-      /** A turn that nobody waits for any longer. */
+      /** Cancels a turn. */
       value: CancelTurn;
       case: "cancel";
     }
@@ -130,7 +130,7 @@ export type NodeFrame = Message<"callboard.host.v1.NodeFrame"> & {
       case: "deactivated";
     }
     | {
-      /** A sign of life that wants an answer. */
+      /** A liveness check, to which the host must reply with Pong. */
       value: Ping;
       case: "ping";
     }
@@ -140,7 +140,7 @@ export type NodeFrame = Message<"callboard.host.v1.NodeFrame"> & {
       case: "drained";
     }
     | {
-      /** The node is about to leave. */
+      /** The node is shutting down. */
       value: Draining;
       case: "draining";
     }
@@ -150,23 +150,23 @@ export type NodeFrame = Message<"callboard.host.v1.NodeFrame"> & {
       case: "topology";
     }
     | {
-      /** The caller of a streaming action has read on. */
+      /** Extends the flow control window of a streaming action. */
       value: TurnWindow;
       case: "window";
     }
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.host.v1.NodeFrame. Use `create(NodeFrameSchema)` to make one. */
+/** Describes the message callboard.host.v1.NodeFrame. Use `create(NodeFrameSchema)` to create one. */
 export const NodeFrameSchema: GenMessage<NodeFrame> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 3);
 
-/** Who the host is. */
+/** Identifies the host and its capabilities. */
 export type Hello = Message<"callboard.host.v1.Hello"> & {
   /** The protocol's major version, 1. A node refuses a major version that it does not speak. */
   protocolMajor: number;
 
-  /** The protocol's minor version, 0. Unknown fields and frames of later minor versions are ignored. */
+  /** The host's minor version, which is informational. Unknown fields and frames of later minor versions are ignored. */
   protocolMinor: number;
 
   /** The SDK, for example "callboard-python". */
@@ -175,7 +175,7 @@ export type Hello = Message<"callboard.host.v1.Hello"> & {
   /** The SDK's version. */
   sdkVersion: string;
 
-  /** What it runs on, for example "CPython 3.11.7". For people. */
+  /** The language runtime, for display; for example "CPython 3.11.7". */
   runtime: string;
 
   /** Chosen by the host process at start, the same on each of its sessions; a UUID. */
@@ -184,20 +184,20 @@ export type Hello = Message<"callboard.host.v1.Hello"> & {
   /** Facts about the host that placement may use. "version" names the version of its code, for rollouts. */
   labels: { [key: string]: string };
 
-  /** How many turns the host takes at a time over the whole session. At least 1. */
+  /** The maximum number of concurrent turns on this session. At least 1. */
   credits: number;
 
   /** Deprecated, and 0: every run carries its state in full. */
   stateCacheBytes: bigint;
 };
 
-/** Describes the message callboard.host.v1.Hello. Use `create(HelloSchema)` to make one. */
+/** Describes the message callboard.host.v1.Hello. Use `create(HelloSchema)` to create one. */
 export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 4);
 
 /** The node's answer to Hello. */
 export type Welcome = Message<"callboard.host.v1.Welcome"> & {
-  /** The node's name for this session. */
+  /** The id that the node assigned to this session. */
   sessionId: bigint;
 
   /** The node. */
@@ -209,17 +209,17 @@ export type Welcome = Message<"callboard.host.v1.Welcome"> & {
   /** The highest minor version that the node knows. Version 1 adds internal actions and named timers. */
   protocolMinor: number;
 
-  /** The server's version. For people. */
+  /** The server's version, for display. */
   serverVersion: string;
 
   /** All nodes of the cluster. A host in cluster mode opens a session to each. */
   nodes: NodeAddress[];
 
-  /** What the node refuses to take. */
+  /** The size limits that the node enforces. */
   limits?: Limits | undefined;
 };
 
-/** Describes the message callboard.host.v1.Welcome. Use `create(WelcomeSchema)` to make one. */
+/** Describes the message callboard.host.v1.Welcome. Use `create(WelcomeSchema)` to create one. */
 export const WelcomeSchema: GenMessage<Welcome> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 5);
 
@@ -238,7 +238,7 @@ export type Limits = Message<"callboard.host.v1.Limits"> & {
   runTurnsMax: number;
 };
 
-/** Describes the message callboard.host.v1.Limits. Use `create(LimitsSchema)` to make one. */
+/** Describes the message callboard.host.v1.Limits. Use `create(LimitsSchema)` to create one. */
 export const LimitsSchema: GenMessage<Limits> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 6);
 
@@ -260,23 +260,23 @@ export type Register = Message<"callboard.host.v1.Register"> & {
   descriptorSet: Uint8Array;
 };
 
-/** Describes the message callboard.host.v1.Register. Use `create(RegisterSchema)` to make one. */
+/** Describes the message callboard.host.v1.Register. Use `create(RegisterSchema)` to create one. */
 export const RegisterSchema: GenMessage<Register> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 7);
 
-/** The answer to Register. All types of a Register are taken, or none. */
+/** The reply to Register. Registration is atomic: either all types are accepted or none. */
 export type Registered = Message<"callboard.host.v1.Registered"> & {
   /** The number from Register. */
   registerId: bigint;
 
-  /** Set if the types were refused, for example because they contradict what is registered already. */
+  /** Set if the types were rejected, for example because they conflict with the registered definitions. */
   error?: CallError | undefined;
 
   /** The version of the cluster's view that contains the types. */
   viewVersion: bigint;
 };
 
-/** Describes the message callboard.host.v1.Registered. Use `create(RegisteredSchema)` to make one. */
+/** Describes the message callboard.host.v1.Registered. Use `create(RegisteredSchema)` to create one. */
 export const RegisteredSchema: GenMessage<Registered> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 8);
 
@@ -289,7 +289,7 @@ export type StateToken = Message<"callboard.host.v1.StateToken"> & {
   turnId: bigint;
 };
 
-/** Describes the message callboard.host.v1.StateToken. Use `create(StateTokenSchema)` to make one. */
+/** Describes the message callboard.host.v1.StateToken. Use `create(StateTokenSchema)` to create one. */
 export const StateTokenSchema: GenMessage<StateToken> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 9);
 
@@ -302,7 +302,7 @@ export type TurnRun = Message<"callboard.host.v1.TurnRun"> & {
   /** The actor. */
   actor?: ActorId | undefined;
 
-  /** Which life of the actor this is. Changes each time it is activated. */
+  /** Identifies the activation. Changes each time the actor is activated. */
   activationId: bigint;
 
   /** The epoch of the actor's shard. (epoch, Turn.revision) is a fencing token for effects outside Callboard. */
@@ -329,13 +329,13 @@ export type TurnRun = Message<"callboard.host.v1.TurnRun"> & {
   turns: Turn[];
 };
 
-/** Describes the message callboard.host.v1.TurnRun. Use `create(TurnRunSchema)` to make one. */
+/** Describes the message callboard.host.v1.TurnRun. Use `create(TurnRunSchema)` to create one. */
 export const TurnRunSchema: GenMessage<TurnRun> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 10);
 
 /** One execution of an action. */
 export type Turn = Message<"callboard.host.v1.Turn"> & {
-  /** Names this dispatch. A turn that is run again has a new id, and a result for an old id is dropped. */
+  /** Identifies this dispatch. A turn that is run again has a new id, and a result for an old id is dropped. */
   turnId: bigint;
 
   /** The action. */
@@ -362,7 +362,7 @@ export type Turn = Message<"callboard.host.v1.Turn"> & {
   /** The caller's metadata. */
   metadata: { [key: string]: string };
 
-  /** Every actor whose turn waits for this one, outermost first. A call to any of them would never end. */
+  /** The actors whose turns are waiting for this one, outermost first. A call to any of them would deadlock. */
   chain: ActorId[];
 
   /** The revision that the actor has if this turn commits. */
@@ -372,22 +372,22 @@ export type Turn = Message<"callboard.host.v1.Turn"> & {
   readOnly: boolean;
 
   /**
-   * For a streaming action: how many bytes of messages the host may send ahead; see TurnMessage. 0 means that nobody
-   * reads them: the host runs the action to its end, and sends none.
+   * For a streaming action, the initial flow control window in bytes; see TurnMessage. 0 means that there is no reader:
+   * the host runs the action to completion and sends no messages.
    */
   windowBytes: number;
 };
 
-/** Describes the message callboard.host.v1.Turn. Use `create(TurnSchema)` to make one. */
+/** Describes the message callboard.host.v1.Turn. Use `create(TurnSchema)` to create one. */
 export const TurnSchema: GenMessage<Turn> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 11);
 
-/** The end of a turn. */
+/** The result of a turn. */
 export type TurnResult = Message<"callboard.host.v1.TurnResult"> & {
   /** The turn. */
   turnId: bigint;
 
-  /** What came of it. Exactly one must be set. */
+  /** The outcome. Exactly one field must be set. */
   outcome:
     | {
       /** The action's reply. A Payload without content type is "no value". */
@@ -412,12 +412,12 @@ export type TurnResult = Message<"callboard.host.v1.TurnResult"> & {
   /** The tags after the turn. Unset means unchanged. */
   tags?: Tags | undefined;
 
-  /** What is to happen if the turn commits. Ignored with an error and with read-only turns. */
+  /** The side effects to perform if the turn commits. Ignored for errors and read-only turns. */
   workflow?: Workflow | undefined;
 
   /**
-   * Text for the caller beside the reply or the error, within the limits of a call's metadata. Over HTTP each entry is a
-   * header; one whose name begins with "trailer-" is a trailer of the rest of the name.
+   * Metadata returned with the reply or error, within the limits for call metadata. Over HTTP each entry is a header,
+   * except that an entry named "trailer-NAME" becomes the trailer NAME.
    */
   replyMetadata: { [key: string]: string };
 
@@ -428,13 +428,14 @@ export type TurnResult = Message<"callboard.host.v1.TurnResult"> & {
   stackTrace: string;
 };
 
-/** Describes the message callboard.host.v1.TurnResult. Use `create(TurnResultSchema)` to make one. */
+/** Describes the message callboard.host.v1.TurnResult. Use `create(TurnResultSchema)` to create one. */
 export const TurnResultSchema: GenMessage<TurnResult> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 12);
 
 /**
- * One message of a streaming action. The host may send one while the turn's window is above 0; each takes the length of its
- * data and 64 bytes from it, so that it may go below. The turn ends with a TurnResult whose reply has no value.
+ * One message of a streaming action. The host may send a message while the turn's window is positive. Each message
+ * reduces the window by its data length plus 64 bytes, so the window can become negative. The turn ends with a
+ * TurnResult whose reply has no value.
  */
 export type TurnMessage = Message<"callboard.host.v1.TurnMessage"> & {
   /** The turn. */
@@ -447,35 +448,35 @@ export type TurnMessage = Message<"callboard.host.v1.TurnMessage"> & {
   replyMetadata: { [key: string]: string };
 };
 
-/** Describes the message callboard.host.v1.TurnMessage. Use `create(TurnMessageSchema)` to make one. */
+/** Describes the message callboard.host.v1.TurnMessage. Use `create(TurnMessageSchema)` to create one. */
 export const TurnMessageSchema: GenMessage<TurnMessage> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 13);
 
-/** Lets a streaming action go on. One for a turn that has ended is passed over. */
+/** Extends the flow control window of a streaming action. Ignored if the turn has ended. */
 export type TurnWindow = Message<"callboard.host.v1.TurnWindow"> & {
   /** The turn. */
   turnId: bigint;
 
-  /** What is added to its window. */
+  /** The number of bytes to add to the window. */
   bytes: number;
 };
 
-/** Describes the message callboard.host.v1.TurnWindow. Use `create(TurnWindowSchema)` to make one. */
+/** Describes the message callboard.host.v1.TurnWindow. Use `create(TurnWindowSchema)` to create one. */
 export const TurnWindowSchema: GenMessage<TurnWindow> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 14);
 
 /**
- * What a turn sets going. It is committed with the turn's state, in this order: effects, broadcasts, next; nothing of
- * it happens if the turn does not commit. Outputs of volatile and snapshot actors are kept in memory only.
+ * The side effects of a turn. They are committed with the turn's state, in this order: effects, broadcasts, next. None
+ * happens if the turn does not commit. For volatile and snapshot actors they are kept only in memory.
  */
 export type Workflow = Message<"callboard.host.v1.Workflow"> & {
-  /** Calls whose replies nobody waits for. At most 1,024 with broadcasts. */
+  /** One-way calls. Effects and broadcasts together are limited to 1,024. */
   effects: Effect[];
 
   /** Messages to channels. */
   broadcasts: Broadcast[];
 
-  /** Who answers the caller in this actor's place. */
+  /** The actor that replies to the caller instead of this one. */
   next:
     | {
       /** The next actor gets this turn's reply as its argument. */
@@ -492,12 +493,12 @@ export type Workflow = Message<"callboard.host.v1.Workflow"> & {
   /** Save a snapshot actor with this turn, not only at its interval. */
   checkpoint: boolean;
 
-  /** Take the actor out of memory when this turn has committed and nothing else waits. */
+  /** Deactivate the actor once this turn has committed and its mailbox is empty. */
   deactivate: boolean;
 
   /**
-   * Delete the actor with this turn: its state, tags and history are gone when the turn has committed, as after
-   * ActorsService.DeleteActor. What else the turn sets going still goes.
+   * Delete the actor's state, tags and history when this turn commits, as ActorsService.DeleteActor does. The turn's
+   * other side effects still happen.
    */
   delete: boolean;
 
@@ -508,7 +509,7 @@ export type Workflow = Message<"callboard.host.v1.Workflow"> & {
   timers: TimerChange[];
 };
 
-/** Describes the message callboard.host.v1.Workflow. Use `create(WorkflowSchema)` to make one. */
+/** Describes the message callboard.host.v1.Workflow. Use `create(WorkflowSchema)` to create one. */
 export const WorkflowSchema: GenMessage<Workflow> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 15);
 
@@ -527,13 +528,13 @@ export type TimerChange = Message<"callboard.host.v1.TimerChange"> & {
   call?: Effect | undefined;
 };
 
-/** Describes the message callboard.host.v1.TimerChange. Use `create(TimerChangeSchema)` to make one. */
+/** Describes the message callboard.host.v1.TimerChange. Use `create(TimerChangeSchema)` to create one. */
 export const TimerChangeSchema: GenMessage<TimerChange> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 16);
 
 /** A call that is made once the turn has committed. */
 export type Effect = Message<"callboard.host.v1.Effect"> & {
-  /** Whom it is for; an empty system is the actor's own. */
+  /** The target actor. An empty system means the sending actor's system. */
   target?: ActorId | undefined;
 
   /** The action that runs there. */
@@ -548,15 +549,15 @@ export type Effect = Message<"callboard.host.v1.Effect"> & {
   /** When it is due, in milliseconds since 1970; 0 for at once. Only one of delay_ms and due_at_ms may be set. */
   dueAtMs: bigint;
 
-  /** What the callee sees beside the argument. */
+  /** Metadata to send with the call. */
   metadata: { [key: string]: string };
 };
 
-/** Describes the message callboard.host.v1.Effect. Use `create(EffectSchema)` to make one. */
+/** Describes the message callboard.host.v1.Effect. Use `create(EffectSchema)` to create one. */
 export const EffectSchema: GenMessage<Effect> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 17);
 
-/** A message to everybody who listens to a channel of the actor's system. */
+/** A message to all subscribers of a channel in the actor's system. */
 export type Broadcast = Message<"callboard.host.v1.Broadcast"> & {
   /** The channel within the system. */
   channel: string;
@@ -564,15 +565,15 @@ export type Broadcast = Message<"callboard.host.v1.Broadcast"> & {
   /** The argument. */
   payload?: Payload | undefined;
 
-  /** What the callee sees beside the argument. */
+  /** Metadata delivered with the message. */
   metadata: { [key: string]: string };
 };
 
-/** Describes the message callboard.host.v1.Broadcast. Use `create(BroadcastSchema)` to make one. */
+/** Describes the message callboard.host.v1.Broadcast. Use `create(BroadcastSchema)` to create one. */
 export const BroadcastSchema: GenMessage<Broadcast> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 18);
 
-/** The actor that answers the caller. */
+/** The actor that the call is passed on to, which replies to the caller. */
 export type NextCall = Message<"callboard.host.v1.NextCall"> & {
   /** An empty system is the actor's own. */
   target?: ActorId | undefined;
@@ -581,7 +582,7 @@ export type NextCall = Message<"callboard.host.v1.NextCall"> & {
   action: string;
 };
 
-/** Describes the message callboard.host.v1.NextCall. Use `create(NextCallSchema)` to make one. */
+/** Describes the message callboard.host.v1.NextCall. Use `create(NextCallSchema)` to create one. */
 export const NextCallSchema: GenMessage<NextCall> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 19);
 
@@ -591,7 +592,7 @@ export type Tags = Message<"callboard.host.v1.Tags"> & {
   values: { [key: string]: string };
 };
 
-/** Describes the message callboard.host.v1.Tags. Use `create(TagsSchema)` to make one. */
+/** Describes the message callboard.host.v1.Tags. Use `create(TagsSchema)` to create one. */
 export const TagsSchema: GenMessage<Tags> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 20);
 
@@ -599,7 +600,7 @@ export const TagsSchema: GenMessage<Tags> = /*@__PURE__*/
 export type Cancelled = Message<"callboard.host.v1.Cancelled"> & {
 };
 
-/** Describes the message callboard.host.v1.Cancelled. Use `create(CancelledSchema)` to make one. */
+/** Describes the message callboard.host.v1.Cancelled. Use `create(CancelledSchema)` to create one. */
 export const CancelledSchema: GenMessage<Cancelled> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 21);
 
@@ -617,10 +618,10 @@ export type TurnCall = Message<"callboard.host.v1.TurnCall"> & {
    */
   callIndex: number;
 
-  /** Whom to call. */
+  /** The actor to call. */
   target?: ActorId | undefined;
 
-  /** Which action. */
+  /** The name of the action. */
   action: string;
 
   /** The argument. Unset means "no argument". */
@@ -633,13 +634,13 @@ export type TurnCall = Message<"callboard.host.v1.TurnCall"> & {
   metadata: { [key: string]: string };
 
   /**
-   * The call's request id in place of (request id of the turn, call_index), at most 128 bytes: for calls that a later turn
-   * may make again and that are to be applied once all the same, as those of a saga's steps. Empty for most calls.
+   * An explicit request id that replaces (request id of the turn, call_index), at most 128 bytes. Use it for a call
+   * that a later turn may repeat but that must be applied only once, such as a saga step. Empty for most calls.
    */
   requestId: string;
 };
 
-/** Describes the message callboard.host.v1.TurnCall. Use `create(TurnCallSchema)` to make one. */
+/** Describes the message callboard.host.v1.TurnCall. Use `create(TurnCallSchema)` to create one. */
 export const TurnCallSchema: GenMessage<TurnCall> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 22);
 
@@ -651,7 +652,7 @@ export type TurnCallResult = Message<"callboard.host.v1.TurnCallResult"> & {
   /** The call's number within the turn. */
   callIndex: number;
 
-  /** What came of it. */
+  /** The reply or the error. */
   outcome:
     | {
       /** The reply. */
@@ -659,34 +660,37 @@ export type TurnCallResult = Message<"callboard.host.v1.TurnCallResult"> & {
       case: "reply";
     }
     | {
-      /** Why there is none. */
+      /** The error, if the call failed. */
       value: CallError;
       case: "error";
     }
     | { case: undefined; value?: undefined };
 };
 
-/** Describes the message callboard.host.v1.TurnCallResult. Use `create(TurnCallResultSchema)` to make one. */
+/** Describes the message callboard.host.v1.TurnCallResult. Use `create(TurnCallResultSchema)` to create one. */
 export const TurnCallResultSchema: GenMessage<TurnCallResult> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 23);
 
-/** Sets how many turns the host takes at a time. */
+/** Sets the maximum number of concurrent turns on the session. */
 export type Credit = Message<"callboard.host.v1.Credit"> & {
   /** The new number, in place of Hello.credits. 0 pauses the session. */
   turns: number;
 };
 
-/** Describes the message callboard.host.v1.Credit. Use `create(CreditSchema)` to make one. */
+/** Describes the message callboard.host.v1.Credit. Use `create(CreditSchema)` to create one. */
 export const CreditSchema: GenMessage<Credit> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 24);
 
-/** The host is about to leave. The node stops sending turns and answers Drained; the host finishes what it has. */
+/**
+ * The host is shutting down. The node stops sending turns and replies with Drained. The host finishes its current
+ * turns.
+ */
 export type Drain = Message<"callboard.host.v1.Drain"> & {
   /** True if no successor is expected, so that the node need not keep calls waiting for one. */
   permanent: boolean;
 };
 
-/** Describes the message callboard.host.v1.Drain. Use `create(DrainSchema)` to make one. */
+/** Describes the message callboard.host.v1.Drain. Use `create(DrainSchema)` to create one. */
 export const DrainSchema: GenMessage<Drain> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 25);
 
@@ -694,27 +698,27 @@ export const DrainSchema: GenMessage<Drain> = /*@__PURE__*/
 export type Drained = Message<"callboard.host.v1.Drained"> & {
 };
 
-/** Describes the message callboard.host.v1.Drained. Use `create(DrainedSchema)` to make one. */
+/** Describes the message callboard.host.v1.Drained. Use `create(DrainedSchema)` to create one. */
 export const DrainedSchema: GenMessage<Drained> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 26);
 
-/** The node is about to leave. The host finishes its turns, and reconnects elsewhere or later. */
+/** The node is shutting down. The host finishes its turns, then reconnects to another node or later. */
 export type Draining = Message<"callboard.host.v1.Draining"> & {
-  /** How long the node stays, in milliseconds. */
+  /** The time until the node stops, in milliseconds. */
   graceMs: number;
 };
 
-/** Describes the message callboard.host.v1.Draining. Use `create(DrainingSchema)` to make one. */
+/** Describes the message callboard.host.v1.Draining. Use `create(DrainingSchema)` to create one. */
 export const DrainingSchema: GenMessage<Draining> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 27);
 
-/** A sign of life. */
+/** A liveness check. */
 export type Ping = Message<"callboard.host.v1.Ping"> & {
   /** Repeated in Pong. */
   nonce: bigint;
 };
 
-/** Describes the message callboard.host.v1.Ping. Use `create(PingSchema)` to make one. */
+/** Describes the message callboard.host.v1.Ping. Use `create(PingSchema)` to create one. */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 28);
 
@@ -724,24 +728,24 @@ export type Pong = Message<"callboard.host.v1.Pong"> & {
   nonce: bigint;
 };
 
-/** Describes the message callboard.host.v1.Pong. Use `create(PongSchema)` to make one. */
+/** Describes the message callboard.host.v1.Pong. Use `create(PongSchema)` to create one. */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 29);
 
 /**
- * Nobody waits for this turn any longer. The host aborts it and answers Cancelled, or answers its result if it has one
- * already; the node goes by that answer.
+ * Cancels a turn. The host aborts the turn and replies with Cancelled, or with the result if the turn has already
+ * finished. That reply determines the outcome.
  */
 export type CancelTurn = Message<"callboard.host.v1.CancelTurn"> & {
   /** The turn. */
   turnId: bigint;
 };
 
-/** Describes the message callboard.host.v1.CancelTurn. Use `create(CancelTurnSchema)` to make one. */
+/** Describes the message callboard.host.v1.CancelTurn. Use `create(CancelTurnSchema)` to create one. */
 export const CancelTurnSchema: GenMessage<CancelTurn> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 30);
 
-/** Deprecated: no node sends it. Said that an activation ended, or that turns of it were discarded. */
+/** Deprecated: no node sends it. It reported that an activation ended or that its turns were discarded. */
 export type Deactivated = Message<"callboard.host.v1.Deactivated"> & {
   /** The actor. */
   actor?: ActorId | undefined;
@@ -750,31 +754,30 @@ export type Deactivated = Message<"callboard.host.v1.Deactivated"> & {
   activationId: bigint;
 };
 
-/** Describes the message callboard.host.v1.Deactivated. Use `create(DeactivatedSchema)` to make one. */
+/** Describes the message callboard.host.v1.Deactivated. Use `create(DeactivatedSchema)` to create one. */
 export const DeactivatedSchema: GenMessage<Deactivated> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 31);
 
 /**
- * Says that turns are alive: that they wait for a free place in the host, begin now after such a wait, or are at work. The
- * time limit of each begins anew, and so does that of its waiting successors in the same run. Turns that have ended are
- * passed over.
+ * A heartbeat for turns that are queued in the host, are starting after being queued, or are running. It restarts the
+ * time limit of each turn and of the turns after it in the same run. Turns that have ended are ignored.
  */
 export type TurnsAlive = Message<"callboard.host.v1.TurnsAlive"> & {
   /** The turns. */
   turnIds: bigint[];
 };
 
-/** Describes the message callboard.host.v1.TurnsAlive. Use `create(TurnsAliveSchema)` to make one. */
+/** Describes the message callboard.host.v1.TurnsAlive. Use `create(TurnsAliveSchema)` to create one. */
 export const TurnsAliveSchema: GenMessage<TurnsAlive> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 32);
 
-/** Deprecated: no run names a state token. Said that the host does not hold the state of one. */
+/** Deprecated: no run contains a state token. It reported that the host did not have the state for a token. */
 export type StateMissing = Message<"callboard.host.v1.StateMissing"> & {
   /** The first turn of the run. */
   turnId: bigint;
 };
 
-/** Describes the message callboard.host.v1.StateMissing. Use `create(StateMissingSchema)` to make one. */
+/** Describes the message callboard.host.v1.StateMissing. Use `create(StateMissingSchema)` to create one. */
 export const StateMissingSchema: GenMessage<StateMissing> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 33);
 
@@ -787,11 +790,11 @@ export type Topology = Message<"callboard.host.v1.Topology"> & {
   viewVersion: bigint;
 };
 
-/** Describes the message callboard.host.v1.Topology. Use `create(TopologySchema)` to make one. */
+/** Describes the message callboard.host.v1.Topology. Use `create(TopologySchema)` to create one. */
 export const TopologySchema: GenMessage<Topology> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 34);
 
-/** Where hosts connect. */
+/** The service that hosts connect to. */
 export const HostService: GenService<{
   /** Opens a host session. It ends when either side closes the stream, or when a Ping stays unanswered. */
   connect: {

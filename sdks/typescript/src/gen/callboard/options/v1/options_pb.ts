@@ -20,10 +20,10 @@ export type ActorOptions = Message<"callboard.options.v1.ActorOptions"> & {
   /** The type's name. Empty means the service's own name without the package. */
   name: string;
 
-  /** The life of its actors. Unset means KIND_UNNAMED. */
+  /** How its actors are identified and activated. Unset means KIND_UNNAMED. */
   kind: Kind;
 
-  /** What happens to their state. Unset means DURABILITY_DURABLE; pools have no state and leave it out. */
+  /** When the actors' state is saved. Unset means DURABILITY_DURABLE. Pools have no state and omit it. */
   durability: Durability;
 
   /**
@@ -44,7 +44,7 @@ export type ActorOptions = Message<"callboard.options.v1.ActorOptions"> & {
   /** How many calls may wait for one actor. */
   mailboxLimit: number;
 
-  /** How many shards the keys are spread over. Only the first registration counts. */
+  /** How many shards the keys are spread over. Fixed by the first registration. */
   shards: number;
 
   /** True to keep actions from running on state that is not yet committed. */
@@ -53,15 +53,15 @@ export type ActorOptions = Message<"callboard.options.v1.ActorOptions"> & {
   /** KIND_POOLED: instances that are always in memory. At most pool_max. */
   poolMin: number;
 
-  /** KIND_POOLED: instances that run at a time in the whole cluster; 0 stands for 16. */
+  /** For KIND_POOLED, the maximum number of concurrent instances in the cluster; 0 means 16. */
   poolMax: number;
 };
 
-/** Describes the message callboard.options.v1.ActorOptions. Use `create(ActorOptionsSchema)` to make one. */
+/** Describes the message callboard.options.v1.ActorOptions. Use `create(ActorOptionsSchema)` to create one. */
 export const ActorOptionsSchema: GenMessage<ActorOptions> = /*@__PURE__*/
   messageDesc(file_callboard_options_v1_options, 0);
 
-/** Describes one action. Reading actions are marked with the standard option `idempotency_level = NO_SIDE_EFFECTS`. */
+/** Describes one action. Read-only actions are marked with the standard option `idempotency_level = NO_SIDE_EFFECTS`. */
 export type ActionOptions = Message<"callboard.options.v1.ActionOptions"> & {
   /** True to keep this action from running on state that is not yet committed. */
   speculationOff: boolean;
@@ -70,7 +70,7 @@ export type ActionOptions = Message<"callboard.options.v1.ActionOptions"> & {
   internal: boolean;
 };
 
-/** Describes the message callboard.options.v1.ActionOptions. Use `create(ActionOptionsSchema)` to make one. */
+/** Describes the message callboard.options.v1.ActionOptions. Use `create(ActionOptionsSchema)` to create one. */
 export const ActionOptionsSchema: GenMessage<ActionOptions> = /*@__PURE__*/
   messageDesc(file_callboard_options_v1_options, 1);
 

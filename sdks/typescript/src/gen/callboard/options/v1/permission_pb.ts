@@ -13,21 +13,21 @@ export const file_callboard_options_v1_permission: GenFile = /*@__PURE__*/ fileD
   [file_google_protobuf_descriptor],
 );
 
-/** What a caller needs for a method. Roles are sets of permissions; see callboard.control.v1.AccessService. */
+/** A permission that a method requires. Roles are sets of permissions; see callboard.control.v1.AccessService. */
 export const Permission = {
-  /** Nothing is said: nobody may call the method. */
+  /** No permission is declared, so all calls to the method are denied. */
   UNSPECIFIED: 0,
-  /** Nothing is needed, not even a name. */
+  /** No permission or authentication is required. */
   NONE: 1,
   /** To call actions. Methods for channels and schedules name it too, and accept the narrower permissions below. */
   CALL: 2,
   /** To register types and run their actors. */
   HOST: 3,
-  /** To look at states, types, schedules, hosts and the cluster. */
+  /** To view state, types, schedules, hosts and the cluster. */
   VIEW: 4,
   /** To save, delete and restore actors, to retry dead letters, to drain nodes. */
   OPERATE: 5,
-  /** To say who may do what, to take backups, to remove nodes. */
+  /** To manage API keys and access rules, take backups and remove nodes. */
   ADMIN: 6,
   /** To publish to channels. */
   PUBLISH: 7,
@@ -37,13 +37,13 @@ export const Permission = {
   SCHEDULE: 9,
 } as const;
 
-/** What a caller needs for a method. Roles are sets of permissions; see callboard.control.v1.AccessService. */
+/** A permission that a method requires. Roles are sets of permissions; see callboard.control.v1.AccessService. */
 export type Permission = (typeof Permission)[keyof typeof Permission] | UnknownEnum;
 
 /** Describes the enum callboard.options.v1.Permission. */
 export const PermissionSchema: GenEnum<Permission> = /*@__PURE__*/
   enumDesc(file_callboard_options_v1_permission, 0);
 
-/** What a caller needs for the method. */
+/** The permission that the method requires. */
 export const permission: GenExtension<MethodOptions, Permission> = /*@__PURE__*/
   extDesc(file_callboard_options_v1_permission, 0);

@@ -31,15 +31,15 @@ export type ActorId = Message<"callboard.type.v1.ActorId"> & {
   key: string;
 };
 
-/** Describes the message callboard.type.v1.ActorId. Use `create(ActorIdSchema)` to make one. */
+/** Describes the message callboard.type.v1.ActorId. Use `create(ActorIdSchema)` to create one. */
 export const ActorIdSchema: GenMessage<ActorId> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 0);
 
-/** Bytes together with what is needed to read them. Used for arguments, replies and state alike. */
+/** An encoded value and its format. Used for arguments, replies and state. */
 export type Payload = Message<"callboard.type.v1.Payload"> & {
   /**
-   * How `data` is encoded: "application/protobuf", "application/json", or any other media type, which the server
-   * then carries without looking inside. Empty means "no value".
+   * The media type of `data`: "application/protobuf", "application/json", or any other type, which the server treats as
+   * opaque. Empty means "no value".
    */
   contentType: string;
 
@@ -53,13 +53,13 @@ export type Payload = Message<"callboard.type.v1.Payload"> & {
   data: Uint8Array;
 };
 
-/** Describes the message callboard.type.v1.Payload. Use `create(PayloadSchema)` to make one. */
+/** Describes the message callboard.type.v1.Payload. Use `create(PayloadSchema)` to create one. */
 export const PayloadSchema: GenMessage<Payload> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 1);
 
 /**
- * Why a call failed. On unary methods the same facts travel as google.rpc.Status with ErrorInfo (reason, metadata) and
- * RetryInfo; on streams, where one status cannot serve many calls, they travel as this message.
+ * The error of a failed call. Streams use this message, because one gRPC status cannot describe many calls. Unary
+ * methods return the same information as google.rpc.Status with ErrorInfo (reason, metadata) and RetryInfo.
  */
 export type CallError = Message<"callboard.type.v1.CallError"> & {
   /** The google.rpc.Code number. */
@@ -71,13 +71,13 @@ export type CallError = Message<"callboard.type.v1.CallError"> & {
    */
   reason: string;
 
-  /** For people: what happened, whether a retry is safe, what to do. */
+  /** A human-readable description of what happened, whether a retry is safe, and what to do. */
   message: string;
 
   /** Whether and how the call may be sent again. */
   retry: Retry;
 
-  /** How long to wait before that, in milliseconds. 0 means that there is no advice. */
+  /** How long to wait before retrying, in milliseconds. 0 means no recommendation. */
   retryAfterMs: number;
 
   /** True if the actor's own code returned the error (a stored outcome), false if Callboard refused or lost the call. */
@@ -90,8 +90,8 @@ export type CallError = Message<"callboard.type.v1.CallError"> & {
   details: Any[];
 
   /**
-   * True if the action's code ended by an error that it does not declare (an exception that nobody caught), so that nobody
-   * can say what it did outside Callboard. An error that the code means as its answer leaves it false.
+   * True if the action ended with an undeclared error (an uncaught exception), so its side effects outside Callboard
+   * are unknown. False for an error that the action returned deliberately.
    */
   crashed: boolean;
 
@@ -99,7 +99,7 @@ export type CallError = Message<"callboard.type.v1.CallError"> & {
   replyMetadata: { [key: string]: string };
 };
 
-/** Describes the message callboard.type.v1.CallError. Use `create(CallErrorSchema)` to make one. */
+/** Describes the message callboard.type.v1.CallError. Use `create(CallErrorSchema)` to create one. */
 export const CallErrorSchema: GenMessage<CallError> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 2);
 
@@ -120,13 +120,13 @@ export type ActionDefinition = Message<"callboard.type.v1.ActionDefinition"> & {
   /** True to keep this action from running on state that is not yet committed. */
   speculationOff: boolean;
 
-  /** How calls that nobody waits for (told, accepted, delayed, scheduled) are tried again when the action fails. */
+  /** The retry policy for calls without a waiting caller (one-way, asynchronous, delayed and scheduled calls). */
   retry?: RetryPolicy | undefined;
 
-  /** How long one turn of this action may take on a host, in milliseconds, in place of the type's limit. 0 means the type's. */
+  /** The time limit for one turn of this action on a host, in milliseconds. 0 means the type's limit. */
   turnTimeoutMs: bigint;
 
-  /** True if the action answers with any number of messages, each of output_type, in place of one reply. */
+  /** True if the action returns a stream of output_type messages instead of a single reply. */
   streaming: boolean;
 
   /**
@@ -142,41 +142,41 @@ export type ActionDefinition = Message<"callboard.type.v1.ActionDefinition"> & {
   outputJsonSchema: string;
 };
 
-/** Describes the message callboard.type.v1.ActionDefinition. Use `create(ActionDefinitionSchema)` to make one. */
+/** Describes the message callboard.type.v1.ActionDefinition. Use `create(ActionDefinitionSchema)` to create one. */
 export const ActionDefinitionSchema: GenMessage<ActionDefinition> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 3);
 
 /**
- * How a call that nobody waits for is tried again after an error that the action does not declare (CallError.crashed), or
- * one that says that a retry is safe (RETRY_SAFE). When the attempts are used up it becomes a dead letter.
+ * The retry policy for a call without a waiting caller. It applies to undeclared errors (CallError.crashed) and to
+ * errors marked RETRY_SAFE. After the last attempt, the call becomes a dead letter.
  */
 export type RetryPolicy = Message<"callboard.type.v1.RetryPolicy"> & {
-  /** How often it is tried in all, at most 1,000. 0 means the default (10); 1 never tries again. */
+  /** The total number of attempts, at most 1,000. 0 means the default (10); 1 disables retries. */
   attemptsMax: number;
 
-  /** The pause after the first attempt, in milliseconds; each further one is twice as long. 0 means the default (1 s). */
+  /** The delay before the first retry, in milliseconds. It doubles with each retry. 0 means the default (1 s). */
   pauseMs: bigint;
 
   /** The longest pause, in milliseconds, at most a day. 0 means the default (1 min). */
   pauseMaxMs: bigint;
 
-  /** Errors that the action declares, by their reasons, which are tried again too. At most 32. */
+  /** The reasons of declared errors that are also retried. At most 32. */
   reasons: string[];
 };
 
-/** Describes the message callboard.type.v1.RetryPolicy. Use `create(RetryPolicySchema)` to make one. */
+/** Describes the message callboard.type.v1.RetryPolicy. Use `create(RetryPolicySchema)` to create one. */
 export const RetryPolicySchema: GenMessage<RetryPolicy> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 4);
 
-/** A behaviour that hosts offer: what an actor of this type is and does. Unset numbers mean the default of the server. */
+/** The definition of an actor type, as hosts register it. Unset numbers mean the server's default. */
 export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition"> & {
   /** The type's name within its system, 1 to 128 bytes. */
   name: string;
 
-  /** The life of its actors. */
+  /** How its actors are identified and activated. */
   kind: Kind;
 
-  /** What happens to their state. */
+  /** When the state of its actors is saved. */
   durability: Durability;
 
   /** The actions, in any order; names are unique. */
@@ -200,7 +200,7 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
   /** How many calls may wait for one actor. 0 means the default (1,000). */
   mailboxLimit: number;
 
-  /** How many shards the keys are spread over. Only the first registration counts. 0 means the default (64; NAMED 1). */
+  /** How many shards the keys are spread over. Fixed by the first registration. 0 means the default (64; NAMED 1). */
   shards: number;
 
   /** True to keep every action of the type from running on state that is not yet committed. */
@@ -209,13 +209,13 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
   /** Actions that an actor runs at a fixed interval while it is in memory. At most 16. */
   timers: TimerDefinition[];
 
-  /** Channels whose messages the actors get. At most 64. */
+  /** The channels that the actors subscribe to. At most 64. */
   subscriptions: ChannelSubscription[];
 
-  /** POOLED: instances that are always in memory. At most pool_max. */
+  /** For POOLED types, the number of instances that always stay in memory. At most pool_max. */
   poolMin: number;
 
-  /** POOLED: instances that run at a time in the whole cluster; 0 stands for 16. At most 4,096. */
+  /** For POOLED types, the maximum number of concurrent instances in the cluster; 0 means 16. At most 4,096. */
   poolMax: number;
 
   /**
@@ -228,21 +228,21 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
   historyAgeMs: bigint;
 
   /**
-   * The version of the state's shape, which hosts write into the content type of the states that they produce
-   * ("application/json; version=2"). 0 means that it has none. A state is not handed to hosts of a lower version while one
-   * that knows it is connected.
+   * The version of the state's schema. Hosts write it into the content type of each state ("application/json;
+   * version=2"). 0 means unversioned. A state is not sent to a host with a lower version while a host that supports its
+   * version is connected.
    */
   stateVersion: number;
 
   /**
-   * How long the outcomes of calls are remembered, in milliseconds, so that a repeated call is applied once. 0 means the
-   * default (10 min), which is the least; at most 7 days.
+   * How long call outcomes are kept for deduplicating retries, in milliseconds. 0 means the default (10 min), which is
+   * also the minimum. At most 7 days.
    */
   outcomesMs: bigint;
 
   /**
-   * The comments of the service and of what it uses, by full name ("acme.v1.Cart.Add", "acme.v1.Item.price"): protobuf's
-   * runtimes leave them out of descriptors. Reflection and OpenAPI show them.
+   * The proto comments of the service and the types it uses, by full name ("acme.v1.Cart.Add", "acme.v1.Item.price").
+   * Protobuf runtimes strip comments from descriptors, so they are sent here for reflection and OpenAPI.
    */
   comments: { [key: string]: string };
 
@@ -250,13 +250,13 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
   stateJsonSchema: string;
 };
 
-/** Describes the message callboard.type.v1.ActorTypeDefinition. Use `create(ActorTypeDefinitionSchema)` to make one. */
+/** Describes the message callboard.type.v1.ActorTypeDefinition. Use `create(ActorTypeDefinitionSchema)` to create one. */
 export const ActorTypeDefinitionSchema: GenMessage<ActorTypeDefinition> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 5);
 
 /**
- * An action at a fixed interval. It begins when the actor comes into memory and ends when it leaves; intervals that
- * pass while an earlier one is late count as one. An actor of a NAMED type with timers stays in memory.
+ * An action that runs at a fixed interval while the actor is in memory. Ticks that are missed while an earlier one is
+ * late are merged into one. An actor of a NAMED type with timers stays in memory.
  */
 export type TimerDefinition = Message<"callboard.type.v1.TimerDefinition"> & {
   /** The action. It gets no argument; its metadata names the timer as `callboard-timer`. */
@@ -266,45 +266,45 @@ export type TimerDefinition = Message<"callboard.type.v1.TimerDefinition"> & {
   intervalMs: bigint;
 };
 
-/** Describes the message callboard.type.v1.TimerDefinition. Use `create(TimerDefinitionSchema)` to make one. */
+/** Describes the message callboard.type.v1.TimerDefinition. Use `create(TimerDefinitionSchema)` to create one. */
 export const TimerDefinitionSchema: GenMessage<TimerDefinition> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 6);
 
-/** What the actors of a type hear of a channel. */
+/** An actor type's subscription to a channel. */
 export type ChannelSubscription = Message<"callboard.type.v1.ChannelSubscription"> & {
   /** The channel's name within the system: 1 to 128 bytes without control characters. */
   channel: string;
 
   /**
-   * The action that gets the message as its argument; empty stands for `receive`. Its metadata names the channel as
-   * `callboard-channel`.
+   * The action that receives the message as its argument; empty means `receive`. The call's metadata entry
+   * `callboard-channel` names the channel.
    */
   action: string;
 
-  /** Which actors get it; unspecified stands for EVERY with NAMED types and for ACTIVE with others. */
+  /** Which actors receive messages. Unspecified means EVERY for NAMED types and ACTIVE for others. */
   deliver: Deliver;
 };
 
-/** Describes the message callboard.type.v1.ChannelSubscription. Use `create(ChannelSubscriptionSchema)` to make one. */
+/** Describes the message callboard.type.v1.ChannelSubscription. Use `create(ChannelSubscriptionSchema)` to create one. */
 export const ChannelSubscriptionSchema: GenMessage<ChannelSubscription> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 7);
 
-/** A node of the cluster as others reach it. */
+/** The id and address of a cluster node. */
 export type NodeAddress = Message<"callboard.type.v1.NodeAddress"> & {
-  /** The node's number, never used twice in the life of a cluster. */
+  /** The node's id, which is never reused within a cluster. */
   nodeId: bigint;
 
   /** host:port of the node's gateway and host listener. */
   address: string;
 };
 
-/** Describes the message callboard.type.v1.NodeAddress. Use `create(NodeAddressSchema)` to make one. */
+/** Describes the message callboard.type.v1.NodeAddress. Use `create(NodeAddressSchema)` to create one. */
 export const NodeAddressSchema: GenMessage<NodeAddress> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 8);
 
 /** Whether the same call may be sent again. */
 export const Retry = {
-  /** Not said; treat as RETRY_NEVER. */
+  /** Treated as RETRY_NEVER. */
   UNSPECIFIED: 0,
   /** Sending the call again cannot help: it will fail the same way, or its outcome is final. */
   NEVER: 1,
@@ -321,61 +321,61 @@ export type Retry = (typeof Retry)[keyof typeof Retry] | UnknownEnum;
 export const RetrySchema: GenEnum<Retry> = /*@__PURE__*/
   enumDesc(file_callboard_type_v1_type, 0);
 
-/** What kind of life the actors of a type lead. */
+/** How the actors of a type are identified and activated. */
 export const Kind = {
-  /** Not said; treated as KIND_UNNAMED. */
+  /** Treated as KIND_UNNAMED. */
   UNSPECIFIED: 0,
   /** Exactly one actor, whose key is the type name, activated as soon as a host registered the type. */
   NAMED: 1,
   /** One actor per key, activated by its first call. */
   UNNAMED: 2,
-  /** Up to pool_max equal instances without state or key; a call goes to any of them. */
+  /** Up to pool_max interchangeable instances without state or key. A call goes to any instance. */
   POOLED: 3,
 } as const;
 
-/** What kind of life the actors of a type lead. */
+/** How the actors of a type are identified and activated. */
 export type Kind = (typeof Kind)[keyof typeof Kind] | UnknownEnum;
 
 /** Describes the enum callboard.type.v1.Kind. */
 export const KindSchema: GenEnum<Kind> = /*@__PURE__*/
   enumDesc(file_callboard_type_v1_type, 1);
 
-/** What happens to the state of an actor of a type, and when. */
+/** When the state of a type's actors is saved. */
 export const Durability = {
-  /** Not said; treated as DURABILITY_DURABLE. */
+  /** Treated as DURABILITY_DURABLE. */
   UNSPECIFIED: 0,
-  /** A reply leaves only after the state and the outcome that it reports are committed. */
+  /** A reply is sent only after the state and the call's outcome are committed. */
   DURABLE: 1,
   /**
-   * Replies leave at once; the state is saved on an interval and at deactivation. A crash loses what came after the
-   * last save.
+   * Replies are sent immediately. The state is saved periodically and at deactivation, so a crash loses the changes
+   * since the last save.
    */
   SNAPSHOT: 2,
   /** The state lives only as long as the activation. */
   VOLATILE: 3,
 } as const;
 
-/** What happens to the state of an actor of a type, and when. */
+/** When the state of a type's actors is saved. */
 export type Durability = (typeof Durability)[keyof typeof Durability] | UnknownEnum;
 
 /** Describes the enum callboard.type.v1.Durability. */
 export const DurabilitySchema: GenEnum<Durability> = /*@__PURE__*/
   enumDesc(file_callboard_type_v1_type, 2);
 
-/** Which actors of a type get what is said on a channel. */
+/** Which actors of a type receive the messages of a channel. */
 export const Deliver = {
-  /** By the kind of the type. */
+  /** DELIVER_EVERY for NAMED types, DELIVER_ACTIVE for others. */
   UNSPECIFIED: 0,
-  /** Those that are in memory, at most once. */
+  /** Actors in memory receive each message at most once. */
   ACTIVE: 1,
   /**
-   * Every actor with a stored state, from its first commit until it is deleted, and the one of a NAMED type at any time,
-   * exactly once. Durable types only.
+   * Every actor with stored state receives each message exactly once, from its first commit until it is deleted. The
+   * actor of a NAMED type receives messages even without stored state. Durable types only.
    */
   EVERY: 2,
 } as const;
 
-/** Which actors of a type get what is said on a channel. */
+/** Which actors of a type receive the messages of a channel. */
 export type Deliver = (typeof Deliver)[keyof typeof Deliver] | UnknownEnum;
 
 /** Describes the enum callboard.type.v1.Deliver. */

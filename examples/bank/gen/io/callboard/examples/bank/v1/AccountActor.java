@@ -12,10 +12,10 @@ import io.callboard.sdk.Reply;
 /**
  * One account per key. Amounts are whole cents.
  *
- * Extend this class, and offer yours to a host with its constructor.
+ * Extend this class, and register your subclass's constructor with a host.
  */
 public abstract class AccountActor implements Actor<AccountState> {
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   protected AccountState initial() {
     return AccountState.getDefaultInstance();
   }
@@ -24,19 +24,19 @@ public abstract class AccountActor implements Actor<AccountState> {
   protected abstract Reply<OpenResponse> open(
       Context<AccountState> context, OpenRequest request) throws Exception;
 
-  /** Puts money in. Fails with ACCOUNT_CLOSED, except for refunds. */
+  /** Adds money to the account. Fails with ACCOUNT_CLOSED if the account is closed, unless the deposit is a refund. */
   protected abstract Reply<DepositResponse> deposit(
       Context<AccountState> context, DepositRequest request) throws Exception;
 
-  /** Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS. */
+  /** Removes money from the account. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS. */
   protected abstract Reply<WithdrawResponse> withdraw(
       Context<AccountState> context, WithdrawRequest request) throws Exception;
 
-  /** Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it. */
+  /** Closes the account. Fails with ACCOUNT_NOT_EMPTY if the balance is not zero. */
   protected abstract Reply<CloseResponse> close(
       Context<AccountState> context, CloseRequest request) throws Exception;
 
-  /** Answers what is in the account. */
+  /** Returns the account's balance. */
   protected abstract Reply<BalanceResponse> balance(
       ReadContext<AccountState> context, BalanceRequest request) throws Exception;
 

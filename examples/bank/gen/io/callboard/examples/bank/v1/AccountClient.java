@@ -9,7 +9,7 @@ import io.callboard.sdk.Caller;
 /**
  * One account per key. Amounts are whole cents.
  *
- * Finds actors for a caller: a client, the context of a turn, or a test kit.
+ * Creates actor references for a caller: a client, a turn's context, or a test kit.
  */
 public final class AccountClient {
   private final Caller caller;
@@ -18,17 +18,17 @@ public final class AccountClient {
     this.caller = caller;
   }
 
-  /** Calls through this caller. */
+  /** Returns a client that makes its calls through the given caller. */
   public static AccountClient of(Caller caller) {
     return new AccountClient(caller);
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   public AccountRef ref(String key) {
     return new AccountRef(caller, ActorId.of(AccountDef.TYPE, key));
   }
 
-  /** The actor with this key in another system. */
+  /** Returns a reference to the actor with this key in another system. */
   public AccountRef ref(String system, String key) {
     return new AccountRef(caller, new ActorId(system, AccountDef.TYPE, key));
   }

@@ -10,7 +10,7 @@ import io.callboard.sdk.Codecs;
 /**
  * One account per key. Amounts are whole cents.
  *
- * What hosts and callers agree on: names, actions and settings.
+ * The actor type's names, actions and settings, shared by hosts and callers.
  */
 public final class AccountDef {
   /** The actor type's name. */
@@ -24,27 +24,27 @@ public final class AccountDef {
       Action.protobuf(
           "Open", OpenRequest.getDefaultInstance(), OpenResponse.getDefaultInstance());
 
-  /** Puts money in. Fails with ACCOUNT_CLOSED, except for refunds. */
+  /** Adds money to the account. Fails with ACCOUNT_CLOSED if the account is closed, unless the deposit is a refund. */
   public static final Action<DepositRequest, DepositResponse> DEPOSIT =
       Action.protobuf(
           "Deposit", DepositRequest.getDefaultInstance(), DepositResponse.getDefaultInstance());
 
-  /** Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS. */
+  /** Removes money from the account. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS. */
   public static final Action<WithdrawRequest, WithdrawResponse> WITHDRAW =
       Action.protobuf(
           "Withdraw", WithdrawRequest.getDefaultInstance(), WithdrawResponse.getDefaultInstance());
 
-  /** Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it. */
+  /** Closes the account. Fails with ACCOUNT_NOT_EMPTY if the balance is not zero. */
   public static final Action<CloseRequest, CloseResponse> CLOSE =
       Action.protobuf(
           "Close", CloseRequest.getDefaultInstance(), CloseResponse.getDefaultInstance());
 
-  /** Answers what is in the account. */
+  /** Returns the account's balance. */
   public static final Action<BalanceRequest, BalanceResponse> BALANCE =
       Action.protobuf(
           "Balance", BalanceRequest.getDefaultInstance(), BalanceResponse.getDefaultInstance());
 
-  /** The actor type. */
+  /** The actor type's definition. */
   public static final ActorDefinition<AccountActor, AccountState> DEFINITION =
       ActorDefinition.<AccountActor, AccountState>builder(
               TYPE, Codecs.protobuf(AccountState.getDefaultInstance()))
@@ -57,37 +57,37 @@ public final class AccountDef {
           .readOnly(BALANCE, AccountActor::balance)
           .comments(
               "callboard.examples.bank.v1.Account", "One account per key. Amounts are whole cents.",
-              "callboard.examples.bank.v1.Account.Balance", "Answers what is in the account.",
-              "callboard.examples.bank.v1.Account.Close", "Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it.",
-              "callboard.examples.bank.v1.Account.Deposit", "Puts money in. Fails with ACCOUNT_CLOSED, except for refunds.",
+              "callboard.examples.bank.v1.Account.Balance", "Returns the account's balance.",
+              "callboard.examples.bank.v1.Account.Close", "Closes the account. Fails with ACCOUNT_NOT_EMPTY if the balance is not zero.",
+              "callboard.examples.bank.v1.Account.Deposit", "Adds money to the account. Fails with ACCOUNT_CLOSED if the account is closed, unless the deposit is a refund.",
               "callboard.examples.bank.v1.Account.Open", "Opens the account. Opening an open account changes nothing.",
-              "callboard.examples.bank.v1.Account.Withdraw", "Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.",
-              "callboard.examples.bank.v1.AccountState", "An account.",
-              "callboard.examples.bank.v1.AccountState.balance_cents", "What is in it.",
-              "callboard.examples.bank.v1.AccountState.open", "Whether it takes part in transfers.",
-              "callboard.examples.bank.v1.AccountState.operations", "The newest operations that had an id, oldest first.",
-              "callboard.examples.bank.v1.BalanceRequest", "Nothing.",
-              "callboard.examples.bank.v1.BalanceResponse", "What is in the account.",
-              "callboard.examples.bank.v1.BalanceResponse.balance_cents", "In cents.",
-              "callboard.examples.bank.v1.BalanceResponse.open", "Whether the account is open.",
-              "callboard.examples.bank.v1.CloseRequest", "Nothing.",
-              "callboard.examples.bank.v1.CloseResponse", "Nothing.",
-              "callboard.examples.bank.v1.DepositRequest", "What to put in.",
-              "callboard.examples.bank.v1.DepositRequest.amount_cents", "More than 0.",
-              "callboard.examples.bank.v1.DepositRequest.operation_id", "Names the operation: the same id is done once. Empty for operations that are one call each.",
-              "callboard.examples.bank.v1.DepositRequest.refund", "True for money that comes back because it could not be moved. A closed account takes it too.",
-              "callboard.examples.bank.v1.DepositResponse", "What came of it.",
-              "callboard.examples.bank.v1.DepositResponse.balance_cents", "What is in the account now.",
-              "callboard.examples.bank.v1.OpenRequest", "Nothing.",
-              "callboard.examples.bank.v1.OpenResponse", "Nothing.",
-              "callboard.examples.bank.v1.Operation", "An operation that was done.",
-              "callboard.examples.bank.v1.Operation.change_cents", "What it changed the balance by.",
-              "callboard.examples.bank.v1.Operation.id", "Its id.",
-              "callboard.examples.bank.v1.WithdrawRequest", "What to take out.",
-              "callboard.examples.bank.v1.WithdrawRequest.amount_cents", "More than 0.",
-              "callboard.examples.bank.v1.WithdrawRequest.operation_id", "Names the operation: the same id is done once. Empty for operations that are one call each.",
-              "callboard.examples.bank.v1.WithdrawResponse", "What came of it.",
-              "callboard.examples.bank.v1.WithdrawResponse.balance_cents", "What is in the account now.")
+              "callboard.examples.bank.v1.Account.Withdraw", "Removes money from the account. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.",
+              "callboard.examples.bank.v1.AccountState", "The stored state of an account.",
+              "callboard.examples.bank.v1.AccountState.balance_cents", "The balance, in cents.",
+              "callboard.examples.bank.v1.AccountState.open", "True if the account is open and can take part in transfers.",
+              "callboard.examples.bank.v1.AccountState.operations", "The most recent operations that had an id, oldest first.",
+              "callboard.examples.bank.v1.BalanceRequest", "The empty request of Balance.",
+              "callboard.examples.bank.v1.BalanceResponse", "The response of Balance.",
+              "callboard.examples.bank.v1.BalanceResponse.balance_cents", "The balance, in cents.",
+              "callboard.examples.bank.v1.BalanceResponse.open", "True if the account is open.",
+              "callboard.examples.bank.v1.CloseRequest", "The empty request of Close.",
+              "callboard.examples.bank.v1.CloseResponse", "The empty response of Close.",
+              "callboard.examples.bank.v1.DepositRequest", "The request of Deposit.",
+              "callboard.examples.bank.v1.DepositRequest.amount_cents", "The amount to deposit, in cents. Must be greater than 0.",
+              "callboard.examples.bank.v1.DepositRequest.operation_id", "An idempotency key. Operations with the same id are applied once. If it is empty, each call is a new operation.",
+              "callboard.examples.bank.v1.DepositRequest.refund", "True if the deposit refunds a failed transfer. A closed account accepts refunds.",
+              "callboard.examples.bank.v1.DepositResponse", "The response of Deposit.",
+              "callboard.examples.bank.v1.DepositResponse.balance_cents", "The balance after the deposit, in cents.",
+              "callboard.examples.bank.v1.OpenRequest", "The empty request of Open.",
+              "callboard.examples.bank.v1.OpenResponse", "The empty response of Open.",
+              "callboard.examples.bank.v1.Operation", "A completed deposit or withdrawal.",
+              "callboard.examples.bank.v1.Operation.change_cents", "The change in the balance, in cents.",
+              "callboard.examples.bank.v1.Operation.id", "The operation id from the request.",
+              "callboard.examples.bank.v1.WithdrawRequest", "The request of Withdraw.",
+              "callboard.examples.bank.v1.WithdrawRequest.amount_cents", "The amount to withdraw, in cents. Must be greater than 0.",
+              "callboard.examples.bank.v1.WithdrawRequest.operation_id", "An idempotency key. Operations with the same id are applied once. If it is empty, each call is a new operation.",
+              "callboard.examples.bank.v1.WithdrawResponse", "The response of Withdraw.",
+              "callboard.examples.bank.v1.WithdrawResponse.balance_cents", "The balance after the withdrawal, in cents.")
           .build();
 
   private AccountDef() {}

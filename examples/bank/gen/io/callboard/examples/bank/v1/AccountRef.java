@@ -12,10 +12,10 @@ import java.util.concurrent.CompletableFuture;
 /**
  * One account per key. Amounts are whole cents.
  *
- * One actor as its callers see it.
+ * A reference for calling one actor.
  */
 public final class AccountRef extends ActorRef {
-  /** The actor with this id. */
+  /** Creates a reference to the actor with this id. */
   public AccountRef(Caller caller, ActorId id) {
     super(caller, id);
   }
@@ -23,7 +23,7 @@ public final class AccountRef extends ActorRef {
   /**
    * Opens the account. Opening an open account changes nothing.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public OpenResponse open(OpenRequest request) {
     return caller().call(id(), AccountDef.OPEN, request);
@@ -32,7 +32,7 @@ public final class AccountRef extends ActorRef {
   /**
    * Opens the account. Opening an open account changes nothing.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public OpenResponse open(OpenRequest request, CallOptions options) {
     return caller().call(id(), AccountDef.OPEN, request, options);
@@ -41,7 +41,7 @@ public final class AccountRef extends ActorRef {
   /**
    * Opens the account. Opening an open account changes nothing.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<OpenResponse> openAsync(OpenRequest request) {
     return caller().callAsync(id(), AccountDef.OPEN, request);
@@ -50,151 +50,151 @@ public final class AccountRef extends ActorRef {
   /**
    * Opens the account. Opening an open account changes nothing.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<OpenResponse> openAsync(OpenRequest request, CallOptions options) {
     return caller().callAsync(id(), AccountDef.OPEN, request, options);
   }
 
   /**
-   * Puts money in. Fails with ACCOUNT_CLOSED, except for refunds.
+   * Adds money to the account. Fails with ACCOUNT_CLOSED if the account is closed, unless the deposit is a refund.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public DepositResponse deposit(DepositRequest request) {
     return caller().call(id(), AccountDef.DEPOSIT, request);
   }
 
   /**
-   * Puts money in. Fails with ACCOUNT_CLOSED, except for refunds.
+   * Adds money to the account. Fails with ACCOUNT_CLOSED if the account is closed, unless the deposit is a refund.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public DepositResponse deposit(DepositRequest request, CallOptions options) {
     return caller().call(id(), AccountDef.DEPOSIT, request, options);
   }
 
   /**
-   * Puts money in. Fails with ACCOUNT_CLOSED, except for refunds.
+   * Adds money to the account. Fails with ACCOUNT_CLOSED if the account is closed, unless the deposit is a refund.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<DepositResponse> depositAsync(DepositRequest request) {
     return caller().callAsync(id(), AccountDef.DEPOSIT, request);
   }
 
   /**
-   * Puts money in. Fails with ACCOUNT_CLOSED, except for refunds.
+   * Adds money to the account. Fails with ACCOUNT_CLOSED if the account is closed, unless the deposit is a refund.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<DepositResponse> depositAsync(DepositRequest request, CallOptions options) {
     return caller().callAsync(id(), AccountDef.DEPOSIT, request, options);
   }
 
   /**
-   * Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
+   * Removes money from the account. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public WithdrawResponse withdraw(WithdrawRequest request) {
     return caller().call(id(), AccountDef.WITHDRAW, request);
   }
 
   /**
-   * Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
+   * Removes money from the account. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public WithdrawResponse withdraw(WithdrawRequest request, CallOptions options) {
     return caller().call(id(), AccountDef.WITHDRAW, request, options);
   }
 
   /**
-   * Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
+   * Removes money from the account. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<WithdrawResponse> withdrawAsync(WithdrawRequest request) {
     return caller().callAsync(id(), AccountDef.WITHDRAW, request);
   }
 
   /**
-   * Takes money out. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
+   * Removes money from the account. Fails with ACCOUNT_CLOSED or INSUFFICIENT_FUNDS.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<WithdrawResponse> withdrawAsync(WithdrawRequest request, CallOptions options) {
     return caller().callAsync(id(), AccountDef.WITHDRAW, request, options);
   }
 
   /**
-   * Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it.
+   * Closes the account. Fails with ACCOUNT_NOT_EMPTY if the balance is not zero.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public CloseResponse close(CloseRequest request) {
     return caller().call(id(), AccountDef.CLOSE, request);
   }
 
   /**
-   * Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it.
+   * Closes the account. Fails with ACCOUNT_NOT_EMPTY if the balance is not zero.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public CloseResponse close(CloseRequest request, CallOptions options) {
     return caller().call(id(), AccountDef.CLOSE, request, options);
   }
 
   /**
-   * Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it.
+   * Closes the account. Fails with ACCOUNT_NOT_EMPTY if the balance is not zero.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<CloseResponse> closeAsync(CloseRequest request) {
     return caller().callAsync(id(), AccountDef.CLOSE, request);
   }
 
   /**
-   * Closes the account. Fails with ACCOUNT_NOT_EMPTY while there is money in it.
+   * Closes the account. Fails with ACCOUNT_NOT_EMPTY if the balance is not zero.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<CloseResponse> closeAsync(CloseRequest request, CallOptions options) {
     return caller().callAsync(id(), AccountDef.CLOSE, request, options);
   }
 
   /**
-   * Answers what is in the account.
+   * Returns the account's balance.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public BalanceResponse balance(BalanceRequest request) {
     return caller().call(id(), AccountDef.BALANCE, request);
   }
 
   /**
-   * Answers what is in the account.
+   * Returns the account's balance.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public BalanceResponse balance(BalanceRequest request, CallOptions options) {
     return caller().call(id(), AccountDef.BALANCE, request, options);
   }
 
   /**
-   * Answers what is in the account.
+   * Returns the account's balance.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<BalanceResponse> balanceAsync(BalanceRequest request) {
     return caller().callAsync(id(), AccountDef.BALANCE, request);
   }
 
   /**
-   * Answers what is in the account.
+   * Returns the account's balance.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<BalanceResponse> balanceAsync(BalanceRequest request, CallOptions options) {
     return caller().callAsync(id(), AccountDef.BALANCE, request, options);

@@ -9,19 +9,19 @@ import io.callboard.sdk.Context;
 import io.callboard.sdk.Reply;
 
 /**
- * One transfer per key. It remembers how it ended, so that asking again answers the same.
+ * One transfer per key. The actor stores the transfer's result, so a repeated call returns the same result.
  *
- * Extend this class, and offer yours to a host with its constructor.
+ * Extend this class, and register your subclass's constructor with a host.
  */
 public abstract class TransferActor implements Actor<TransferState> {
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   protected TransferState initial() {
     return TransferState.getDefaultInstance();
   }
 
   /**
-   * Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any
-   * request id: what was done already is not done twice.
+   * Moves the money, or reports why it cannot be moved. A failed call can be retried with any request id, because
+   * completed steps are not applied again.
    */
   protected abstract Reply<ExecuteResponse> execute(
       Context<TransferState> context, ExecuteRequest request) throws Exception;

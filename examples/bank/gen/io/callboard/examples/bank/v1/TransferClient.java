@@ -7,9 +7,9 @@ import io.callboard.sdk.ActorId;
 import io.callboard.sdk.Caller;
 
 /**
- * One transfer per key. It remembers how it ended, so that asking again answers the same.
+ * One transfer per key. The actor stores the transfer's result, so a repeated call returns the same result.
  *
- * Finds actors for a caller: a client, the context of a turn, or a test kit.
+ * Creates actor references for a caller: a client, a turn's context, or a test kit.
  */
 public final class TransferClient {
   private final Caller caller;
@@ -18,17 +18,17 @@ public final class TransferClient {
     this.caller = caller;
   }
 
-  /** Calls through this caller. */
+  /** Returns a client that makes its calls through the given caller. */
   public static TransferClient of(Caller caller) {
     return new TransferClient(caller);
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   public TransferRef ref(String key) {
     return new TransferRef(caller, ActorId.of(TransferDef.TYPE, key));
   }
 
-  /** The actor with this key in another system. */
+  /** Returns a reference to the actor with this key in another system. */
   public TransferRef ref(String system, String key) {
     return new TransferRef(caller, new ActorId(system, TransferDef.TYPE, key));
   }

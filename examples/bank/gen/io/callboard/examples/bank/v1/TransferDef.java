@@ -8,9 +8,9 @@ import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.Codecs;
 
 /**
- * One transfer per key. It remembers how it ended, so that asking again answers the same.
+ * One transfer per key. The actor stores the transfer's result, so a repeated call returns the same result.
  *
- * What hosts and callers agree on: names, actions and settings.
+ * The actor type's names, actions and settings, shared by hosts and callers.
  */
 public final class TransferDef {
   /** The actor type's name. */
@@ -20,14 +20,14 @@ public final class TransferDef {
   public static final String SERVICE = "callboard.examples.bank.v1.Transfer";
 
   /**
-   * Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any
-   * request id: what was done already is not done twice.
+   * Moves the money, or reports why it cannot be moved. A failed call can be retried with any request id, because
+   * completed steps are not applied again.
    */
   public static final Action<ExecuteRequest, ExecuteResponse> EXECUTE =
       Action.protobuf(
           "Execute", ExecuteRequest.getDefaultInstance(), ExecuteResponse.getDefaultInstance());
 
-  /** The actor type. */
+  /** The actor type's definition. */
   public static final ActorDefinition<TransferActor, TransferState> DEFINITION =
       ActorDefinition.<TransferActor, TransferState>builder(
               TYPE, Codecs.protobuf(TransferState.getDefaultInstance()))
@@ -35,23 +35,23 @@ public final class TransferDef {
           .initial(TransferActor::initial)
           .action(EXECUTE, TransferActor::execute)
           .comments(
-              "callboard.examples.bank.v1.ExecuteRequest", "What to move.",
-              "callboard.examples.bank.v1.ExecuteRequest.amount_cents", "More than 0.",
-              "callboard.examples.bank.v1.ExecuteRequest.from", "The account that pays.",
-              "callboard.examples.bank.v1.ExecuteRequest.to", "The account that gets the money.",
-              "callboard.examples.bank.v1.ExecuteResponse", "How the transfer ended.",
-              "callboard.examples.bank.v1.ExecuteResponse.reason", "Why the money was not moved: the reason that the account gave. Empty if it was.",
-              "callboard.examples.bank.v1.ExecuteResponse.status", "How.",
-              "callboard.examples.bank.v1.Transfer", "One transfer per key. It remembers how it ended, so that asking again answers the same.",
-              "callboard.examples.bank.v1.Transfer.Execute", "Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any\nrequest id: what was done already is not done twice.",
-              "callboard.examples.bank.v1.TransferState", "A transfer, from its first execution on.",
-              "callboard.examples.bank.v1.TransferState.order", "What was asked for.",
-              "callboard.examples.bank.v1.TransferState.outcome", "How it ended.",
-              "callboard.examples.bank.v1.TransferStatus", "How a transfer ended.",
+              "callboard.examples.bank.v1.ExecuteRequest", "The request of Execute.",
+              "callboard.examples.bank.v1.ExecuteRequest.amount_cents", "The amount to move, in cents. Must be greater than 0.",
+              "callboard.examples.bank.v1.ExecuteRequest.from", "The key of the source account.",
+              "callboard.examples.bank.v1.ExecuteRequest.to", "The key of the destination account.",
+              "callboard.examples.bank.v1.ExecuteResponse", "The result of a transfer.",
+              "callboard.examples.bank.v1.ExecuteResponse.reason", "The error reason from the account that rejected the transfer. Empty if the money was moved.",
+              "callboard.examples.bank.v1.ExecuteResponse.status", "The final status of the transfer.",
+              "callboard.examples.bank.v1.Transfer", "One transfer per key. The actor stores the transfer's result, so a repeated call returns the same result.",
+              "callboard.examples.bank.v1.Transfer.Execute", "Moves the money, or reports why it cannot be moved. A failed call can be retried with any request id, because\ncompleted steps are not applied again.",
+              "callboard.examples.bank.v1.TransferState", "The stored state of a transfer, set by its first execution.",
+              "callboard.examples.bank.v1.TransferState.order", "The request that started the transfer.",
+              "callboard.examples.bank.v1.TransferState.outcome", "The result of the transfer.",
+              "callboard.examples.bank.v1.TransferStatus", "The final status of a transfer.",
               "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_DONE", "The money was moved.",
-              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_REFUNDED", "The other account refused, and the money went back to the paying one.",
-              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_REFUSED", "The paying account refused. Nothing was moved.",
-              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_UNSPECIFIED", "Never answered.")
+              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_REFUNDED", "The destination account rejected the deposit, and the money was refunded to the source account.",
+              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_REFUSED", "The source account rejected the withdrawal. No money was moved.",
+              "callboard.examples.bank.v1.TransferStatus.TRANSFER_STATUS_UNSPECIFIED", "The default value, which is never returned.")
           .build();
 
   private TransferDef() {}

@@ -10,51 +10,51 @@ import io.callboard.sdk.Caller;
 import java.util.concurrent.CompletableFuture;
 
 /**
- * One transfer per key. It remembers how it ended, so that asking again answers the same.
+ * One transfer per key. The actor stores the transfer's result, so a repeated call returns the same result.
  *
- * One actor as its callers see it.
+ * A reference for calling one actor.
  */
 public final class TransferRef extends ActorRef {
-  /** The actor with this id. */
+  /** Creates a reference to the actor with this id. */
   public TransferRef(Caller caller, ActorId id) {
     super(caller, id);
   }
 
   /**
-   * Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any
-   * request id: what was done already is not done twice.
+   * Moves the money, or reports why it cannot be moved. A failed call can be retried with any request id, because
+   * completed steps are not applied again.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public ExecuteResponse execute(ExecuteRequest request) {
     return caller().call(id(), TransferDef.EXECUTE, request);
   }
 
   /**
-   * Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any
-   * request id: what was done already is not done twice.
+   * Moves the money, or reports why it cannot be moved. A failed call can be retried with any request id, because
+   * completed steps are not applied again.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public ExecuteResponse execute(ExecuteRequest request, CallOptions options) {
     return caller().call(id(), TransferDef.EXECUTE, request, options);
   }
 
   /**
-   * Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any
-   * request id: what was done already is not done twice.
+   * Moves the money, or reports why it cannot be moved. A failed call can be retried with any request id, because
+   * completed steps are not applied again.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<ExecuteResponse> executeAsync(ExecuteRequest request) {
     return caller().callAsync(id(), TransferDef.EXECUTE, request);
   }
 
   /**
-   * Moves the money, or finds out that it cannot be moved. A call that ends in an error may be made again with any
-   * request id: what was done already is not done twice.
+   * Moves the money, or reports why it cannot be moved. A failed call can be retried with any request id, because
+   * completed steps are not applied again.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<ExecuteResponse> executeAsync(ExecuteRequest request, CallOptions options) {
     return caller().callAsync(id(), TransferDef.EXECUTE, request, options);

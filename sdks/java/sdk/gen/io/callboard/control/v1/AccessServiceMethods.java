@@ -7,12 +7,12 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * API keys and rules. What is changed holds on every node within a second, on long streams too.
+ * Manages API keys and access rules. Changes take effect on every node within a second, including on open streams.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class AccessServiceMethods {
-  /** Says who the node takes the caller for. */
+  /** Returns the identity that the node authenticates the caller as. */
   public static final MethodDescriptor<GetIdentityRequest, GetIdentityResponse> GET_IDENTITY =
       MethodDescriptor.<GetIdentityRequest, GetIdentityResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -21,7 +21,7 @@ public final class AccessServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(GetIdentityResponse.getDefaultInstance()))
           .build();
 
-  /** Makes an API key. It is shown this once; only its hash is kept. */
+  /** Creates an API key. The secret is returned only once; the cluster stores only its hash. */
   public static final MethodDescriptor<CreateApiKeyRequest, CreateApiKeyResponse> CREATE_API_KEY =
       MethodDescriptor.<CreateApiKeyRequest, CreateApiKeyResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -30,7 +30,7 @@ public final class AccessServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(CreateApiKeyResponse.getDefaultInstance()))
           .build();
 
-  /** Lists the API keys by name, without what they are. */
+  /** Lists the API keys by name, without their secrets. */
   public static final MethodDescriptor<ListApiKeysRequest, ListApiKeysResponse> LIST_API_KEYS =
       MethodDescriptor.<ListApiKeysRequest, ListApiKeysResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -39,7 +39,7 @@ public final class AccessServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(ListApiKeysResponse.getDefaultInstance()))
           .build();
 
-  /** Ends an API key, and the rules that are about nobody else. */
+  /** Revokes an API key and removes the rules that apply only to it. */
   public static final MethodDescriptor<RevokeApiKeyRequest, RevokeApiKeyResponse> REVOKE_API_KEY =
       MethodDescriptor.<RevokeApiKeyRequest, RevokeApiKeyResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -48,7 +48,7 @@ public final class AccessServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RevokeApiKeyResponse.getDefaultInstance()))
           .build();
 
-  /** Adds a rule. One that is there already stays. */
+  /** Adds a rule. Has no effect if the rule already exists. */
   public static final MethodDescriptor<AddRuleRequest, AddRuleResponse> ADD_RULE =
       MethodDescriptor.<AddRuleRequest, AddRuleResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -75,7 +75,7 @@ public final class AccessServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(ListRulesResponse.getDefaultInstance()))
           .build();
 
-  /** Says whether somebody may do something, and which rule decides. */
+  /** Checks whether a principal has a permission, and returns the deciding rule. */
   public static final MethodDescriptor<ExplainAccessRequest, ExplainAccessResponse> EXPLAIN_ACCESS =
       MethodDescriptor.<ExplainAccessRequest, ExplainAccessResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

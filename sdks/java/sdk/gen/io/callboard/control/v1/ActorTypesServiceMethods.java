@@ -7,9 +7,9 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Behaviours that hosts registered.
+ * Actor types that hosts have registered.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class ActorTypesServiceMethods {
   /** Lists the types of a system, or of all, by system and name. */
@@ -30,7 +30,7 @@ public final class ActorTypesServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(GetActorTypeResponse.getDefaultInstance()))
           .build();
 
-  /** Removes a type that no host offers and of which no actor is stored. Its name is free for any other afterwards. */
+  /** Removes a type that has no connected hosts and no stored actors. Its name can then be reused. */
   public static final MethodDescriptor<RemoveActorTypeRequest, RemoveActorTypeResponse> REMOVE_ACTOR_TYPE =
       MethodDescriptor.<RemoveActorTypeRequest, RemoveActorTypeResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

@@ -7,15 +7,12 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Single actors.
+ * Inspects and manages individual actors.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class ActorsServiceMethods {
-  /**
-   * Lists the actors of one type, a page at a time: those that are stored, and those in the memory of any node that hold
-   * calls or a state.
-   */
+  /** Lists one page of a type's actors: stored actors, and in-memory actors on any node that have calls or state. */
   public static final MethodDescriptor<ListActorsRequest, ListActorsResponse> LIST_ACTORS =
       MethodDescriptor.<ListActorsRequest, ListActorsResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -24,7 +21,7 @@ public final class ActorsServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(ListActorsResponse.getDefaultInstance()))
           .build();
 
-  /** Describes one actor: where it lives, whether it is active, how much waits for it. */
+  /** Returns an actor's location, activity and queued calls. */
   public static final MethodDescriptor<GetActorRequest, GetActorResponse> GET_ACTOR =
       MethodDescriptor.<GetActorRequest, GetActorResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -42,7 +39,7 @@ public final class ActorsServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(CheckpointActorResponse.getDefaultInstance()))
           .build();
 
-  /** Takes an actor out of memory once nothing waits for it. A NAMED actor comes back at once, and so is initialised anew. */
+  /** Removes an actor from memory once its mailbox is empty. A NAMED actor is reactivated and initialised immediately. */
   public static final MethodDescriptor<DeactivateActorRequest, DeactivateActorResponse> DEACTIVATE_ACTOR =
       MethodDescriptor.<DeactivateActorRequest, DeactivateActorResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -51,7 +48,7 @@ public final class ActorsServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(DeactivateActorResponse.getDefaultInstance()))
           .build();
 
-  /** Deletes an actor's state, tags and history. Its pending effects still go; a later life goes on from its revision. */
+  /** Deletes an actor's state, tags and history. Pending effects are still delivered, and revisions keep counting up. */
   public static final MethodDescriptor<DeleteActorRequest, DeleteActorResponse> DELETE_ACTOR =
       MethodDescriptor.<DeleteActorRequest, DeleteActorResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -78,7 +75,7 @@ public final class ActorsServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(GetRevisionResponse.getDefaultInstance()))
           .build();
 
-  /** Gives an actor the state that it had at a revision or a time, as a new revision. */
+  /** Restores an actor's state from a past revision or time, as a new revision. */
   public static final MethodDescriptor<RestoreActorRequest, RestoreActorResponse> RESTORE_ACTOR =
       MethodDescriptor.<RestoreActorRequest, RestoreActorResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -87,7 +84,7 @@ public final class ActorsServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RestoreActorResponse.getDefaultInstance()))
           .build();
 
-  /** Cancels a call that waits for an actor or runs there, for good: its turn does not count, and callers get CANCELLED. */
+  /** Permanently cancels a queued or running call. Its turn is discarded, and callers get CANCELLED. */
   public static final MethodDescriptor<CancelCallRequest, CancelCallResponse> CANCEL_CALL =
       MethodDescriptor.<CancelCallRequest, CancelCallResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

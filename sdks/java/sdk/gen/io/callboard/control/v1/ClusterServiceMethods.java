@@ -7,12 +7,12 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * The cluster as a whole.
+ * Inspects and manages the cluster.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class ClusterServiceMethods {
-  /** Describes nodes and shard ownership as this node sees them, and the leases as the leader knows them. */
+  /** Returns the nodes and shard ownership from this node's view, and the leases as reported by the leader. */
   public static final MethodDescriptor<GetClusterStatusRequest, GetClusterStatusResponse> GET_CLUSTER_STATUS =
       MethodDescriptor.<GetClusterStatusRequest, GetClusterStatusResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -21,7 +21,7 @@ public final class ClusterServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(GetClusterStatusResponse.getDefaultInstance()))
           .build();
 
-  /** Sends the status, and again after each change, with what happened in between as events. */
+  /** Streams the cluster's status, initially and after each change, with events that describe the changes. */
   public static final MethodDescriptor<WatchClusterStatusRequest, WatchClusterStatusResponse> WATCH_CLUSTER_STATUS =
       MethodDescriptor.<WatchClusterStatusRequest, WatchClusterStatusResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.SERVER_STREAMING)
@@ -30,7 +30,7 @@ public final class ClusterServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(WatchClusterStatusResponse.getDefaultInstance()))
           .build();
 
-  /** Takes every shard from a node, call by call, and gives it none until UndrainNode. Returns when the drain has begun. */
+  /** Moves all shards off a node and assigns it none until UndrainNode. Returns when the drain has started. */
   public static final MethodDescriptor<DrainNodeRequest, DrainNodeResponse> DRAIN_NODE =
       MethodDescriptor.<DrainNodeRequest, DrainNodeResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -48,7 +48,7 @@ public final class ClusterServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(UndrainNodeResponse.getDefaultInstance()))
           .build();
 
-  /** Removes a node for good. One that is not down is drained first, for as long as the call's deadline allows. */
+  /** Removes a node permanently. A running node is drained first, for as long as the call's deadline allows. */
   public static final MethodDescriptor<RemoveNodeRequest, RemoveNodeResponse> REMOVE_NODE =
       MethodDescriptor.<RemoveNodeRequest, RemoveNodeResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -57,7 +57,7 @@ public final class ClusterServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RemoveNodeResponse.getDefaultInstance()))
           .build();
 
-  /** Spreads the shards evenly over the nodes that can run them, a few at a time. Returns when it is decided. */
+  /** Spreads the shards evenly over the eligible nodes, a few at a time. Returns when the moves are planned. */
   public static final MethodDescriptor<RebalanceRequest, RebalanceResponse> REBALANCE =
       MethodDescriptor.<RebalanceRequest, RebalanceResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -66,7 +66,7 @@ public final class ClusterServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RebalanceResponse.getDefaultInstance()))
           .build();
 
-  /** Writes a snapshot of the control plane on the node that answers, and cuts its log. */
+  /** Takes a control plane snapshot on the connected node and truncates its Raft log. */
   public static final MethodDescriptor<TakeSnapshotRequest, TakeSnapshotResponse> TAKE_SNAPSHOT =
       MethodDescriptor.<TakeSnapshotRequest, TakeSnapshotResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -75,7 +75,7 @@ public final class ClusterServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(TakeSnapshotResponse.getDefaultInstance()))
           .build();
 
-  /** Makes another voter lead the control plane. Returns when it does. */
+  /** Transfers leadership of the control plane to another voter. Returns when the transfer is complete. */
   public static final MethodDescriptor<TransferLeaderRequest, TransferLeaderResponse> TRANSFER_LEADER =
       MethodDescriptor.<TransferLeaderRequest, TransferLeaderResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -84,7 +84,7 @@ public final class ClusterServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(TransferLeaderResponse.getDefaultInstance()))
           .build();
 
-  /** Sends what the cluster agreed on, for `callboard cluster recover`: one piece of bytes with a checksum, in chunks. */
+  /** Streams a checksummed backup of the cluster metadata in chunks, for `callboard cluster recover`. */
   public static final MethodDescriptor<BackupControlPlaneRequest, BackupControlPlaneResponse> BACKUP_CONTROL_PLANE =
       MethodDescriptor.<BackupControlPlaneRequest, BackupControlPlaneResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.SERVER_STREAMING)

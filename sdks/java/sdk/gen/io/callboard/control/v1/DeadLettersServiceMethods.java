@@ -7,9 +7,9 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Effects, and messages to channels, that could not be delivered, and asynchronous calls that were accepted and given up.
+ * Manages dead letters: undeliverable effects and channel messages, and accepted calls that failed permanently.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class DeadLettersServiceMethods {
   /** Lists dead letters of a system, the oldest first, a page at a time. */
@@ -22,9 +22,9 @@ public final class DeadLettersServiceMethods {
           .build();
 
   /**
-   * Delivers a dead letter again, with its own request id; if an error is stored under that, with one made from the
-   * letter's. It goes once its target accepted it, or every shard that listens to its channel recorded it. A repetition
-   * finds no letter and delivers nothing.
+   * Delivers a dead letter again with its original request id, or with a derived id if an error is stored under the
+   * original. The dead letter is deleted once its target has accepted it, or every subscribing shard has recorded it. A
+   * repeated request finds no dead letter and delivers nothing.
    */
   public static final MethodDescriptor<RetryDeadLetterRequest, RetryDeadLetterResponse> RETRY_DEAD_LETTER =
       MethodDescriptor.<RetryDeadLetterRequest, RetryDeadLetterResponse>newBuilder()
@@ -34,7 +34,7 @@ public final class DeadLettersServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RetryDeadLetterResponse.getDefaultInstance()))
           .build();
 
-  /** Forgets a dead letter. A repetition finds no letter. */
+  /** Deletes a dead letter. A repeated request finds no dead letter. */
   public static final MethodDescriptor<DropDeadLetterRequest, DropDeadLetterResponse> DROP_DEAD_LETTER =
       MethodDescriptor.<DropDeadLetterRequest, DropDeadLetterResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

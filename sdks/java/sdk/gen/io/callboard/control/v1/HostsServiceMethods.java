@@ -9,7 +9,7 @@ import io.grpc.protobuf.ProtoUtils;
 /**
  * Host sessions.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class HostsServiceMethods {
   /** Lists the sessions by id. */

@@ -7,12 +7,12 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * The turns of actors: how many, how slow, which failed, and each as it ends.
+ * Turn statistics, recent failures and live traces.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class InsightServiceMethods {
-  /** Counts turns and their times by type and action. Counters only rise while a node runs: subtract two answers for rates. */
+  /** Returns turn counts and timings by type and action. Counters are cumulative: subtract two responses to get rates. */
   public static final MethodDescriptor<GetActivityRequest, GetActivityResponse> GET_ACTIVITY =
       MethodDescriptor.<GetActivityRequest, GetActivityResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -30,7 +30,7 @@ public final class InsightServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(ListFailuresResponse.getDefaultInstance()))
           .build();
 
-  /** Sends turns as they end, until a limit is reached. The first message has none: it says that the trace has begun. */
+  /** Streams turns as they complete, until a limit is reached. The first message is empty and marks the start. */
   public static final MethodDescriptor<TraceTurnsRequest, TraceTurnsResponse> TRACE_TURNS =
       MethodDescriptor.<TraceTurnsRequest, TraceTurnsResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.SERVER_STREAMING)

@@ -7,12 +7,12 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Quotas of systems. What is changed holds on every node within a second.
+ * Manages the quotas of systems. Changes take effect on every node within a second.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class QuotasServiceMethods {
-  /** Gives a system a quota, in the place of the one that it has. */
+  /** Sets a system's quota, replacing any existing one. */
   public static final MethodDescriptor<SetQuotaRequest, SetQuotaResponse> SET_QUOTA =
       MethodDescriptor.<SetQuotaRequest, SetQuotaResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -21,7 +21,7 @@ public final class QuotasServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(SetQuotaResponse.getDefaultInstance()))
           .build();
 
-  /** Takes the quota of a system away. */
+  /** Deletes a system's quota. */
   public static final MethodDescriptor<DeleteQuotaRequest, DeleteQuotaResponse> DELETE_QUOTA =
       MethodDescriptor.<DeleteQuotaRequest, DeleteQuotaResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -30,7 +30,7 @@ public final class QuotasServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(DeleteQuotaResponse.getDefaultInstance()))
           .build();
 
-  /** Lists the quotas of the systems that the caller may look at, by name, with what is used of them. */
+  /** Lists the quotas and usage of the systems that the caller may view, ordered by name. */
   public static final MethodDescriptor<ListQuotasRequest, ListQuotasResponse> LIST_QUOTAS =
       MethodDescriptor.<ListQuotasRequest, ListQuotasResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

@@ -7,14 +7,15 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Calls that are made by the clock. Answered by every node.
+ * Manages schedules. Any node can serve these methods.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class SchedulesServiceMethods {
   /**
-   * Makes a schedule. Making one again that is the same changes nothing. An attempt whose answer was lost is repeated
-   * with the same request id: it does nothing if the first one did it, even if the schedule has fired or was deleted since.
+   * Creates a schedule. Creating an identical schedule again has no effect. If the response is lost, retry with the
+   * same request id: the retry does nothing if the first attempt succeeded, even if the schedule has since fired or
+   * been deleted.
    */
   public static final MethodDescriptor<CreateScheduleRequest, CreateScheduleResponse> CREATE_SCHEDULE =
       MethodDescriptor.<CreateScheduleRequest, CreateScheduleResponse>newBuilder()
@@ -25,8 +26,8 @@ public final class SchedulesServiceMethods {
           .build();
 
   /**
-   * Gives a schedule another spec; it keeps its counters, and occurrences that were due before are as they were.
-   * An interval without starts_at_ms starts again when the spec changes.
+   * Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. An
+   * interval without starts_at_ms restarts when the spec changes.
    */
   public static final MethodDescriptor<UpdateScheduleRequest, UpdateScheduleResponse> UPDATE_SCHEDULE =
       MethodDescriptor.<UpdateScheduleRequest, UpdateScheduleResponse>newBuilder()
@@ -63,7 +64,7 @@ public final class SchedulesServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(PauseScheduleResponse.getDefaultInstance()))
           .build();
 
-  /** Lets a schedule fire again; what was due meanwhile counts as missed. */
+  /** Resumes a paused schedule. Occurrences that were due during the pause count as missed. */
   public static final MethodDescriptor<ResumeScheduleRequest, ResumeScheduleResponse> RESUME_SCHEDULE =
       MethodDescriptor.<ResumeScheduleRequest, ResumeScheduleResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -72,7 +73,7 @@ public final class SchedulesServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(ResumeScheduleResponse.getDefaultInstance()))
           .build();
 
-  /** Fires a schedule now, beside its own times; a paused one too. */
+  /** Fires a schedule immediately, in addition to its regular times. Also works on a paused schedule. */
   public static final MethodDescriptor<TriggerScheduleRequest, TriggerScheduleResponse> TRIGGER_SCHEDULE =
       MethodDescriptor.<TriggerScheduleRequest, TriggerScheduleResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -90,7 +91,7 @@ public final class SchedulesServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(DeleteScheduleResponse.getDefaultInstance()))
           .build();
 
-  /** Says when a spec would fire, without making a schedule. */
+  /** Returns the times at which a spec would fire, without creating a schedule. */
   public static final MethodDescriptor<PreviewScheduleRequest, PreviewScheduleResponse> PREVIEW_SCHEDULE =
       MethodDescriptor.<PreviewScheduleRequest, PreviewScheduleResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

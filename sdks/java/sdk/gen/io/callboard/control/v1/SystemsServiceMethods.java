@@ -9,7 +9,7 @@ import io.grpc.protobuf.ProtoUtils;
 /**
  * Groups of actors.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class SystemsServiceMethods {
   /** Lists the systems by name. */

@@ -10,10 +10,10 @@ import io.grpc.protobuf.ProtoUtils;
  * Calls to actors, from any gRPC client. Errors are google.rpc.Status with ErrorInfo, and RetryInfo where a retry is
  * safe; see callboard.type.v1.CallError for the meaning of their fields.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class GatewayServiceMethods {
-  /** Runs one action and answers with its reply. */
+  /** Runs one action and returns its reply. */
   public static final MethodDescriptor<InvokeRequest, InvokeResponse> INVOKE =
       MethodDescriptor.<InvokeRequest, InvokeResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -35,8 +35,8 @@ public final class GatewayServiceMethods {
           .build();
 
   /**
-   * Runs a streaming action and answers with its messages. They leave before the turn commits, which it has once the
-   * stream ends well. Of any other action, the reply is the only message.
+   * Runs a streaming action and streams its messages. Messages are sent before the turn commits; the turn has committed
+   * once the stream ends successfully. For a non-streaming action, the reply is the only message.
    */
   public static final MethodDescriptor<StreamActionRequest, StreamActionResponse> STREAM_ACTION =
       MethodDescriptor.<StreamActionRequest, StreamActionResponse>newBuilder()
@@ -65,8 +65,8 @@ public final class GatewayServiceMethods {
           .build();
 
   /**
-   * Says something on a channel. Returns when everybody who gets it exactly once is sure to get it; a repetition with the
-   * same request id says it no second time.
+   * Publishes a message to a channel. Returns once delivery to all exactly-once subscribers is guaranteed. A retry with
+   * the same request id does not publish the message again.
    */
   public static final MethodDescriptor<PublishRequest, PublishResponse> PUBLISH =
       MethodDescriptor.<PublishRequest, PublishResponse>newBuilder()
@@ -77,8 +77,8 @@ public final class GatewayServiceMethods {
           .build();
 
   /**
-   * Hears what is said on channels, from outside. Each message is sent at least once while the stream holds; a stream that
-   * is too slow, or comes back too late, is told that it missed something.
+   * Subscribes an external client to channels. Each message is sent at least once while the stream is open. A client
+   * that reads too slowly or resumes too late is notified that it missed messages.
    */
   public static final MethodDescriptor<SubscribeRequest, SubscribeResponse> SUBSCRIBE =
       MethodDescriptor.<SubscribeRequest, SubscribeResponse>newBuilder()

@@ -7,9 +7,9 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Where hosts connect.
+ * The service that hosts connect to.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class HostServiceMethods {
   /** Opens a host session. It ends when either side closes the stream, or when a Ping stays unanswered. */

@@ -7,7 +7,7 @@ import com.google.protobuf.Empty;
 import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
-/** The methods, as gRPC wants them described. */
+/** The service's gRPC method descriptors. */
 public final class WalletMethods {
   /** Method Pay. */
   public static final MethodDescriptor<Empty, Empty> PAY =

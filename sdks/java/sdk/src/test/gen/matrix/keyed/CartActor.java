@@ -9,9 +9,9 @@ import io.callboard.sdk.Context;
 import io.callboard.sdk.ReadContext;
 import io.callboard.sdk.Reply;
 
-/** Extend this class, and offer yours to a host with its constructor. */
+/** Extend this class, and register your subclass's constructor with a host. */
 public abstract class CartActor implements Actor<Keyed.CartState> {
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   protected Keyed.CartState initial() {
     return Keyed.CartState.getDefaultInstance();
   }

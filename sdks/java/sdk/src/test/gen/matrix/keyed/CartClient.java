@@ -6,7 +6,7 @@ package matrix.keyed;
 import io.callboard.sdk.ActorId;
 import io.callboard.sdk.Caller;
 
-/** Finds actors for a caller: a client, the context of a turn, or a test kit. */
+/** Creates actor references for a caller: a client, a turn's context, or a test kit. */
 public final class CartClient {
   private final Caller caller;
 
@@ -14,27 +14,27 @@ public final class CartClient {
     this.caller = caller;
   }
 
-  /** Calls through this caller. */
+  /** Returns a client that makes its calls through the given caller. */
   public static CartClient of(Caller caller) {
     return new CartClient(caller);
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   public CartRef ref(String key) {
     return new CartRef(caller, ActorId.of(CartDef.TYPE, key));
   }
 
-  /** The actor with this key in another system. */
+  /** Returns a reference to the actor with this key in another system. */
   public CartRef ref(String system, String key) {
     return new CartRef(caller, new ActorId(system, CartDef.TYPE, key));
   }
 
-  /** The actor that the request names. */
+  /** Returns a reference to the actor whose key is in the request. */
   public CartRef ref(Keyed.PutRequest request) {
     return ref(request.getCartId());
   }
 
-  /** The actor that the request names. */
+  /** Returns a reference to the actor whose key is in the request. */
   public CartRef ref(Keyed.LookRequest request) {
     return ref(request.getCartId());
   }

@@ -8,7 +8,7 @@ import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.Codecs;
 import io.callboard.sdk.Durability;
 
-/** What hosts and callers agree on: names, actions and settings. */
+/** The actor type's names, actions and settings, shared by hosts and callers. */
 public final class CartDef {
   /** The actor type's name. */
   public static final String TYPE = "Shop \"Cart\" \u00e9";
@@ -31,7 +31,7 @@ public final class CartDef {
       Action.protobuf(
           "Look", Keyed.LookRequest.getDefaultInstance(), Keyed.PutReply.getDefaultInstance());
 
-  /** The actor type. */
+  /** The actor type's definition. */
   public static final ActorDefinition<CartActor, Keyed.CartState> DEFINITION =
       ActorDefinition.<CartActor, Keyed.CartState>builder(
               TYPE, Codecs.protobuf(Keyed.CartState.getDefaultInstance()))

@@ -6,7 +6,7 @@ package matrix.keyed;
 import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
-/** The methods, as gRPC wants them described. */
+/** The service's gRPC method descriptors. */
 public final class CartMethods {
   /** Method Put. */
   public static final MethodDescriptor<Keyed.PutRequest, Keyed.PutReply> PUT =

@@ -9,9 +9,9 @@ import io.callboard.sdk.CallOptions;
 import io.callboard.sdk.Caller;
 import java.util.concurrent.CompletableFuture;
 
-/** One actor as its callers see it. */
+/** A reference for calling one actor. */
 public final class CartRef extends ActorRef {
-  /** The actor with this id. */
+  /** Creates a reference to the actor with this id. */
   public CartRef(Caller caller, ActorId id) {
     super(caller, id);
   }
@@ -19,7 +19,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply put(Keyed.PutRequest request) {
     return caller().call(id(), CartDef.PUT, request);
@@ -28,7 +28,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply put(Keyed.PutRequest request, CallOptions options) {
     return caller().call(id(), CartDef.PUT, request, options);
@@ -37,7 +37,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> putAsync(Keyed.PutRequest request) {
     return caller().callAsync(id(), CartDef.PUT, request);
@@ -46,7 +46,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> putAsync(Keyed.PutRequest request, CallOptions options) {
     return caller().callAsync(id(), CartDef.PUT, request, options);
@@ -55,7 +55,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Take.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply take(Keyed.PutRequest request) {
     return caller().call(id(), CartDef.TAKE, request);
@@ -64,7 +64,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Take.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply take(Keyed.PutRequest request, CallOptions options) {
     return caller().call(id(), CartDef.TAKE, request, options);
@@ -73,7 +73,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Take.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> takeAsync(Keyed.PutRequest request) {
     return caller().callAsync(id(), CartDef.TAKE, request);
@@ -82,7 +82,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Take.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> takeAsync(Keyed.PutRequest request, CallOptions options) {
     return caller().callAsync(id(), CartDef.TAKE, request, options);
@@ -91,7 +91,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Look.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply look(Keyed.LookRequest request) {
     return caller().call(id(), CartDef.LOOK, request);
@@ -100,7 +100,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Look.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply look(Keyed.LookRequest request, CallOptions options) {
     return caller().call(id(), CartDef.LOOK, request, options);
@@ -109,7 +109,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Look.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> lookAsync(Keyed.LookRequest request) {
     return caller().callAsync(id(), CartDef.LOOK, request);
@@ -118,7 +118,7 @@ public final class CartRef extends ActorRef {
   /**
    * Action Look.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> lookAsync(Keyed.LookRequest request, CallOptions options) {
     return caller().callAsync(id(), CartDef.LOOK, request, options);

@@ -8,16 +8,16 @@ import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.Context;
 import io.callboard.sdk.Reply;
 
-/** Extend this class, and offer yours to a host with its constructor. */
+/** Extend this class, and register your subclass's constructor with a host. */
 public abstract class LooseActor<S> implements Actor<S> {
   private final Class<S> stateClass;
 
-  /** Keeps the state as JSON, because the proto names no message for it. */
+  /** Stores the state as JSON, because the proto file declares no state type. */
   protected LooseActor(Class<S> stateClass) {
     this.stateClass = stateClass;
   }
 
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   protected abstract S initial();
 
   /** Action Put. */

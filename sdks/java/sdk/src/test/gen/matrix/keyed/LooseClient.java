@@ -6,7 +6,7 @@ package matrix.keyed;
 import io.callboard.sdk.ActorId;
 import io.callboard.sdk.Caller;
 
-/** Finds actors for a caller: a client, the context of a turn, or a test kit. */
+/** Creates actor references for a caller: a client, a turn's context, or a test kit. */
 public final class LooseClient {
   private final Caller caller;
 
@@ -14,22 +14,22 @@ public final class LooseClient {
     this.caller = caller;
   }
 
-  /** Calls through this caller. */
+  /** Returns a client that makes its calls through the given caller. */
   public static LooseClient of(Caller caller) {
     return new LooseClient(caller);
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   public LooseRef ref(String key) {
     return new LooseRef(caller, ActorId.of(LooseDef.TYPE, key));
   }
 
-  /** The actor with this key in another system. */
+  /** Returns a reference to the actor with this key in another system. */
   public LooseRef ref(String system, String key) {
     return new LooseRef(caller, new ActorId(system, LooseDef.TYPE, key));
   }
 
-  /** The actor that the request names. */
+  /** Returns a reference to the actor whose key is in the request. */
   public LooseRef ref(Keyed.PutRequest request) {
     return ref(request.getCartId());
   }

@@ -7,7 +7,7 @@ import io.callboard.sdk.Action;
 import io.callboard.sdk.ActorDefinition;
 import io.callboard.sdk.Codecs;
 
-/** What hosts and callers agree on: names, actions and settings. */
+/** The actor type's names, actions and settings, shared by hosts and callers. */
 public final class LooseDef {
   /** The actor type's name. */
   public static final String TYPE = "Loose";
@@ -20,7 +20,7 @@ public final class LooseDef {
       Action.protobuf(
           "Put", Keyed.PutRequest.getDefaultInstance(), Keyed.PutReply.getDefaultInstance());
 
-  /** The actor type, for a class of states. */
+  /** Returns the actor type's definition for the given state class. */
   public static <S> ActorDefinition<LooseActor<S>, S> definition(Class<S> stateClass) {
     return ActorDefinition.<LooseActor<S>, S>builder(TYPE, Codecs.json(stateClass))
         .service(SERVICE, Keyed.getDescriptor())

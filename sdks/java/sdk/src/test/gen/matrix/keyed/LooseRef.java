@@ -9,9 +9,9 @@ import io.callboard.sdk.CallOptions;
 import io.callboard.sdk.Caller;
 import java.util.concurrent.CompletableFuture;
 
-/** One actor as its callers see it. */
+/** A reference for calling one actor. */
 public final class LooseRef extends ActorRef {
-  /** The actor with this id. */
+  /** Creates a reference to the actor with this id. */
   public LooseRef(Caller caller, ActorId id) {
     super(caller, id);
   }
@@ -19,7 +19,7 @@ public final class LooseRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply put(Keyed.PutRequest request) {
     return caller().call(id(), LooseDef.PUT, request);
@@ -28,7 +28,7 @@ public final class LooseRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Keyed.PutReply put(Keyed.PutRequest request, CallOptions options) {
     return caller().call(id(), LooseDef.PUT, request, options);
@@ -37,7 +37,7 @@ public final class LooseRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> putAsync(Keyed.PutRequest request) {
     return caller().callAsync(id(), LooseDef.PUT, request);
@@ -46,7 +46,7 @@ public final class LooseRef extends ActorRef {
   /**
    * Action Put.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<Keyed.PutReply> putAsync(Keyed.PutRequest request, CallOptions options) {
     return caller().callAsync(id(), LooseDef.PUT, request, options);

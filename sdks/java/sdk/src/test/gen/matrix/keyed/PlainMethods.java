@@ -9,7 +9,7 @@ import io.grpc.protobuf.ProtoUtils;
 /**
  * No actor: only its method descriptors are generated.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 public final class PlainMethods {
   /** Method One. */

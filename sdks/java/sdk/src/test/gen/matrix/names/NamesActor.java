@@ -9,11 +9,11 @@ import matrix.shared.SharedOuterClass;
 /**
  * A comment that ends early *&#47; and names &lt;html&gt; &amp; {&#64;code tags} &#92;u002a.
  *
- * Extend this class, and offer yours to a host with its constructor.
+ * Extend this class, and register your subclass's constructor with a host.
  */
 @SuppressWarnings("deprecation")
 public abstract class NamesActor implements io.callboard.sdk.Actor<State> {
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   protected State initial() {
     return State.getDefaultInstance();
   }
@@ -25,7 +25,7 @@ public abstract class NamesActor implements io.callboard.sdk.Actor<State> {
   /**
    * Action Default.
    *
-   * Deprecated by its proto file.
+   * Deprecated in the proto file.
    */
   protected abstract io.callboard.sdk.Reply<String> default_(
       io.callboard.sdk.Context<State> context, Action request) throws java.lang.Exception;

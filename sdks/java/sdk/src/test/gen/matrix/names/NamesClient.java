@@ -9,7 +9,7 @@ import io.callboard.sdk.Caller;
 /**
  * A comment that ends early *&#47; and names &lt;html&gt; &amp; {&#64;code tags} &#92;u002a.
  *
- * Finds actors for a caller: a client, the context of a turn, or a test kit.
+ * Creates actor references for a caller: a client, a turn's context, or a test kit.
  */
 @SuppressWarnings("deprecation")
 public final class NamesClient {
@@ -19,12 +19,12 @@ public final class NamesClient {
     this.caller = caller;
   }
 
-  /** Calls through this caller. */
+  /** Returns a client that makes its calls through the given caller. */
   public static NamesClient of(Caller caller) {
     return new NamesClient(caller);
   }
 
-  /** The actor: there is one. */
+  /** Returns a reference to the only actor of this type. */
   public NamesRef ref() {
     return new NamesRef(caller, ActorId.of(NamesDef.TYPE, NamesDef.TYPE));
   }

@@ -12,7 +12,7 @@ import matrix.shared.SharedOuterClass;
 /**
  * A comment that ends early *&#47; and names &lt;html&gt; &amp; {&#64;code tags} &#92;u002a.
  *
- * What hosts and callers agree on: names, actions and settings.
+ * The actor type's names, actions and settings, shared by hosts and callers.
  */
 @SuppressWarnings("deprecation")
 public final class NamesDef {
@@ -30,7 +30,7 @@ public final class NamesDef {
   /**
    * Action Default.
    *
-   * Deprecated by its proto file.
+   * Deprecated in the proto file.
    */
   public static final io.callboard.sdk.Action<Action, String> DEFAULT =
       io.callboard.sdk.Action.protobuf(
@@ -71,7 +71,7 @@ public final class NamesDef {
       io.callboard.sdk.Action.protobuf(
           "HTTPStatus2", Reply.getDefaultInstance(), Reply.getDefaultInstance());
 
-  /** The actor type. */
+  /** The actor type's definition. */
   public static final io.callboard.sdk.ActorDefinition<NamesActor, State> DEFINITION =
       io.callboard.sdk.ActorDefinition.<NamesActor, State>builder(
               TYPE, Codecs.protobuf(State.getDefaultInstance()))

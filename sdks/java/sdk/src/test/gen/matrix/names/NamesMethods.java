@@ -10,7 +10,7 @@ import matrix.shared.SharedOuterClass;
 /**
  * A comment that ends early *&#47; and names &lt;html&gt; &amp; {&#64;code tags} &#92;u002a.
  *
- * The methods, as gRPC wants them described.
+ * The service's gRPC method descriptors.
  */
 @SuppressWarnings("deprecation")
 public final class NamesMethods {

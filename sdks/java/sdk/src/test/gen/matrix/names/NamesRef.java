@@ -12,11 +12,11 @@ import matrix.shared.SharedOuterClass;
 /**
  * A comment that ends early *&#47; and names &lt;html&gt; &amp; {&#64;code tags} &#92;u002a.
  *
- * One actor as its callers see it.
+ * A reference for calling one actor.
  */
 @SuppressWarnings("deprecation")
 public final class NamesRef extends ActorRef {
-  /** The actor with this id. */
+  /** Creates a reference to the actor with this id. */
   public NamesRef(Caller caller, ActorId id) {
     super(caller, id);
   }
@@ -24,7 +24,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Do.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Context do_(Reply request) {
     return caller().call(id(), NamesDef.DO, request);
@@ -33,7 +33,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Do.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Context do_(Reply request, CallOptions options) {
     return caller().call(id(), NamesDef.DO, request, options);
@@ -42,7 +42,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Do.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Context> do_Async(Reply request) {
     return caller().callAsync(id(), NamesDef.DO, request);
@@ -51,7 +51,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Do.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Context> do_Async(Reply request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.DO, request, options);
@@ -60,9 +60,9 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Default.
    *
-   * Deprecated by its proto file.
+   * Deprecated in the proto file.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   @Deprecated
   public String default_(Action request) {
@@ -72,9 +72,9 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Default.
    *
-   * Deprecated by its proto file.
+   * Deprecated in the proto file.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   @Deprecated
   public String default_(Action request, CallOptions options) {
@@ -84,9 +84,9 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Default.
    *
-   * Deprecated by its proto file.
+   * Deprecated in the proto file.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   @Deprecated
   public java.util.concurrent.CompletableFuture<String> default_Async(Action request) {
@@ -96,9 +96,9 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Default.
    *
-   * Deprecated by its proto file.
+   * Deprecated in the proto file.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   @Deprecated
   public java.util.concurrent.CompletableFuture<String> default_Async(Action request, CallOptions options) {
@@ -108,7 +108,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Wait.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Exception wait(Override request) {
     return caller().call(id(), NamesDef.WAIT, request);
@@ -117,7 +117,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Wait.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Exception wait(Override request, CallOptions options) {
     return caller().call(id(), NamesDef.WAIT, request, options);
@@ -126,7 +126,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Wait.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Exception> waitAsync(Override request) {
     return caller().callAsync(id(), NamesDef.WAIT, request);
@@ -135,7 +135,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Wait.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Exception> waitAsync(Override request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.WAIT, request, options);
@@ -144,7 +144,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action GetClass.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public ActorDefinition getClass(Actor request) {
     return caller().call(id(), NamesDef.GET_CLASS, request);
@@ -153,7 +153,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action GetClass.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public ActorDefinition getClass(Actor request, CallOptions options) {
     return caller().call(id(), NamesDef.GET_CLASS, request, options);
@@ -162,7 +162,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action GetClass.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<ActorDefinition> getClassAsync(Actor request) {
     return caller().callAsync(id(), NamesDef.GET_CLASS, request);
@@ -171,7 +171,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action GetClass.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<ActorDefinition> getClassAsync(Actor request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.GET_CLASS, request, options);
@@ -180,7 +180,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Equals.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Outer.Inner.Deep equals(Outer.Inner request) {
     return caller().call(id(), NamesDef.EQUALS, request);
@@ -189,7 +189,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Equals.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Outer.Inner.Deep equals(Outer.Inner request, CallOptions options) {
     return caller().call(id(), NamesDef.EQUALS, request, options);
@@ -198,7 +198,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Equals.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Outer.Inner.Deep> equalsAsync(Outer.Inner request) {
     return caller().callAsync(id(), NamesDef.EQUALS, request);
@@ -207,7 +207,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Equals.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Outer.Inner.Deep> equalsAsync(Outer.Inner request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.EQUALS, request, options);
@@ -216,7 +216,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Type.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Old type(SharedOuterClass.Reply request) {
     return caller().call(id(), NamesDef.TYPE_, request);
@@ -225,7 +225,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Type.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Old type(SharedOuterClass.Reply request, CallOptions options) {
     return caller().call(id(), NamesDef.TYPE_, request, options);
@@ -234,7 +234,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Type.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Old> typeAsync(SharedOuterClass.Reply request) {
     return caller().callAsync(id(), NamesDef.TYPE_, request);
@@ -243,7 +243,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Type.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Old> typeAsync(SharedOuterClass.Reply request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.TYPE_, request, options);
@@ -252,7 +252,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Definition.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public SharedOuterClass.Outside definition(CompletableFuture request) {
     return caller().call(id(), NamesDef.DEFINITION_, request);
@@ -261,7 +261,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Definition.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public SharedOuterClass.Outside definition(CompletableFuture request, CallOptions options) {
     return caller().call(id(), NamesDef.DEFINITION_, request, options);
@@ -270,7 +270,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Definition.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<SharedOuterClass.Outside> definitionAsync(CompletableFuture request) {
     return caller().callAsync(id(), NamesDef.DEFINITION_, request);
@@ -279,7 +279,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action Definition.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<SharedOuterClass.Outside> definitionAsync(CompletableFuture request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.DEFINITION_, request, options);
@@ -288,7 +288,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action set_language.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Reply setLanguage(Reply request) {
     return caller().call(id(), NamesDef.SET_LANGUAGE, request);
@@ -297,7 +297,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action set_language.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Reply setLanguage(Reply request, CallOptions options) {
     return caller().call(id(), NamesDef.SET_LANGUAGE, request, options);
@@ -306,7 +306,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action set_language.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Reply> setLanguageAsync(Reply request) {
     return caller().callAsync(id(), NamesDef.SET_LANGUAGE, request);
@@ -315,7 +315,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action set_language.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Reply> setLanguageAsync(Reply request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.SET_LANGUAGE, request, options);
@@ -324,7 +324,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action HTTPStatus2.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Reply httpStatus2(Reply request) {
     return caller().call(id(), NamesDef.HTTP_STATUS2, request);
@@ -333,7 +333,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action HTTPStatus2.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public Reply httpStatus2(Reply request, CallOptions options) {
     return caller().call(id(), NamesDef.HTTP_STATUS2, request, options);
@@ -342,7 +342,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action HTTPStatus2.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Reply> httpStatus2Async(Reply request) {
     return caller().callAsync(id(), NamesDef.HTTP_STATUS2, request);
@@ -351,7 +351,7 @@ public final class NamesRef extends ActorRef {
   /**
    * Action HTTPStatus2.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public java.util.concurrent.CompletableFuture<Reply> httpStatus2Async(Reply request, CallOptions options) {
     return caller().callAsync(id(), NamesDef.HTTP_STATUS2, request, options);

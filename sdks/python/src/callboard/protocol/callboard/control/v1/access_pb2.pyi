@@ -27,7 +27,7 @@ class _EnumType(_enum.EnumMeta):
 
 
 class Role(_enum.IntEnum, metaclass=_EnumType):
-    """What a rule gives or takes."""
+    """A set of permissions that a rule grants or denies."""
     ROLE_UNSPECIFIED = 0
     """Not a role."""
     ROLE_CALLER = 1
@@ -35,11 +35,11 @@ class Role(_enum.IntEnum, metaclass=_EnumType):
     ROLE_HOST = 2
     """Registers types and runs their actors."""
     ROLE_VIEWER = 3
-    """Looks at states, types, schedules, hosts and the cluster."""
+    """Views state, types, schedules, hosts and the cluster."""
     ROLE_OPERATOR = 4
-    """What callers and viewers may, and saves, deletes and restores actors, retries dead letters, drains nodes."""
+    """Has the roles caller and viewer. Also saves, deletes and restores actors, retries dead letters and drains nodes."""
     ROLE_ADMIN = 5
-    """Everything."""
+    """Has all permissions."""
     ROLE_PUBLISHER = 6
     """Publishes to channels."""
     ROLE_SUBSCRIBER = 7
@@ -58,8 +58,9 @@ ROLE_SCHEDULER: _typing.Final = Role.ROLE_SCHEDULER
 
 
 class Rule(_message.Message):
-    """Somebody has a role, or does not. A pattern is a text, or one with a `*` at its end for any rest; empty means `*`.
-    In the system, type and key, `{subject}` stands for the caller's name without its kind, and `{claim:NAME}` for a claim.
+    """Grants or denies a role to principals. A pattern is literal text with an optional trailing `*` that matches any
+    suffix; empty means `*`. In the system, type and key, `{subject}` is replaced by the caller's name without its
+    prefix, and `{claim:NAME}` by a claim of the caller's token.
     """
     DESCRIPTOR: _descriptor.Descriptor
     DENY_FIELD_NUMBER: _typing.Literal[1]
@@ -71,19 +72,19 @@ class Rule(_message.Message):
     ACTION_FIELD_NUMBER: _typing.Literal[7]
     LITERAL_FIELD_NUMBER: _typing.Literal[8]
     deny: _builtins.bool
-    """True if the rule forbids what the role allows, whatever other rules say."""
+    """True to deny the role's permissions. Deny rules override all allow rules."""
     who: _builtins.str
-    """Who: `key:NAME`, `cert:NAME`, `jwt:SUBJECT`, `group:NAME`, `anonymous`; a pattern."""
+    """A pattern for the principal: `key:NAME`, `cert:NAME`, `jwt:SUBJECT`, `group:NAME` or `anonymous`."""
     role: _builtins.int
     """The role."""
     system: _builtins.str
-    """In which systems."""
+    """A pattern for the system."""
     type: _builtins.str
-    """For which types. A channel counts as the type `#CHANNEL`."""
+    """A pattern for the actor type. A channel is matched as the type `#CHANNEL`."""
     key: _builtins.str
-    """For which keys."""
+    """A pattern for the actor key."""
     action: _builtins.str
-    """For which actions. Only with ROLE_CALLER and ROLE_SCHEDULER."""
+    """A pattern for the action. Only valid with ROLE_CALLER and ROLE_SCHEDULER."""
     literal: _builtins.bool
     """True if `{subject}` and `{claim:NAME}` are text and not placeholders, and `publish` and `subscribe` are names of
     actions.
@@ -103,17 +104,17 @@ class Rule(_message.Message):
 
 
 class ApiKey(_message.Message):
-    """An API key as others see it."""
+    """An API key, without its secret."""
     DESCRIPTOR: _descriptor.Descriptor
     NAME_FIELD_NUMBER: _typing.Literal[1]
     CREATED_AT_MS_FIELD_NUMBER: _typing.Literal[2]
     EXPIRES_AT_MS_FIELD_NUMBER: _typing.Literal[3]
     name: _builtins.str
-    """Its name; rules call its holder `key:NAME`."""
+    """The key's name. Rules refer to it as `key:NAME`."""
     created_at_ms: _builtins.int
-    """When it was made, in Unix milliseconds."""
+    """The creation time, in Unix milliseconds."""
     expires_at_ms: _builtins.int
-    """When it ends, in Unix milliseconds; 0 is never."""
+    """The expiry time, in Unix milliseconds; 0 means never."""
     def __init__(
         self,
         *,
@@ -124,25 +125,25 @@ class ApiKey(_message.Message):
 
 
 class GetIdentityRequest(_message.Message):
-    """Asks who the caller is."""
+    """The request for GetIdentity."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class GetIdentityResponse(_message.Message):
-    """Who the caller is."""
+    """The caller's identity."""
     DESCRIPTOR: _descriptor.Descriptor
     PRINCIPAL_FIELD_NUMBER: _typing.Literal[1]
     GROUPS_FIELD_NUMBER: _typing.Literal[2]
     EXPIRES_AT_MS_FIELD_NUMBER: _typing.Literal[3]
     principal: _builtins.str
-    """The name that rules use; empty if the node asks nobody."""
+    """The caller's name as used in rules. Empty if the node has authentication disabled."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Its groups."""
+        """The caller's groups."""
         ...
     expires_at_ms: _builtins.int
-    """When what it showed ends, in Unix milliseconds; 0 is never."""
+    """When the caller's credentials expire, in Unix milliseconds; 0 means never."""
     def __init__(
         self,
         *,
@@ -153,18 +154,18 @@ class GetIdentityResponse(_message.Message):
 
 
 class CreateApiKeyRequest(_message.Message):
-    """Asks for a key."""
+    """The request for CreateApiKey."""
     DESCRIPTOR: _descriptor.Descriptor
     NAME_FIELD_NUMBER: _typing.Literal[1]
     LASTS_MS_FIELD_NUMBER: _typing.Literal[2]
     RULES_FIELD_NUMBER: _typing.Literal[3]
     name: _builtins.str
-    """Its name: ASCII letters, digits, '.', '_' and '-'."""
+    """The key's name: ASCII letters, digits, '.', '_' and '-'."""
     lasts_ms: _builtins.int
-    """How long it holds, in milliseconds; 0 is for ever."""
+    """How long the key is valid, in milliseconds; 0 means no expiry."""
     @_builtins.property
     def rules(self) -> _containers.RepeatedCompositeFieldContainer[Rule]:
-        """What its holder may do. `who` is filled in."""
+        """The rules to add for the key. The server fills in `who`."""
         ...
     def __init__(
         self,
@@ -181,10 +182,10 @@ class CreateApiKeyResponse(_message.Message):
     SECRET_FIELD_NUMBER: _typing.Literal[1]
     KEY_FIELD_NUMBER: _typing.Literal[2]
     secret: _builtins.str
-    """What its holder shows. It is told nowhere else."""
+    """The secret to authenticate with. It cannot be retrieved again."""
     @_builtins.property
     def key(self) -> ApiKey:
-        """What is kept of it."""
+        """The stored properties of the key."""
         ...
     def __init__(
         self,
@@ -196,7 +197,7 @@ class CreateApiKeyResponse(_message.Message):
 
 
 class ListApiKeysRequest(_message.Message):
-    """Asks for the keys."""
+    """The request for ListApiKeys."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -207,7 +208,7 @@ class ListApiKeysResponse(_message.Message):
     KEYS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[ApiKey]:
-        """By name."""
+        """The keys, ordered by name."""
         ...
     def __init__(
         self,
@@ -217,7 +218,7 @@ class ListApiKeysResponse(_message.Message):
 
 
 class RevokeApiKeyRequest(_message.Message):
-    """Ends a key."""
+    """The request for RevokeApiKey."""
     DESCRIPTOR: _descriptor.Descriptor
     NAME_FIELD_NUMBER: _typing.Literal[1]
     name: _builtins.str
@@ -230,7 +231,7 @@ class RevokeApiKeyRequest(_message.Message):
 
 
 class RevokeApiKeyResponse(_message.Message):
-    """The key has ended."""
+    """Confirms that the key was revoked."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -252,7 +253,7 @@ class AddRuleRequest(_message.Message):
 
 
 class AddRuleResponse(_message.Message):
-    """The rule holds."""
+    """Confirms that the rule was added."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -274,13 +275,13 @@ class RemoveRuleRequest(_message.Message):
 
 
 class RemoveRuleResponse(_message.Message):
-    """The rule is gone."""
+    """Confirms that the rule was removed."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class ListRulesRequest(_message.Message):
-    """Asks for the rules."""
+    """The request for ListRules."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -291,7 +292,7 @@ class ListRulesResponse(_message.Message):
     RULES_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def rules(self) -> _containers.RepeatedCompositeFieldContainer[Rule]:
-        """All of them."""
+        """All rules of the cluster."""
         ...
     def __init__(
         self,
@@ -301,7 +302,7 @@ class ListRulesResponse(_message.Message):
 
 
 class ExplainAccessRequest(_message.Message):
-    """Asks whether somebody may do something."""
+    """The request for ExplainAccess."""
     DESCRIPTOR: _descriptor.Descriptor
     PRINCIPAL_FIELD_NUMBER: _typing.Literal[1]
     GROUPS_FIELD_NUMBER: _typing.Literal[2]
@@ -315,21 +316,21 @@ class ExplainAccessRequest(_message.Message):
     """The caller's name, as in a rule, without a pattern."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Its groups, as `group:NAME`."""
+        """The caller's groups, as `group:NAME`."""
         ...
     permission: _builtins.int
-    """What is needed."""
+    """The permission to check."""
     system: _builtins.str
     """The system; empty for the whole cluster."""
     type: _builtins.str
     """The type; empty for all."""
     key: _builtins.str
-    """The actor's key; empty for all, or for the only one of a NAMED type."""
+    """The actor's key. Empty means all actors, or the only actor of a NAMED type."""
     action: _builtins.str
     """The action; empty for all."""
     @_builtins.property
     def claims(self) -> _containers.RepeatedCompositeFieldContainer[ExplainedClaim]:
-        """The claims of the caller's token, for rules with placeholders. A name that is given again has several values."""
+        """The claims of the caller's token, for rules with placeholders. Repeat a name to give a claim several values."""
         ...
     def __init__(
         self,
@@ -363,19 +364,19 @@ class ExplainedClaim(_message.Message):
 
 
 class ExplainAccessResponse(_message.Message):
-    """Whether somebody may do something."""
+    """The result of an access check."""
     DESCRIPTOR: _descriptor.Descriptor
     ALLOWED_FIELD_NUMBER: _typing.Literal[1]
     RULE_FIELD_NUMBER: _typing.Literal[2]
     CAUSE_FIELD_NUMBER: _typing.Literal[3]
     allowed: _builtins.bool
-    """True if it may."""
+    """True if the principal has the permission."""
     @_builtins.property
     def rule(self) -> Rule:
-        """The rule that decides. Unset if none is about it."""
+        """The deciding rule. Unset if no rule matches."""
         ...
     cause: _builtins.str
-    """A cause of the refusal that the rule does not show: an internal action, or a placeholder without a usable value."""
+    """A reason for the denial that the rule does not show: an internal action, or a placeholder without a usable value."""
     def __init__(
         self,
         *,

@@ -29,20 +29,20 @@ from .access_pb2 import (
 
 
 class AccessService:
-    """API keys and rules. What is changed holds on every node within a second, on long streams too."""
+    """Manages API keys and access rules. Changes take effect on every node within a second, including on open streams."""
     GET_IDENTITY = Rpc("/callboard.control.v1.AccessService/GetIdentity", GetIdentityRequest, GetIdentityResponse)
-    """Says who the node takes the caller for."""
+    """Returns the identity that the node authenticates the caller as."""
     CREATE_API_KEY = Rpc("/callboard.control.v1.AccessService/CreateApiKey", CreateApiKeyRequest, CreateApiKeyResponse)
-    """Makes an API key. It is shown this once; only its hash is kept."""
+    """Creates an API key. The secret is returned only once; the cluster stores only its hash."""
     LIST_API_KEYS = Rpc("/callboard.control.v1.AccessService/ListApiKeys", ListApiKeysRequest, ListApiKeysResponse)
-    """Lists the API keys by name, without what they are."""
+    """Lists the API keys by name, without their secrets."""
     REVOKE_API_KEY = Rpc("/callboard.control.v1.AccessService/RevokeApiKey", RevokeApiKeyRequest, RevokeApiKeyResponse)
-    """Ends an API key, and the rules that are about nobody else."""
+    """Revokes an API key and removes the rules that apply only to it."""
     ADD_RULE = Rpc("/callboard.control.v1.AccessService/AddRule", AddRuleRequest, AddRuleResponse)
-    """Adds a rule. One that is there already stays."""
+    """Adds a rule. Has no effect if the rule already exists."""
     REMOVE_RULE = Rpc("/callboard.control.v1.AccessService/RemoveRule", RemoveRuleRequest, RemoveRuleResponse)
     """Removes a rule."""
     LIST_RULES = Rpc("/callboard.control.v1.AccessService/ListRules", ListRulesRequest, ListRulesResponse)
     """Lists the rules."""
     EXPLAIN_ACCESS = Rpc("/callboard.control.v1.AccessService/ExplainAccess", ExplainAccessRequest, ExplainAccessResponse)
-    """Says whether somebody may do something, and which rule decides."""
+    """Checks whether a principal has a permission, and returns the deciding rule."""

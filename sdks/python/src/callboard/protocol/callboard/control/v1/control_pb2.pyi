@@ -31,13 +31,13 @@ class _EnumType(_enum.EnumMeta):
 class ActorFilter(_enum.IntEnum, metaclass=_EnumType):
     """Which actors are listed."""
     ACTOR_FILTER_UNSPECIFIED = 0
-    """All."""
+    """No filter."""
     ACTOR_FILTER_BUSY = 1
-    """Those that hold calls."""
+    """Actors with queued or running calls."""
     ACTOR_FILTER_STUCK = 2
-    """Those that hold calls and have ended none for five seconds."""
+    """Actors with queued or running calls that have completed none for five seconds."""
     ACTOR_FILTER_FAILING = 3
-    """Those in memory that have a trouble."""
+    """In-memory actors that are blocked by an error (see Actor.trouble)."""
 ACTOR_FILTER_UNSPECIFIED: _typing.Final = ActorFilter.ACTOR_FILTER_UNSPECIFIED
 ACTOR_FILTER_BUSY: _typing.Final = ActorFilter.ACTOR_FILTER_BUSY
 ACTOR_FILTER_STUCK: _typing.Final = ActorFilter.ACTOR_FILTER_STUCK
@@ -47,12 +47,12 @@ ACTOR_FILTER_FAILING: _typing.Final = ActorFilter.ACTOR_FILTER_FAILING
 class ActorOrder(_enum.IntEnum, metaclass=_EnumType):
     """In which order actors are listed."""
     ACTOR_ORDER_UNSPECIFIED = 0
-    """By key."""
+    """Ordered by key."""
     ACTOR_ORDER_MAILBOX = 1
-    """Of those that hold calls, the ones with the most. There is no next page."""
+    """The actors with the most queued or running calls. There is no next page."""
     ACTOR_ORDER_STATE = 2
-    """The largest states. No index has their sizes: a page has the largest of the next 20,000 keys, and the largest of all are
-    the largest of all pages.
+    """By state size. Sizes are not indexed, so each page has the largest states among the next 20,000 keys. Merge all
+    pages to find the largest overall.
     """
 ACTOR_ORDER_UNSPECIFIED: _typing.Final = ActorOrder.ACTOR_ORDER_UNSPECIFIED
 ACTOR_ORDER_MAILBOX: _typing.Final = ActorOrder.ACTOR_ORDER_MAILBOX
@@ -62,9 +62,9 @@ ACTOR_ORDER_STATE: _typing.Final = ActorOrder.ACTOR_ORDER_STATE
 class ActorCondition(_enum.IntEnum, metaclass=_EnumType):
     """What an actor is doing, or what its next call waits for."""
     ACTOR_CONDITION_UNSPECIFIED = 0
-    """It is not in memory."""
+    """The actor is not in memory."""
     ACTOR_CONDITION_IDLE = 1
-    """It holds no calls."""
+    """The actor has no queued or running calls."""
     ACTOR_CONDITION_RUNNING = 2
     """A host runs a turn."""
     ACTOR_CONDITION_LOADING = 3
@@ -72,13 +72,13 @@ class ActorCondition(_enum.IntEnum, metaclass=_EnumType):
     ACTOR_CONDITION_COMMITTING = 4
     """It waits for the store to make turns durable."""
     ACTOR_CONDITION_NO_HOST = 5
-    """No host that has the next action is connected."""
+    """No connected host implements the next call's action."""
     ACTOR_CONDITION_QUEUED = 6
-    """Its hosts run as many turns as they take, or the node holds new turns back."""
+    """The actor's hosts are at capacity, or the node is delaying new turns."""
     ACTOR_CONDITION_RETRYING = 7
     """A call that failed waits for its next attempt."""
     ACTOR_CONDITION_PASSED_ON = 8
-    """A caller waits for the actor that its call was passed on to."""
+    """The call was forwarded to another actor, and the caller is waiting for that actor."""
 ACTOR_CONDITION_UNSPECIFIED: _typing.Final = ActorCondition.ACTOR_CONDITION_UNSPECIFIED
 ACTOR_CONDITION_IDLE: _typing.Final = ActorCondition.ACTOR_CONDITION_IDLE
 ACTOR_CONDITION_RUNNING: _typing.Final = ActorCondition.ACTOR_CONDITION_RUNNING
@@ -91,15 +91,15 @@ ACTOR_CONDITION_PASSED_ON: _typing.Final = ActorCondition.ACTOR_CONDITION_PASSED
 
 
 class NodeState(_enum.IntEnum, metaclass=_EnumType):
-    """What the cluster thinks of a node."""
+    """The state of a node in the cluster metadata."""
     NODE_STATE_UNSPECIFIED = 0
     """Not known."""
     NODE_STATE_UP = 1
-    """It serves."""
+    """The node is serving."""
     NODE_STATE_DRAINING = 2
-    """It gives its shards away and gets none."""
+    """The node is handing off its shards and receives no new ones."""
     NODE_STATE_DOWN = 3
-    """It missed its lease: it owns nothing."""
+    """The node's lease expired, and it owns no shards."""
 NODE_STATE_UNSPECIFIED: _typing.Final = NodeState.NODE_STATE_UNSPECIFIED
 NODE_STATE_UP: _typing.Final = NodeState.NODE_STATE_UP
 NODE_STATE_DRAINING: _typing.Final = NodeState.NODE_STATE_DRAINING
@@ -107,7 +107,7 @@ NODE_STATE_DOWN: _typing.Final = NodeState.NODE_STATE_DOWN
 
 
 class ClusterEventKind(_enum.IntEnum, metaclass=_EnumType):
-    """What can happen to a cluster."""
+    """The kinds of cluster events."""
     CLUSTER_EVENT_KIND_UNSPECIFIED = 0
     """Not known."""
     CLUSTER_EVENT_KIND_NODE_JOINED = 1
@@ -117,17 +117,17 @@ class ClusterEventKind(_enum.IntEnum, metaclass=_EnumType):
     CLUSTER_EVENT_KIND_NODE_UP = 3
     """A node serves."""
     CLUSTER_EVENT_KIND_NODE_DRAINING = 4
-    """A node gives its shards away."""
+    """A node started draining."""
     CLUSTER_EVENT_KIND_NODE_DOWN = 5
     """A node missed its lease."""
     CLUSTER_EVENT_KIND_NODE_MOVED = 6
-    """A node is reached elsewhere."""
+    """A node's address changed."""
     CLUSTER_EVENT_KIND_VOTER_ADDED = 7
     """A node votes now."""
     CLUSTER_EVENT_KIND_VOTER_REMOVED = 8
     """A node no longer votes."""
     CLUSTER_EVENT_KIND_LEADER_CHANGED = 9
-    """Another node leads, or none."""
+    """The leader changed, or the cluster lost its leader."""
     CLUSTER_EVENT_KIND_SHARDS_MOVED = 10
     """Shards changed their owner."""
 CLUSTER_EVENT_KIND_UNSPECIFIED: _typing.Final = ClusterEventKind.CLUSTER_EVENT_KIND_UNSPECIFIED
@@ -144,7 +144,7 @@ CLUSTER_EVENT_KIND_SHARDS_MOVED: _typing.Final = ClusterEventKind.CLUSTER_EVENT_
 
 
 class ListSystemsRequest(_message.Message):
-    """Asks for the systems."""
+    """The request for ListSystems."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -155,7 +155,7 @@ class ListSystemsResponse(_message.Message):
     SYSTEMS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def systems(self) -> _containers.RepeatedCompositeFieldContainer[System]:
-        """By name."""
+        """The systems, ordered by name."""
         ...
     def __init__(
         self,
@@ -170,7 +170,7 @@ class System(_message.Message):
     NAME_FIELD_NUMBER: _typing.Literal[1]
     TYPES_FIELD_NUMBER: _typing.Literal[2]
     name: _builtins.str
-    """Its name."""
+    """The system's name."""
     types: _builtins.int
     """How many actor types it has."""
     def __init__(
@@ -182,7 +182,7 @@ class System(_message.Message):
 
 
 class ListActorTypesRequest(_message.Message):
-    """Asks for types."""
+    """The request for ListActorTypes."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     system: _builtins.str
@@ -195,12 +195,12 @@ class ListActorTypesRequest(_message.Message):
 
 
 class ListActorTypesResponse(_message.Message):
-    """Types."""
+    """A list of actor types."""
     DESCRIPTOR: _descriptor.Descriptor
     TYPES_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def types(self) -> _containers.RepeatedCompositeFieldContainer[ActorType]:
-        """By system and name."""
+        """The types, ordered by system and name."""
         ...
     def __init__(
         self,
@@ -218,17 +218,17 @@ class ActorType(_message.Message):
     HOSTS_FIELD_NUMBER: _typing.Literal[4]
     ACTIVE_FIELD_NUMBER: _typing.Literal[5]
     system: _builtins.str
-    """Its system."""
+    """The type's system."""
     @_builtins.property
     def definition(self) -> _callboard_type_v1_type_pb2.ActorTypeDefinition:
-        """What hosts registered, with every default filled in."""
+        """The registered definition, with all defaults filled in."""
         ...
     descriptor_hash: _builtins.str
-    """Names the descriptor set that belongs to it. Empty if it has none."""
+    """The hash of the type's descriptor set. Empty if it has none."""
     hosts: _builtins.int
-    """Sessions that offer the type on the node that answers."""
+    """The number of host sessions that offer the type on the connected node."""
     active: _builtins.int
-    """Activations of the type on the node that answers."""
+    """The number of activations of the type on the connected node."""
     def __init__(
         self,
         *,
@@ -242,14 +242,14 @@ class ActorType(_message.Message):
 
 
 class GetActorTypeRequest(_message.Message):
-    """Asks for one type."""
+    """The request for GetActorType."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
     system: _builtins.str
-    """Its system. Empty means "default"."""
+    """The type's system. Empty means "default"."""
     type: _builtins.str
-    """Its name."""
+    """The type's name."""
     def __init__(
         self,
         *,
@@ -285,14 +285,14 @@ class GetActorTypeResponse(_message.Message):
 
 
 class RemoveActorTypeRequest(_message.Message):
-    """Asks to remove a type."""
+    """The request for RemoveActorType."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
     system: _builtins.str
-    """Its system. Empty means "default"."""
+    """The type's system. Empty means "default"."""
     type: _builtins.str
-    """Its name."""
+    """The type's name."""
     def __init__(
         self,
         *,
@@ -302,22 +302,22 @@ class RemoveActorTypeRequest(_message.Message):
 
 
 class RemoveActorTypeResponse(_message.Message):
-    """The type is gone."""
+    """Confirms that the type was removed."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class CancelCallRequest(_message.Message):
-    """Asks to cancel a call."""
+    """The request for CancelCall."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """The actor that it is for, or that lists it in Actor.pending."""
+        """The actor that receives the call, or that lists it in Actor.pending."""
         ...
     request_id: _builtins.str
-    """Its request id. Empty means the call that runs."""
+    """The call's request id. Empty means the call that runs."""
     def __init__(
         self,
         *,
@@ -328,11 +328,11 @@ class CancelCallRequest(_message.Message):
 
 
 class CancelCallResponse(_message.Message):
-    """What became of it."""
+    """The result of CancelCall."""
     DESCRIPTOR: _descriptor.Descriptor
     CANCELLED_FIELD_NUMBER: _typing.Literal[1]
     cancelled: _builtins.bool
-    """True if such a call was there. It is false if the call has ended."""
+    """True if the call was found and cancelled. False if it had already completed."""
     def __init__(
         self,
         *,
@@ -341,7 +341,7 @@ class CancelCallResponse(_message.Message):
 
 
 class ShardOwner(_message.Message):
-    """Who owns a shard."""
+    """The ownership of a shard."""
     DESCRIPTOR: _descriptor.Descriptor
     SHARD_FIELD_NUMBER: _typing.Literal[1]
     NODE_ID_FIELD_NUMBER: _typing.Literal[2]
@@ -349,7 +349,7 @@ class ShardOwner(_message.Message):
     shard: _builtins.int
     """The shard's number, from 0."""
     node_id: _builtins.int
-    """The owner. 0 if nobody owns it."""
+    """The owning node. 0 if the shard has no owner."""
     epoch: _builtins.int
     """Raised each time the shard changes owner."""
     def __init__(
@@ -362,7 +362,7 @@ class ShardOwner(_message.Message):
 
 
 class ListActorsRequest(_message.Message):
-    """Asks for actors of one type."""
+    """The request for ListActors."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -373,23 +373,23 @@ class ListActorsRequest(_message.Message):
     ONLY_FIELD_NUMBER: _typing.Literal[7]
     ORDER_FIELD_NUMBER: _typing.Literal[8]
     system: _builtins.str
-    """Its system. Empty means "default"."""
+    """The type's system. Empty means "default"."""
     type: _builtins.str
-    """Its name."""
+    """The type's name."""
     key_prefix: _builtins.str
-    """Only keys that begin with this."""
+    """Only keys with this prefix."""
     page_size: _builtins.int
-    """How many at most; 0 means 100, and 1,000 is the limit."""
+    """The maximum number of actors to return; 0 means 100, and 1,000 is the limit."""
     page_token: _builtins.str
-    """From the previous page."""
+    """The next_page_token of the previous page."""
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Only actors that have all these tags. A page may then be short or empty, and still have a next one."""
         ...
     only: _builtins.int
-    """Only actors of which this is so."""
+    """A filter on the actors' activity."""
     order: _builtins.int
-    """Which come first."""
+    """The sort order."""
     def __init__(
         self,
         *,
@@ -405,7 +405,7 @@ class ListActorsRequest(_message.Message):
 
 
 class HeldCall(_message.Message):
-    """A call that an actor holds."""
+    """A queued or running call of an actor."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTION_FIELD_NUMBER: _typing.Literal[1]
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[2]
@@ -413,13 +413,13 @@ class HeldCall(_message.Message):
     ATTEMPTS_FIELD_NUMBER: _typing.Literal[4]
     HOST_FIELD_NUMBER: _typing.Literal[5]
     action: _builtins.str
-    """Its action."""
+    """The call's action."""
     request_id: _builtins.str
-    """Its request id."""
+    """The call's request id."""
     since_ms: _builtins.int
     """When its turn began, or when it arrived if it waits, in Unix milliseconds."""
     attempts: _builtins.int
-    """How often it has been handed to a host."""
+    """The number of times the call was dispatched to a host."""
     @_builtins.property
     def host(self) -> _callboard_control_v1_insight_pb2.HostRef:
         """The host that runs it. Unset if it waits."""
@@ -444,13 +444,13 @@ class ListActorsResponse(_message.Message):
     SILENT_NODES_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def actors(self) -> _containers.RepeatedCompositeFieldContainer[Actor]:
-        """In the order that was asked for."""
+        """The actors, in the requested order."""
         ...
     next_page_token: _builtins.str
-    """For the next page. Empty on the last one."""
+    """The token for the next page. Empty on the last page."""
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Nodes that did not answer; what they have in memory is missing."""
+        """Nodes that did not respond. Their in-memory actors are missing from the result."""
         ...
     def __init__(
         self,
@@ -480,7 +480,7 @@ class Actor(_message.Message):
     MORE_PENDING_FIELD_NUMBER: _typing.Literal[14]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Its name."""
+        """The actor's name."""
         ...
     active: _builtins.bool
     """True if it is in memory at its owner."""
@@ -489,24 +489,24 @@ class Actor(_message.Message):
     state_bytes: _builtins.int
     """Size of its committed state in bytes."""
     mailbox_depth: _builtins.int
-    """Calls that wait for it or run."""
+    """The number of queued and running calls."""
     @_builtins.property
     def shard(self) -> ShardOwner:
-        """Its shard."""
+        """The actor's shard."""
         ...
     updated_at_ms: _builtins.int
     """When it was last committed, in Unix milliseconds; 0 if never."""
     @_builtins.property
     def trouble(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Why the actor does not get on: the newest error that keeps its calls waiting."""
+        """The latest error that blocks the actor's calls."""
         ...
     condition: _builtins.int
-    """What it is doing."""
+    """The actor's current activity."""
     stuck: _builtins.bool
-    """True if it holds calls and has ended none for five seconds."""
+    """True if the actor has queued or running calls and has completed none for five seconds."""
     @_builtins.property
     def running(self) -> HeldCall:
-        """The call whose turn runs. Unset if none does."""
+        """The running call, if any."""
         ...
     @_builtins.property
     def waiting(self) -> _containers.RepeatedCompositeFieldContainer[HeldCall]:
@@ -519,7 +519,7 @@ class Actor(_message.Message):
         """
         ...
     more_pending: _builtins.bool
-    """True if the actor has more of them."""
+    """True if the actor has more pending calls than `pending` lists."""
     def __init__(
         self,
         *,
@@ -542,13 +542,13 @@ class Actor(_message.Message):
 
 
 class GetActorRequest(_message.Message):
-    """Asks for one actor."""
+    """The request for GetActor."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     TIMER_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Its name."""
+        """The actor's name."""
         ...
     timer: _builtins.str
     """If set, Actor.pending lists only the named timer with this name."""
@@ -578,11 +578,11 @@ class GetActorResponse(_message.Message):
 
 
 class ListHostsRequest(_message.Message):
-    """Asks for host sessions."""
+    """The request for ListHosts."""
     DESCRIPTOR: _descriptor.Descriptor
     ALL_NODES_FIELD_NUMBER: _typing.Literal[1]
     all_nodes: _builtins.bool
-    """Those of all nodes, and not only of the one that answers. A host in cluster mode has a session at each."""
+    """True to list the sessions of all nodes. A host in cluster mode has one session per node."""
     def __init__(
         self,
         *,
@@ -597,11 +597,11 @@ class ListHostsResponse(_message.Message):
     SILENT_NODES_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def hosts(self) -> _containers.RepeatedCompositeFieldContainer[Host]:
-        """By node and session id."""
+        """The hosts, ordered by node and session id."""
         ...
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Nodes that did not answer; their sessions are missing."""
+        """Nodes that did not respond. Their sessions are missing from the result."""
         ...
     def __init__(
         self,
@@ -633,17 +633,17 @@ class Host(_message.Message):
     sdk: _builtins.str
     """The SDK and its version."""
     runtime: _builtins.str
-    """What it runs on."""
+    """The host's language runtime."""
     @_builtins.property
     def types(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The types it offers, as "system/type"."""
         ...
     in_flight: _builtins.int
-    """Turns that it runs now."""
+    """The number of turns that the host is running."""
     credits: _builtins.int
-    """Turns that it takes at a time."""
+    """The maximum number of concurrent turns that the host accepts."""
     draining: _builtins.bool
-    """True once it asked to leave."""
+    """True if the host has asked to drain."""
     connected_at_ms: _builtins.int
     """When the session began, in Unix milliseconds."""
     remote_address: _builtins.str
@@ -671,7 +671,7 @@ class Host(_message.Message):
 
 
 class GetClusterStatusRequest(_message.Message):
-    """Asks for the cluster's status."""
+    """The request for GetClusterStatus."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -689,25 +689,25 @@ class GetClusterStatusResponse(_message.Message):
     LEASE_HELD_FIELD_NUMBER: _typing.Literal[8]
     LEADER_ANSWERED_FIELD_NUMBER: _typing.Literal[9]
     cluster_id: _builtins.str
-    """Names the cluster; a UUID drawn when it was bootstrapped."""
+    """The cluster's id, a UUID generated at bootstrap."""
     node_id: _builtins.int
-    """The node that answers."""
+    """The node that sent this response."""
     leader_id: _builtins.int
     """The leader of the control plane; 0 if none is known."""
     term: _builtins.int
     """The term of the control plane."""
     view_version: _builtins.int
-    """The version of the view that the answer is made from."""
+    """The version of the cluster view that this response is based on."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Node]:
         """The nodes by id."""
         ...
     cluster_version: _builtins.int
-    """The newest kind of command that the cluster agrees on; it rises when every node knows the next one."""
+    """The Raft command version in use. It increases once every node supports the next version."""
     lease_held: _builtins.bool
-    """True if the node that answers may serve its shards now."""
+    """True if the responding node holds a valid lease and may serve its shards."""
     leader_answered: _builtins.bool
-    """True if the leader answered, so that the leases in `nodes` are what it knows. Without it they are unset."""
+    """True if the leader responded. Otherwise the lease fields in `nodes` are unset."""
     def __init__(
         self,
         *,
@@ -741,7 +741,7 @@ class Node(_message.Message):
     TIME_ZONES_FIELD_NUMBER: _typing.Literal[13]
     UNRESPONSIVE_FIELD_NUMBER: _typing.Literal[14]
     node_id: _builtins.int
-    """Its number."""
+    """The node's number."""
     address: _builtins.str
     """host:port of its gateway."""
     voter: _builtins.bool
@@ -749,23 +749,23 @@ class Node(_message.Message):
     shards_owned: _builtins.int
     """How many shards it owns."""
     state: _builtins.int
-    """What the cluster thinks of it."""
+    """The node's state in the cluster metadata."""
     peer_address: _builtins.str
-    """host:port at which other nodes reach it. Empty on a node that is alone."""
+    """host:port at which other nodes reach it. Empty on a standalone node."""
     version: _builtins.str
     """The version of Callboard that it runs, as the leader knows it."""
     shards_leaving: _builtins.int
-    """Shards that are on their way from it to others."""
+    """The number of shards moving away from the node."""
     shards_arriving: _builtins.int
-    """Shards that are on their way to it."""
+    """The number of shards moving to the node."""
     renewed_ago_ms: _builtins.int
-    """How long ago the leader heard of it, in milliseconds."""
+    """The time since the leader received the node's last lease renewal, in milliseconds."""
     lease_remaining_ms: _builtins.int
-    """How long the leader still counts it as alive if it hears nothing more, in milliseconds."""
+    """The time until the leader considers the node down unless it renews its lease, in milliseconds."""
     view_version: _builtins.int
-    """The view version that it serves by, as the leader knows it."""
+    """The version of the node's cluster view, as last reported to the leader."""
     time_zones: _builtins.str
-    """The version of the time zone rules by which it computes schedules, as the leader knows it; for example `2026f`."""
+    """The version of the node's time zone database, as last reported to the leader; for example `2026f`."""
     unresponsive: _builtins.bool
     """True if the node is not down yet, but the leader has missed several of its renewals or did not answer."""
     def __init__(
@@ -790,7 +790,7 @@ class Node(_message.Message):
 
 
 class WatchClusterStatusRequest(_message.Message):
-    """Asks for the status and its changes."""
+    """The request for WatchClusterStatus."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -807,10 +807,10 @@ class WatchClusterStatusResponse(_message.Message):
         ...
     @_builtins.property
     def events(self) -> _containers.RepeatedCompositeFieldContainer[ClusterEvent]:
-        """What differs from the message before, in the order of nodes. Empty in the first message."""
+        """The changes since the previous message, ordered by node. Empty in the first message."""
         ...
     changes: _builtins.int
-    """How many changes are told at once. More than 1 if the watcher was slower: states in between are not told."""
+    """The number of changes that this message covers. More than 1 if a slow watcher skipped intermediate states."""
     def __init__(
         self,
         *,
@@ -828,11 +828,11 @@ class ClusterEvent(_message.Message):
     NODE_ID_FIELD_NUMBER: _typing.Literal[2]
     TEXT_FIELD_NUMBER: _typing.Literal[3]
     kind: _builtins.int
-    """What happened."""
+    """The kind of event."""
     node_id: _builtins.int
-    """The node that it happened to; 0 if it was the cluster as a whole."""
+    """The affected node; 0 for the cluster as a whole."""
     text: _builtins.str
-    """In words."""
+    """A human-readable description."""
     def __init__(
         self,
         *,
@@ -843,11 +843,11 @@ class ClusterEvent(_message.Message):
 
 
 class DrainNodeRequest(_message.Message):
-    """Asks to drain a node."""
+    """The request for DrainNode."""
     DESCRIPTOR: _descriptor.Descriptor
     NODE_ID_FIELD_NUMBER: _typing.Literal[1]
     node_id: _builtins.int
-    """Which; 0 means the node that answers."""
+    """The node to drain; 0 means the connected node."""
     def __init__(
         self,
         *,
@@ -860,7 +860,7 @@ class DrainNodeResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     SHARDS_OWNED_FIELD_NUMBER: _typing.Literal[1]
     shards_owned: _builtins.int
-    """How many shards it still owns. WatchClusterStatus tells how they leave."""
+    """The number of shards that the node still owns. Use WatchClusterStatus to follow the drain."""
     def __init__(
         self,
         *,
@@ -869,11 +869,11 @@ class DrainNodeResponse(_message.Message):
 
 
 class UndrainNodeRequest(_message.Message):
-    """Asks to end a drain."""
+    """The request for UndrainNode."""
     DESCRIPTOR: _descriptor.Descriptor
     NODE_ID_FIELD_NUMBER: _typing.Literal[1]
     node_id: _builtins.int
-    """Which; 0 means the node that answers."""
+    """The node to undrain; 0 means the connected node."""
     def __init__(
         self,
         *,
@@ -888,11 +888,11 @@ class UndrainNodeResponse(_message.Message):
 
 
 class RemoveNodeRequest(_message.Message):
-    """Asks to remove a node."""
+    """The request for RemoveNode."""
     DESCRIPTOR: _descriptor.Descriptor
     NODE_ID_FIELD_NUMBER: _typing.Literal[1]
     node_id: _builtins.int
-    """Which."""
+    """The node to remove."""
     def __init__(
         self,
         *,
@@ -901,23 +901,23 @@ class RemoveNodeRequest(_message.Message):
 
 
 class RemoveNodeResponse(_message.Message):
-    """The node is out."""
+    """Confirms that the node was removed."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class RebalanceRequest(_message.Message):
-    """Asks for an even spread."""
+    """The request for Rebalance."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class RebalanceResponse(_message.Message):
-    """The spread is decided."""
+    """Confirms that the shard moves are planned."""
     DESCRIPTOR: _descriptor.Descriptor
     SHARDS_MOVING_FIELD_NUMBER: _typing.Literal[1]
     shards_moving: _builtins.int
-    """How many shards are on their way."""
+    """The number of shards that are moving."""
     def __init__(
         self,
         *,
@@ -926,7 +926,7 @@ class RebalanceResponse(_message.Message):
 
 
 class TakeSnapshotRequest(_message.Message):
-    """Asks for a snapshot."""
+    """The request for TakeSnapshot."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -936,7 +936,7 @@ class TakeSnapshotResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     LOG_INDEX_FIELD_NUMBER: _typing.Literal[1]
     log_index: _builtins.int
-    """The log index up to which it holds everything."""
+    """The last log index that the snapshot includes."""
     def __init__(
         self,
         *,
@@ -945,11 +945,11 @@ class TakeSnapshotResponse(_message.Message):
 
 
 class TransferLeaderRequest(_message.Message):
-    """Asks for another leader."""
+    """The request for TransferLeader."""
     DESCRIPTOR: _descriptor.Descriptor
     NODE_ID_FIELD_NUMBER: _typing.Literal[1]
     node_id: _builtins.int
-    """Which voter is to lead; 0 means any but the one that leads."""
+    """The voter that becomes the leader; 0 means any voter other than the current leader."""
     def __init__(
         self,
         *,
@@ -958,14 +958,14 @@ class TransferLeaderRequest(_message.Message):
 
 
 class TransferLeaderResponse(_message.Message):
-    """Another node leads."""
+    """The result of a leadership transfer."""
     DESCRIPTOR: _descriptor.Descriptor
     LEADER_ID_FIELD_NUMBER: _typing.Literal[1]
     TERM_FIELD_NUMBER: _typing.Literal[2]
     leader_id: _builtins.int
-    """It."""
+    """The new leader."""
     term: _builtins.int
-    """Its term."""
+    """The leader's term."""
     def __init__(
         self,
         *,
@@ -975,7 +975,7 @@ class TransferLeaderResponse(_message.Message):
 
 
 class BackupControlPlaneRequest(_message.Message):
-    """Asks for what the cluster agreed on."""
+    """Requests a backup of the cluster metadata."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -985,7 +985,7 @@ class BackupControlPlaneResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     CHUNK_FIELD_NUMBER: _typing.Literal[1]
     chunk: _builtins.bytes
-    """Bytes, in order."""
+    """The next bytes of the backup."""
     def __init__(
         self,
         *,
@@ -994,12 +994,12 @@ class BackupControlPlaneResponse(_message.Message):
 
 
 class CheckpointActorRequest(_message.Message):
-    """Asks to save an actor."""
+    """The request for CheckpointActor."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Which actor."""
+        """The actor."""
         ...
     def __init__(
         self,
@@ -1023,12 +1023,12 @@ class CheckpointActorResponse(_message.Message):
 
 
 class DeactivateActorRequest(_message.Message):
-    """Asks to take an actor out of memory."""
+    """The request for DeactivateActor."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Which actor."""
+        """The actor."""
         ...
     def __init__(
         self,
@@ -1039,18 +1039,18 @@ class DeactivateActorRequest(_message.Message):
 
 
 class DeactivateActorResponse(_message.Message):
-    """It is out of memory."""
+    """Confirms that the actor was deactivated."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class DeleteActorRequest(_message.Message):
-    """Asks to delete an actor."""
+    """The request for DeleteActor."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Which actor."""
+        """The actor."""
         ...
     def __init__(
         self,
@@ -1061,7 +1061,7 @@ class DeleteActorRequest(_message.Message):
 
 
 class DeleteActorResponse(_message.Message):
-    """It is deleted, or never was."""
+    """Confirms that the actor was deleted or did not exist."""
     DESCRIPTOR: _descriptor.Descriptor
     REVISION_FIELD_NUMBER: _typing.Literal[1]
     revision: _builtins.int
@@ -1074,17 +1074,17 @@ class DeleteActorResponse(_message.Message):
 
 
 class ListRevisionsRequest(_message.Message):
-    """Asks for an actor's kept revisions."""
+    """The request for ListRevisions."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     PAGE_SIZE_FIELD_NUMBER: _typing.Literal[2]
     BELOW_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Which actor."""
+        """The actor."""
         ...
     page_size: _builtins.int
-    """At most 1,000; 0 stands for 100."""
+    """The maximum number of revisions, at most 1,000; 0 means 100."""
     below: _builtins.int
     """Only revisions below this one; 0 begins with the newest."""
     def __init__(
@@ -1103,7 +1103,7 @@ class ListRevisionsResponse(_message.Message):
     REVISIONS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def revisions(self) -> _containers.RepeatedCompositeFieldContainer[Revision]:
-        """The newest first."""
+        """The revisions, newest first."""
         ...
     def __init__(
         self,
@@ -1119,7 +1119,7 @@ class Revision(_message.Message):
     COMMITTED_AT_MS_FIELD_NUMBER: _typing.Literal[2]
     STATE_BYTES_FIELD_NUMBER: _typing.Literal[3]
     revision: _builtins.int
-    """Its number."""
+    """The revision's number."""
     committed_at_ms: _builtins.int
     """When it was committed, in milliseconds since 1970."""
     state_bytes: _builtins.int
@@ -1134,7 +1134,7 @@ class Revision(_message.Message):
 
 
 class GetRevisionRequest(_message.Message):
-    """Asks for a past state."""
+    """The request for GetRevision."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     REVISION_FIELD_NUMBER: _typing.Literal[2]
@@ -1142,7 +1142,7 @@ class GetRevisionRequest(_message.Message):
     AS_JSON_FIELD_NUMBER: _typing.Literal[4]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Which actor."""
+        """The actor."""
         ...
     revision: _builtins.int
     """A kept revision."""
@@ -1171,11 +1171,11 @@ class GetRevisionResponse(_message.Message):
     TAGS_FIELD_NUMBER: _typing.Literal[4]
     @_builtins.property
     def revision(self) -> Revision:
-        """Its number."""
+        """The revision's number."""
         ...
     @_builtins.property
     def state(self) -> _callboard_type_v1_type_pb2.Payload:
-        """No content type if the actor had no state."""
+        """The state. Its content type is empty if the actor had no state."""
         ...
     @_builtins.property
     def json(self) -> _google_protobuf_struct_pb2.Value:
@@ -1183,7 +1183,7 @@ class GetRevisionResponse(_message.Message):
         ...
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Its tags at that time."""
+        """The revision's tags at that time."""
         ...
     def __init__(
         self,
@@ -1197,14 +1197,14 @@ class GetRevisionResponse(_message.Message):
 
 
 class RestoreActorRequest(_message.Message):
-    """Asks to go back to a past state."""
+    """The request for RestoreActor."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     REVISION_FIELD_NUMBER: _typing.Literal[2]
     TIME_MS_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Which actor."""
+        """The actor."""
         ...
     revision: _builtins.int
     """A kept revision."""
@@ -1222,14 +1222,14 @@ class RestoreActorRequest(_message.Message):
 
 
 class RestoreActorResponse(_message.Message):
-    """It has that state again."""
+    """Confirms that the state was restored."""
     DESCRIPTOR: _descriptor.Descriptor
     REVISION_FIELD_NUMBER: _typing.Literal[1]
     RESTORED_FIELD_NUMBER: _typing.Literal[2]
     revision: _builtins.int
     """The new revision."""
     restored: _builtins.int
-    """The revision whose state it has."""
+    """The revision whose state was restored."""
     def __init__(
         self,
         *,

@@ -68,37 +68,35 @@ class SystemsService:
 
 
 class ActorTypesService:
-    """Behaviours that hosts registered."""
+    """Actor types that hosts have registered."""
     LIST_ACTOR_TYPES = Rpc("/callboard.control.v1.ActorTypesService/ListActorTypes", ListActorTypesRequest, ListActorTypesResponse)
     """Lists the types of a system, or of all, by system and name."""
     GET_ACTOR_TYPE = Rpc("/callboard.control.v1.ActorTypesService/GetActorType", GetActorTypeRequest, GetActorTypeResponse)
     """Describes one type with its descriptors."""
     REMOVE_ACTOR_TYPE = Rpc("/callboard.control.v1.ActorTypesService/RemoveActorType", RemoveActorTypeRequest, RemoveActorTypeResponse)
-    """Removes a type that no host offers and of which no actor is stored. Its name is free for any other afterwards."""
+    """Removes a type that has no connected hosts and no stored actors. Its name can then be reused."""
 
 
 class ActorsService:
-    """Single actors."""
+    """Inspects and manages individual actors."""
     LIST_ACTORS = Rpc("/callboard.control.v1.ActorsService/ListActors", ListActorsRequest, ListActorsResponse)
-    """Lists the actors of one type, a page at a time: those that are stored, and those in the memory of any node that hold
-    calls or a state.
-    """
+    """Lists one page of a type's actors: stored actors, and in-memory actors on any node that have calls or state."""
     GET_ACTOR = Rpc("/callboard.control.v1.ActorsService/GetActor", GetActorRequest, GetActorResponse)
-    """Describes one actor: where it lives, whether it is active, how much waits for it."""
+    """Returns an actor's location, activity and queued calls."""
     CHECKPOINT_ACTOR = Rpc("/callboard.control.v1.ActorsService/CheckpointActor", CheckpointActorRequest, CheckpointActorResponse)
     """Saves a snapshot actor now. Without effect for durable ones, which are always saved."""
     DEACTIVATE_ACTOR = Rpc("/callboard.control.v1.ActorsService/DeactivateActor", DeactivateActorRequest, DeactivateActorResponse)
-    """Takes an actor out of memory once nothing waits for it. A NAMED actor comes back at once, and so is initialised anew."""
+    """Removes an actor from memory once its mailbox is empty. A NAMED actor is reactivated and initialised immediately."""
     DELETE_ACTOR = Rpc("/callboard.control.v1.ActorsService/DeleteActor", DeleteActorRequest, DeleteActorResponse)
-    """Deletes an actor's state, tags and history. Its pending effects still go; a later life goes on from its revision."""
+    """Deletes an actor's state, tags and history. Pending effects are still delivered, and revisions keep counting up."""
     LIST_REVISIONS = Rpc("/callboard.control.v1.ActorsService/ListRevisions", ListRevisionsRequest, ListRevisionsResponse)
     """Lists the revisions of an actor that are kept, the newest first."""
     GET_REVISION = Rpc("/callboard.control.v1.ActorsService/GetRevision", GetRevisionRequest, GetRevisionResponse)
     """Reads an actor's state at a revision or a time."""
     RESTORE_ACTOR = Rpc("/callboard.control.v1.ActorsService/RestoreActor", RestoreActorRequest, RestoreActorResponse)
-    """Gives an actor the state that it had at a revision or a time, as a new revision."""
+    """Restores an actor's state from a past revision or time, as a new revision."""
     CANCEL_CALL = Rpc("/callboard.control.v1.ActorsService/CancelCall", CancelCallRequest, CancelCallResponse)
-    """Cancels a call that waits for an actor or runs there, for good: its turn does not count, and callers get CANCELLED."""
+    """Permanently cancels a queued or running call. Its turn is discarded, and callers get CANCELLED."""
 
 
 class HostsService:
@@ -108,22 +106,22 @@ class HostsService:
 
 
 class ClusterService:
-    """The cluster as a whole."""
+    """Inspects and manages the cluster."""
     GET_CLUSTER_STATUS = Rpc("/callboard.control.v1.ClusterService/GetClusterStatus", GetClusterStatusRequest, GetClusterStatusResponse)
-    """Describes nodes and shard ownership as this node sees them, and the leases as the leader knows them."""
+    """Returns the nodes and shard ownership from this node's view, and the leases as reported by the leader."""
     WATCH_CLUSTER_STATUS = StreamRpc("/callboard.control.v1.ClusterService/WatchClusterStatus", WatchClusterStatusRequest, WatchClusterStatusResponse)
-    """Sends the status, and again after each change, with what happened in between as events."""
+    """Streams the cluster's status, initially and after each change, with events that describe the changes."""
     DRAIN_NODE = Rpc("/callboard.control.v1.ClusterService/DrainNode", DrainNodeRequest, DrainNodeResponse)
-    """Takes every shard from a node, call by call, and gives it none until UndrainNode. Returns when the drain has begun."""
+    """Moves all shards off a node and assigns it none until UndrainNode. Returns when the drain has started."""
     UNDRAIN_NODE = Rpc("/callboard.control.v1.ClusterService/UndrainNode", UndrainNodeRequest, UndrainNodeResponse)
     """Lets a draining node take shards again."""
     REMOVE_NODE = Rpc("/callboard.control.v1.ClusterService/RemoveNode", RemoveNodeRequest, RemoveNodeResponse)
-    """Removes a node for good. One that is not down is drained first, for as long as the call's deadline allows."""
+    """Removes a node permanently. A running node is drained first, for as long as the call's deadline allows."""
     REBALANCE = Rpc("/callboard.control.v1.ClusterService/Rebalance", RebalanceRequest, RebalanceResponse)
-    """Spreads the shards evenly over the nodes that can run them, a few at a time. Returns when it is decided."""
+    """Spreads the shards evenly over the eligible nodes, a few at a time. Returns when the moves are planned."""
     TAKE_SNAPSHOT = Rpc("/callboard.control.v1.ClusterService/TakeSnapshot", TakeSnapshotRequest, TakeSnapshotResponse)
-    """Writes a snapshot of the control plane on the node that answers, and cuts its log."""
+    """Takes a control plane snapshot on the connected node and truncates its Raft log."""
     TRANSFER_LEADER = Rpc("/callboard.control.v1.ClusterService/TransferLeader", TransferLeaderRequest, TransferLeaderResponse)
-    """Makes another voter lead the control plane. Returns when it does."""
+    """Transfers leadership of the control plane to another voter. Returns when the transfer is complete."""
     BACKUP_CONTROL_PLANE = StreamRpc("/callboard.control.v1.ClusterService/BackupControlPlane", BackupControlPlaneRequest, BackupControlPlaneResponse)
-    """Sends what the cluster agreed on, for `callboard cluster recover`: one piece of bytes with a checksum, in chunks."""
+    """Streams a checksummed backup of the cluster metadata in chunks, for `callboard cluster recover`."""

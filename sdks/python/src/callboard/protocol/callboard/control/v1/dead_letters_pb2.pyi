@@ -18,7 +18,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 
 class DeadLetter(_message.Message):
-    """An effect, or a message to a channel, that could not be delivered, or an accepted call that was given up."""
+    """An undeliverable effect or channel message, or an accepted call that failed permanently."""
     DESCRIPTOR: _descriptor.Descriptor
     ID_FIELD_NUMBER: _typing.Literal[1]
     SOURCE_FIELD_NUMBER: _typing.Literal[2]
@@ -32,14 +32,14 @@ class DeadLetter(_message.Message):
     DIED_AT_MS_FIELD_NUMBER: _typing.Literal[10]
     CHANNEL_FIELD_NUMBER: _typing.Literal[11]
     id: _builtins.str
-    """Names it."""
+    """The dead letter's id."""
     @_builtins.property
     def source(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """The actor whose turn set it going; of an accepted call from outside, the actor that was called."""
+        """The actor whose turn produced it. For an accepted call from an external client, the actor that was called."""
         ...
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Whom it was for; unset for messages."""
+        """The target actor; unset for channel messages."""
         ...
     action: _builtins.str
     """The action that it calls; empty for messages."""
@@ -58,7 +58,7 @@ class DeadLetter(_message.Message):
     created_at_ms: _builtins.int
     """When its turn committed it, or when it was called, in milliseconds since 1970."""
     died_at_ms: _builtins.int
-    """When it was given up."""
+    """When it became a dead letter, in Unix milliseconds."""
     channel: _builtins.str
     """The channel that the message was for; empty for effects and calls."""
     def __init__(
@@ -80,7 +80,7 @@ class DeadLetter(_message.Message):
 
 
 class ListDeadLettersRequest(_message.Message):
-    """Asks for a page of dead letters."""
+    """The request for ListDeadLetters."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     SOURCE_TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -88,16 +88,16 @@ class ListDeadLettersRequest(_message.Message):
     PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[4]
     FILTER_FIELD_NUMBER: _typing.Literal[5]
     system: _builtins.str
-    """The source's system; empty stands for `default`."""
+    """The source's system; empty means `default`."""
     source_type: _builtins.str
-    """Only those of this source type; empty for all."""
+    """Only dead letters from this source type; empty for all."""
     page_size: _builtins.int
-    """At most 1,000; 0 stands for 100."""
+    """The maximum number of dead letters, at most 1,000; 0 means 100."""
     page_token: _builtins.str
-    """From the page before; empty for the first one."""
+    """The next_page_token of the previous page; empty for the first page."""
     @_builtins.property
     def filter(self) -> DeadLetterFilter:
-        """Only those that match. With a filter, a page can be short or empty and still have a next page."""
+        """An optional filter. With a filter, a page can be short or empty and still have a next page."""
         ...
     def __init__(
         self,
@@ -127,11 +127,11 @@ class DeadLetterFilter(_message.Message):
     channel: _builtins.str
     """The channel of a message."""
     reason: _builtins.str
-    """The reason of the error, such as `UNKNOWN_ACTION`, in any case."""
+    """The reason of the error, such as `UNKNOWN_ACTION`. Case-insensitive."""
     died_since_ms: _builtins.int
-    """Given up at or after this time, in Unix milliseconds."""
+    """Only dead letters that failed at or after this time, in Unix milliseconds."""
     died_before_ms: _builtins.int
-    """Given up before this time, in Unix milliseconds."""
+    """Only dead letters that failed before this time, in Unix milliseconds."""
     def __init__(
         self,
         *,
@@ -151,10 +151,10 @@ class ListDeadLettersResponse(_message.Message):
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def letters(self) -> _containers.RepeatedCompositeFieldContainer[DeadLetter]:
-        """The oldest first."""
+        """The dead letters, oldest first."""
         ...
     next_page_token: _builtins.str
-    """For the next page; empty after the last one."""
+    """The token for the next page; empty on the last page."""
     def __init__(
         self,
         *,
@@ -164,11 +164,11 @@ class ListDeadLettersResponse(_message.Message):
 
 
 class RetryDeadLetterRequest(_message.Message):
-    """Asks to deliver a dead letter again."""
+    """The request for RetryDeadLetter."""
     DESCRIPTOR: _descriptor.Descriptor
     ID_FIELD_NUMBER: _typing.Literal[1]
     id: _builtins.str
-    """Its name."""
+    """The dead letter's id."""
     def __init__(
         self,
         *,
@@ -177,17 +177,17 @@ class RetryDeadLetterRequest(_message.Message):
 
 
 class RetryDeadLetterResponse(_message.Message):
-    """Its target, or every shard that listens, has it."""
+    """Confirms that the target, or every subscribing shard, accepted the delivery."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class DropDeadLetterRequest(_message.Message):
-    """Asks to forget a dead letter."""
+    """The request for DropDeadLetter."""
     DESCRIPTOR: _descriptor.Descriptor
     ID_FIELD_NUMBER: _typing.Literal[1]
     id: _builtins.str
-    """Its name."""
+    """The dead letter's id."""
     def __init__(
         self,
         *,
@@ -196,7 +196,7 @@ class DropDeadLetterRequest(_message.Message):
 
 
 class DropDeadLetterResponse(_message.Message):
-    """It is forgotten."""
+    """Confirms that the dead letter was deleted."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -209,12 +209,12 @@ class RetryDeadLettersRequest(_message.Message):
     FILTER_FIELD_NUMBER: _typing.Literal[3]
     PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[4]
     system: _builtins.str
-    """The source's system; empty stands for `default`."""
+    """The source's system; empty means `default`."""
     source_type: _builtins.str
-    """Only those of this source type; empty for all."""
+    """Only dead letters from this source type; empty for all."""
     @_builtins.property
     def filter(self) -> DeadLetterFilter:
-        """Only those that match; unset for all."""
+        """An optional filter; unset for all."""
         ...
     page_token: _builtins.str
     """From the previous response; empty for the first request."""
@@ -239,7 +239,7 @@ class RetryDeadLettersResponse(_message.Message):
     """How many letters were delivered."""
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[DeadLetterFailure]:
-        """The letters that are kept, at most 100."""
+        """The dead letters that failed again and are kept, at most 100."""
         ...
     next_page_token: _builtins.str
     """For the next request; empty after the last batch."""
@@ -260,12 +260,12 @@ class DropDeadLettersRequest(_message.Message):
     FILTER_FIELD_NUMBER: _typing.Literal[3]
     PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[4]
     system: _builtins.str
-    """The source's system; empty stands for `default`."""
+    """The source's system; empty means `default`."""
     source_type: _builtins.str
-    """Only those of this source type; empty for all."""
+    """Only dead letters from this source type; empty for all."""
     @_builtins.property
     def filter(self) -> DeadLetterFilter:
-        """Only those that match; unset for all."""
+        """An optional filter; unset for all."""
         ...
     page_token: _builtins.str
     """From the previous response; empty for the first request."""
@@ -290,7 +290,7 @@ class DropDeadLettersResponse(_message.Message):
     """How many letters were deleted."""
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[DeadLetterFailure]:
-        """The letters that are kept, at most 100."""
+        """The dead letters that could not be deleted, at most 100."""
         ...
     next_page_token: _builtins.str
     """For the next request; empty after the last batch."""

@@ -23,16 +23,16 @@ from .dead_letters_pb2 import (
 
 
 class DeadLettersService:
-    """Effects, and messages to channels, that could not be delivered, and asynchronous calls that were accepted and given up."""
+    """Manages dead letters: undeliverable effects and channel messages, and accepted calls that failed permanently."""
     LIST_DEAD_LETTERS = Rpc("/callboard.control.v1.DeadLettersService/ListDeadLetters", ListDeadLettersRequest, ListDeadLettersResponse)
     """Lists dead letters of a system, the oldest first, a page at a time."""
     RETRY_DEAD_LETTER = Rpc("/callboard.control.v1.DeadLettersService/RetryDeadLetter", RetryDeadLetterRequest, RetryDeadLetterResponse)
-    """Delivers a dead letter again, with its own request id; if an error is stored under that, with one made from the
-    letter's. It goes once its target accepted it, or every shard that listens to its channel recorded it. A repetition
-    finds no letter and delivers nothing.
+    """Delivers a dead letter again with its original request id, or with a derived id if an error is stored under the
+    original. The dead letter is deleted once its target has accepted it, or every subscribing shard has recorded it. A
+    repeated request finds no dead letter and delivers nothing.
     """
     DROP_DEAD_LETTER = Rpc("/callboard.control.v1.DeadLettersService/DropDeadLetter", DropDeadLetterRequest, DropDeadLetterResponse)
-    """Forgets a dead letter. A repetition finds no letter."""
+    """Deletes a dead letter. A repeated request finds no dead letter."""
     RETRY_DEAD_LETTERS = Rpc("/callboard.control.v1.DeadLettersService/RetryDeadLetters", RetryDeadLettersRequest, RetryDeadLettersResponse)
     """Retries the dead letters that match a filter, oldest first, one batch for each request. Letters that fail again are
     kept.

@@ -18,7 +18,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 
 class GetActivityRequest(_message.Message):
-    """Asks for counters."""
+    """The request for GetActivity."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -43,7 +43,7 @@ class GetActivityResponse(_message.Message):
     SILENT_NODES_FIELD_NUMBER: _typing.Literal[4]
     @_builtins.property
     def types(self) -> _containers.RepeatedCompositeFieldContainer[TypeActivity]:
-        """By system and name."""
+        """The types, ordered by system and name."""
         ...
     @_builtins.property
     def bounds_micros(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -53,7 +53,7 @@ class GetActivityResponse(_message.Message):
     """When they were read, in Unix milliseconds."""
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Nodes that did not answer; their share is missing."""
+        """Nodes that did not respond. Their data is missing from the result."""
         ...
     def __init__(
         self,
@@ -66,7 +66,7 @@ class GetActivityResponse(_message.Message):
 
 
 class TypeActivity(_message.Message):
-    """What the actors of a type do."""
+    """The activity of one type's actors."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -78,24 +78,24 @@ class TypeActivity(_message.Message):
     SESSIONS_FIELD_NUMBER: _typing.Literal[8]
     ACTIONS_FIELD_NUMBER: _typing.Literal[9]
     system: _builtins.str
-    """Its system."""
+    """The type's system."""
     type: _builtins.str
-    """Its name."""
+    """The type's name."""
     active: _builtins.int
     """Actors in memory."""
     busy: _builtins.int
-    """Those that hold calls."""
+    """Actors with queued or running calls."""
     stuck: _builtins.int
-    """Those that hold calls and have ended none for five seconds."""
+    """Actors with queued or running calls that have completed none for five seconds."""
     mailbox_calls: _builtins.int
     """Calls that wait in mailboxes or run."""
     stored_calls: _builtins.int
-    """Accepted calls that wait in the store for room in memory."""
+    """Accepted calls that wait in the store until memory is available."""
     sessions: _builtins.int
     """Host sessions that offer the type."""
     @_builtins.property
     def actions(self) -> _containers.RepeatedCompositeFieldContainer[ActionActivity]:
-        """By name; those that have had a turn."""
+        """The actions that have run at least one turn, ordered by name."""
         ...
     def __init__(
         self,
@@ -121,18 +121,18 @@ class ActionActivity(_message.Message):
     COMMIT_FIELD_NUMBER: _typing.Literal[4]
     FAILURES_FIELD_NUMBER: _typing.Literal[5]
     action: _builtins.str
-    """Its name; "(other)" for all that a node has no room to count apart."""
+    """The action's name, or "(other)" for the actions beyond the node's limit on separate counters."""
     @_builtins.property
     def wait(self) -> Timing:
         """From a call's arrival at its actor until its turn began."""
         ...
     @_builtins.property
     def host(self) -> Timing:
-        """From then until the host's answer was back. Its count is the number of turns."""
+        """The time from the start of the turn until the host's result arrived. Its count is the number of turns."""
         ...
     @_builtins.property
     def commit(self) -> Timing:
-        """From then until the turn was durable. Turns without a commit are not counted."""
+        """The time from the host's result until the turn was durable. Turns without a commit are not counted."""
         ...
     @_builtins.property
     def failures(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
@@ -157,7 +157,7 @@ class Timing(_message.Message):
     SUM_MICROS_FIELD_NUMBER: _typing.Literal[2]
     BUCKETS_FIELD_NUMBER: _typing.Literal[3]
     count: _builtins.int
-    """How many times it holds."""
+    """The number of recorded times."""
     sum_micros: _builtins.int
     """Their sum, in microseconds."""
     @_builtins.property
@@ -174,7 +174,7 @@ class Timing(_message.Message):
 
 
 class ListFailuresRequest(_message.Message):
-    """Asks for failures."""
+    """The request for ListFailures."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -182,7 +182,7 @@ class ListFailuresRequest(_message.Message):
     LIMIT_FIELD_NUMBER: _typing.Literal[4]
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[5]
     system: _builtins.str
-    """Their system. Empty means "default"."""
+    """The system. Empty means "default"."""
     type: _builtins.str
     """Only of this type. Empty means all."""
     key: _builtins.str
@@ -203,17 +203,17 @@ class ListFailuresRequest(_message.Message):
 
 
 class ListFailuresResponse(_message.Message):
-    """Failures."""
+    """Recent failed turns."""
     DESCRIPTOR: _descriptor.Descriptor
     FAILURES_FIELD_NUMBER: _typing.Literal[1]
     SILENT_NODES_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[EndedTurn]:
-        """The newest first, without values."""
+        """The failures, newest first, without values."""
         ...
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Nodes that did not answer; their share is missing."""
+        """Nodes that did not respond. Their failures are missing from the result."""
         ...
     def __init__(
         self,
@@ -246,18 +246,18 @@ class EndedTurn(_message.Message):
     STATE_AFTER_FIELD_NUMBER: _typing.Literal[18]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Its actor."""
+        """The turn's actor."""
         ...
     action: _builtins.str
-    """Its action."""
+    """The turn's action."""
     request_id: _builtins.str
     """The request id of its call."""
     arrived_at_micros: _builtins.int
     """When the call arrived at the actor, in Unix microseconds."""
     wait_micros: _builtins.int
-    """How long it waited there."""
+    """How long the call waited in the mailbox."""
     host_micros: _builtins.int
-    """How long the host took, the way there and back included."""
+    """How long the host took, including the network round trip."""
     commit_micros: _builtins.int
     """How long it took from then until it was durable; 0 without a commit."""
     attempt: _builtins.int
@@ -282,19 +282,19 @@ class EndedTurn(_message.Message):
     """Where in the host's code it failed, as the host prints it; at most 8 KiB. Empty for errors that the action declared."""
     @_builtins.property
     def argument(self) -> TracedValue:
-        """With values: the argument. Unset if there is none, like the next three."""
+        """The argument. This field and the next three are set only if values were requested and the value exists."""
         ...
     @_builtins.property
     def reply(self) -> TracedValue:
-        """With values: the reply."""
+        """The reply."""
         ...
     @_builtins.property
     def state_before(self) -> TracedValue:
-        """With values: the state that the turn began with."""
+        """The state before the turn."""
         ...
     @_builtins.property
     def state_after(self) -> TracedValue:
-        """With values: the state that it left."""
+        """The state after the turn."""
         ...
     def __init__(
         self,
@@ -330,7 +330,7 @@ class HostRef(_message.Message):
     REMOTE_ADDRESS_FIELD_NUMBER: _typing.Literal[4]
     VERSION_FIELD_NUMBER: _typing.Literal[5]
     session_id: _builtins.int
-    """Its session at the node."""
+    """The host's session at the node."""
     instance_id: _builtins.str
     """The host process (Hello.instance_id)."""
     sdk: _builtins.str
@@ -362,7 +362,7 @@ class TracedValue(_message.Message):
         """The value; without its data if it is cut."""
         ...
     bytes: _builtins.int
-    """Its size in bytes."""
+    """The value's size in bytes."""
     cut: _builtins.bool
     """True if it is larger than the trace allows."""
     json: _builtins.str
@@ -379,7 +379,7 @@ class TracedValue(_message.Message):
 
 
 class TraceTurnsRequest(_message.Message):
-    """Asks for turns as they end. Every limit has a default and a maximum, and holds at the nodes that own the actors."""
+    """Requests a live trace. Each limit has a default and a maximum, and is enforced by the nodes that own the actors."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -393,23 +393,23 @@ class TraceTurnsRequest(_message.Message):
     LASTS_MS_FIELD_NUMBER: _typing.Literal[10]
     VALUE_BYTES_FIELD_NUMBER: _typing.Literal[11]
     system: _builtins.str
-    """Their system. Empty means "default"."""
+    """The system. Empty means "default"."""
     type: _builtins.str
-    """Their type."""
+    """The actor type to trace."""
     key: _builtins.str
     """Only of the actor with this key. Empty means all."""
     action: _builtins.str
     """Only of this action. Empty means all."""
     errors: _builtins.bool
-    """Only those that failed."""
+    """Only turns that failed."""
     slower_than_micros: _builtins.int
-    """Only those whose wait, host and commit times add up to at least this many microseconds."""
+    """Only turns whose wait, host and commit times add up to at least this many microseconds."""
     values: _builtins.bool
     """Send arguments, replies and states too."""
     count: _builtins.int
     """End after this many turns; 0 means 100, and 100,000 is the limit."""
     rate: _builtins.int
-    """Leave out what comes faster than this many turns a second at a node; 0 means 10, and 1,000 is the limit."""
+    """The maximum turns per second from each node; additional turns are dropped. 0 means 10, and 1,000 is the limit."""
     lasts_ms: _builtins.int
     """End after this many milliseconds; 0 means a minute, and an hour is the limit."""
     value_bytes: _builtins.int
@@ -439,10 +439,10 @@ class TraceTurnsResponse(_message.Message):
     SILENT_NODES_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def turns(self) -> _containers.RepeatedCompositeFieldContainer[EndedTurn]:
-        """Those of one actor in order."""
+        """The completed turns. The turns of one actor are in order."""
         ...
     dropped: _builtins.int
-    """How many were left out since the message before: for the rate, or because the reader is slow."""
+    """The number of turns dropped since the previous message, because of the rate limit or a slow reader."""
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Nodes whose turns are missing from here on."""

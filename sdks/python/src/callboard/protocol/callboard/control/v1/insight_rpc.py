@@ -22,10 +22,10 @@ from .insight_pb2 import (
 
 
 class InsightService:
-    """The turns of actors: how many, how slow, which failed, and each as it ends."""
+    """Turn statistics, recent failures and live traces."""
     GET_ACTIVITY = Rpc("/callboard.control.v1.InsightService/GetActivity", GetActivityRequest, GetActivityResponse)
-    """Counts turns and their times by type and action. Counters only rise while a node runs: subtract two answers for rates."""
+    """Returns turn counts and timings by type and action. Counters are cumulative: subtract two responses to get rates."""
     LIST_FAILURES = Rpc("/callboard.control.v1.InsightService/ListFailures", ListFailuresRequest, ListFailuresResponse)
     """Lists the newest turns that failed, as their hosts saw them. Nodes keep a few of each action and reason, in memory."""
     TRACE_TURNS = StreamRpc("/callboard.control.v1.InsightService/TraceTurns", TraceTurnsRequest, TraceTurnsResponse)
-    """Sends turns as they end, until a limit is reached. The first message has none: it says that the trace has begun."""
+    """Streams turns as they complete, until a limit is reached. The first message is empty and marks the start."""

@@ -17,7 +17,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 
 class Amounts(_message.Message):
-    """Amounts of what a system may use, or uses. Of what is not set it may use any amount, or nobody measures it."""
+    """A system's limits or usage. An unset field means unlimited for limits, and not measured for usage."""
     DESCRIPTOR: _descriptor.Descriptor
     CALLS_PER_SECOND_FIELD_NUMBER: _typing.Literal[1]
     CONCURRENT_CALLS_FIELD_NUMBER: _typing.Literal[2]
@@ -26,7 +26,7 @@ class Amounts(_message.Message):
     SCHEDULES_FIELD_NUMBER: _typing.Literal[5]
     STREAMS_FIELD_NUMBER: _typing.Literal[6]
     calls_per_second: _builtins.int
-    """Calls that come in a second."""
+    """Calls per second."""
     concurrent_calls: _builtins.int
     """Calls that run or wait at a time."""
     actors: _builtins.int
@@ -34,7 +34,7 @@ class Amounts(_message.Message):
     stored_bytes: _builtins.int
     """Bytes of the stored states."""
     schedules: _builtins.int
-    """Schedules, with delayed calls among them."""
+    """Schedules, including delayed calls."""
     streams: _builtins.int
     """Streams of calls and subscriptions that are open at a time."""
     def __init__(
@@ -60,11 +60,11 @@ class Quota(_message.Message):
     """The system."""
     @_builtins.property
     def limits(self) -> Amounts:
-        """What it may use."""
+        """The system's limits."""
         ...
     @_builtins.property
     def used(self) -> Amounts:
-        """What it uses."""
+        """The system's current usage."""
         ...
     def __init__(
         self,
@@ -82,10 +82,10 @@ class SetQuotaRequest(_message.Message):
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     LIMITS_FIELD_NUMBER: _typing.Literal[2]
     system: _builtins.str
-    """The system. It need not be there yet."""
+    """The system. It does not have to exist yet."""
     @_builtins.property
     def limits(self) -> Amounts:
-        """What it may use: at least one limit."""
+        """The limits. At least one must be set."""
         ...
     def __init__(
         self,
@@ -103,7 +103,7 @@ class SetQuotaResponse(_message.Message):
     SYSTEM_EXISTS_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def quota(self) -> Quota:
-        """The quota as it stands now."""
+        """The resulting quota."""
         ...
     system_exists: _builtins.bool
     """False if no host has registered anything in the system yet."""
@@ -117,7 +117,7 @@ class SetQuotaResponse(_message.Message):
 
 
 class DeleteQuotaRequest(_message.Message):
-    """A quota to be taken away."""
+    """The request for DeleteQuota."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     system: _builtins.str
@@ -136,7 +136,7 @@ class DeleteQuotaResponse(_message.Message):
 
 
 class ListQuotasRequest(_message.Message):
-    """Nothing can be chosen."""
+    """The request for ListQuotas, which has no parameters."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -147,7 +147,7 @@ class ListQuotasResponse(_message.Message):
     QUOTAS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def quotas(self) -> _containers.RepeatedCompositeFieldContainer[Quota]:
-        """By system."""
+        """The quotas, ordered by system."""
         ...
     def __init__(
         self,

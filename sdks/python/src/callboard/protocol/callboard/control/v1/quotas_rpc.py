@@ -19,10 +19,10 @@ from .quotas_pb2 import (
 
 
 class QuotasService:
-    """Quotas of systems. What is changed holds on every node within a second."""
+    """Manages the quotas of systems. Changes take effect on every node within a second."""
     SET_QUOTA = Rpc("/callboard.control.v1.QuotasService/SetQuota", SetQuotaRequest, SetQuotaResponse)
-    """Gives a system a quota, in the place of the one that it has."""
+    """Sets a system's quota, replacing any existing one."""
     DELETE_QUOTA = Rpc("/callboard.control.v1.QuotasService/DeleteQuota", DeleteQuotaRequest, DeleteQuotaResponse)
-    """Takes the quota of a system away."""
+    """Deletes a system's quota."""
     LIST_QUOTAS = Rpc("/callboard.control.v1.QuotasService/ListQuotas", ListQuotasRequest, ListQuotasResponse)
-    """Lists the quotas of the systems that the caller may look at, by name, with what is used of them."""
+    """Lists the quotas and usage of the systems that the caller may view, ordered by name."""

@@ -30,13 +30,13 @@ class _EnumType(_enum.EnumMeta):
 class Overlap(_enum.IntEnum, metaclass=_EnumType):
     """What to do when an occurrence is due while the one before it still runs."""
     OVERLAP_UNSPECIFIED = 0
-    """Stands for SKIP."""
+    """Treated as OVERLAP_SKIP."""
     OVERLAP_SKIP = 1
-    """It is missed."""
+    """The new occurrence is skipped and counts as missed."""
     OVERLAP_QUEUE = 2
-    """It waits until the one before it ended; of several that wait, one is made up for."""
+    """The new occurrence waits until the previous one completes. If several are waiting, only one runs."""
     OVERLAP_ALLOW = 3
-    """It goes into the actor's mailbox at once."""
+    """The new occurrence goes into the actor's mailbox immediately."""
 OVERLAP_UNSPECIFIED: _typing.Final = Overlap.OVERLAP_UNSPECIFIED
 OVERLAP_SKIP: _typing.Final = Overlap.OVERLAP_SKIP
 OVERLAP_QUEUE: _typing.Final = Overlap.OVERLAP_QUEUE
@@ -44,7 +44,7 @@ OVERLAP_ALLOW: _typing.Final = Overlap.OVERLAP_ALLOW
 
 
 class ScheduleSpec(_message.Message):
-    """When, whom and how a schedule calls."""
+    """The timing and the call of a schedule."""
     DESCRIPTOR: _descriptor.Descriptor
     TARGET_FIELD_NUMBER: _typing.Literal[1]
     ACTION_FIELD_NUMBER: _typing.Literal[2]
@@ -79,33 +79,33 @@ class ScheduleSpec(_message.Message):
         ...
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What the actor sees beside the argument."""
+        """Metadata to send with each call."""
         ...
     at_ms: _builtins.int
     """Once, at this time, in milliseconds since 1970."""
     delay_ms: _builtins.int
-    """Once, this many milliseconds after it was made."""
+    """Once, this many milliseconds after the schedule is created."""
     interval_ms: _builtins.int
-    """Every so many milliseconds, counted from starts_at_ms or from when it was made. At least 100."""
+    """Repeatedly at this interval in milliseconds, from starts_at_ms or the creation time. At least 100."""
     cron: _builtins.str
     """A cron line with five or six fields (seconds first) or one of @hourly, @daily, @weekly, @monthly, @yearly."""
     interval_months: _builtins.int
-    """Every so many calendar months, at the day and time of starts_at_ms or of when it was made. A month without that day
-    has its last one: the 31st of January is followed by the 28th of February and the 31st of March.
+    """Repeatedly at this interval in calendar months, on the day and time of starts_at_ms or of the creation time. A
+    month without that day uses its last day: January 31 is followed by February 28 and March 31.
     """
     time_zone: _builtins.str
-    """Cron and interval_months: the time zone, as `Europe/Berlin`; empty stands for UTC. A time that a change of clocks skips
-    fires at the first instant after the gap; one that it repeats fires the first time only. A line that goes on hour by
-    hour, as `0 * * * *` does, neither fires for the gap nor pauses in the repetition; nor does one pause there that has a
-    wildcard or a step among its minutes or hours, as `*/15 1-2 * * *`.
+    """The time zone for cron and interval_months, such as `Europe/Berlin`; empty means UTC. When the clocks change, a
+    skipped time fires at the first instant after the gap, and a repeated time fires only the first time. An hourly
+    expression such as `0 * * * *` does not fire for the gap and keeps firing in the repeated hour. An expression with
+    a wildcard or step in its minutes or hours, such as `*/15 1-2 * * *`, also keeps firing in the repeated hour.
     """
     jitter_ms: _builtins.int
-    """Each occurrence is put off by up to this many milliseconds, evenly spread and the same at each attempt."""
+    """The maximum delay added to each occurrence, in milliseconds. Delays are spread evenly and do not change on retry."""
     overlap: _builtins.int
-    """What to do when the one before still runs."""
+    """What to do when the previous occurrence is still running."""
     catchup_window_ms: _builtins.int
-    """Occurrences that are later than this, in milliseconds, are missed and not made up for. 0: until the next one is due, and
-    for a minute at least, so that the latest one is always made up for; one that is the only one is, however late.
+    """The maximum delay of a late occurrence, in milliseconds; after that it counts as missed. With 0, a late occurrence
+    fires until the next one is due, and for at least a minute. A one-time schedule then fires after any delay.
     """
     starts_at_ms: _builtins.int
     """No occurrence before this time; 0 for none."""
@@ -142,7 +142,7 @@ class ScheduleSpec(_message.Message):
 
 
 class Schedule(_message.Message):
-    """A schedule as it stands."""
+    """A schedule and its current status."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
@@ -157,15 +157,15 @@ class Schedule(_message.Message):
     LAST_ERROR_FIELD_NUMBER: _typing.Literal[11]
     CREATED_MS_FIELD_NUMBER: _typing.Literal[12]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name: _builtins.str
     """The name within the system."""
     @_builtins.property
     def spec(self) -> ScheduleSpec:
-        """What it does."""
+        """The schedule's timing and call."""
         ...
     paused: _builtins.bool
-    """True if it does not fire."""
+    """True if the schedule is paused."""
     generation: _builtins.int
     """Raised with each update; a part of the request ids of its calls."""
     next_ms: _builtins.int
@@ -202,7 +202,7 @@ class Schedule(_message.Message):
 
 
 class CreateScheduleRequest(_message.Message):
-    """Asks for a schedule."""
+    """The request for CreateSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
@@ -211,24 +211,24 @@ class CreateScheduleRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[5]
     REPLACE_FIELD_NUMBER: _typing.Literal[6]
     system: _builtins.str
-    """The system; empty stands for `default`. It is made if it does not exist."""
+    """The system; empty means `default`. It is created if it does not exist."""
     name: _builtins.str
-    """Unique within the system: 1 to 128 bytes without control characters. Made up if empty."""
+    """Unique within the system: 1 to 128 bytes without control characters. Generated if empty."""
     @_builtins.property
     def spec(self) -> ScheduleSpec:
-        """What it does."""
+        """The schedule's timing and call."""
         ...
     paused: _builtins.bool
-    """True to make it paused."""
+    """True to create the schedule in the paused state."""
     request_id: _builtins.str
-    """Names the request: a repetition within ten minutes makes nothing anew, and a delay is counted from the attempt that
-    made the schedule. Best a UUID that is drawn for each schedule to be made and kept for all attempts; at most 128
-    bytes. Empty: a repetition does nothing as long as the schedule is there, or once it has fired at its at_ms. Ignored
-    as long as nodes of an older version are members.
+    """The idempotency key, at most 128 bytes. A retry within ten minutes creates nothing, and a delay is measured from
+    the attempt that created the schedule. Use a new UUID for each schedule and keep it for all attempts. If empty, a
+    retry does nothing while the schedule exists, or once it has fired at its at_ms. Ignored while the cluster has
+    nodes of an older version.
     """
     replace: _builtins.bool
-    """True to give a schedule that has the name already this spec, as UpdateSchedule does: a delay counts from now. False: one
-    that asks for something else is a conflict. Nodes of an older version take it for false.
+    """True to replace the spec of an existing schedule with this name, as UpdateSchedule does; a delay is measured from
+    now. If false, an existing schedule with a different spec is a conflict. Older nodes treat this as false.
     """
     def __init__(
         self,
@@ -244,16 +244,16 @@ class CreateScheduleRequest(_message.Message):
 
 
 class CreateScheduleResponse(_message.Message):
-    """The schedule is there, or was."""
+    """The result of CreateSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SCHEDULE_FIELD_NUMBER: _typing.Literal[1]
     GONE_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def schedule(self) -> Schedule:
-        """It, as it stands; as it was asked for and without a next time if it is gone."""
+        """The schedule. If `gone` is true, it is the schedule as requested, without a next time."""
         ...
     gone: _builtins.bool
-    """True if an earlier attempt with the request id made it, and it has fired or was deleted since."""
+    """True if an earlier attempt with this request id created the schedule, and it has since fired or been deleted."""
     def __init__(
         self,
         *,
@@ -264,19 +264,19 @@ class CreateScheduleResponse(_message.Message):
 
 
 class UpdateScheduleRequest(_message.Message):
-    """Asks for another spec."""
+    """The request for UpdateSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
     SPEC_FIELD_NUMBER: _typing.Literal[3]
     IF_GENERATION_FIELD_NUMBER: _typing.Literal[4]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name: _builtins.str
     """The name within the system."""
     @_builtins.property
     def spec(self) -> ScheduleSpec:
-        """What it does."""
+        """The new timing and call."""
         ...
     if_generation: _builtins.int
     """Refuse unless the schedule has this generation; 0 for any."""
@@ -297,7 +297,7 @@ class UpdateScheduleResponse(_message.Message):
     SCHEDULE_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def schedule(self) -> Schedule:
-        """It, as it stands."""
+        """The updated schedule."""
         ...
     def __init__(
         self,
@@ -308,12 +308,12 @@ class UpdateScheduleResponse(_message.Message):
 
 
 class GetScheduleRequest(_message.Message):
-    """Asks about a schedule."""
+    """The request for GetSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name: _builtins.str
     """The name within the system."""
     def __init__(
@@ -325,12 +325,12 @@ class GetScheduleRequest(_message.Message):
 
 
 class GetScheduleResponse(_message.Message):
-    """A schedule as it stands."""
+    """The result of GetSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SCHEDULE_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def schedule(self) -> Schedule:
-        """It, as it stands."""
+        """The schedule."""
         ...
     def __init__(
         self,
@@ -341,20 +341,20 @@ class GetScheduleResponse(_message.Message):
 
 
 class ListSchedulesRequest(_message.Message):
-    """Asks for a page of schedules."""
+    """The request for ListSchedules."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_PREFIX_FIELD_NUMBER: _typing.Literal[2]
     PAGE_SIZE_FIELD_NUMBER: _typing.Literal[3]
     PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[4]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name_prefix: _builtins.str
     """Only names with this prefix."""
     page_size: _builtins.int
-    """At most 1,000; 0 stands for 100."""
+    """The maximum number of schedules, at most 1,000; 0 means 100."""
     page_token: _builtins.str
-    """From the page before; empty for the first one."""
+    """The next_page_token of the previous page; empty for the first page."""
     def __init__(
         self,
         *,
@@ -372,10 +372,10 @@ class ListSchedulesResponse(_message.Message):
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def schedules(self) -> _containers.RepeatedCompositeFieldContainer[Schedule]:
-        """By name."""
+        """The schedules, ordered by name."""
         ...
     next_page_token: _builtins.str
-    """For the next page; empty after the last one."""
+    """The token for the next page; empty on the last page."""
     def __init__(
         self,
         *,
@@ -385,12 +385,12 @@ class ListSchedulesResponse(_message.Message):
 
 
 class PauseScheduleRequest(_message.Message):
-    """Asks to keep a schedule from firing."""
+    """The request for PauseSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name: _builtins.str
     """The name within the system."""
     def __init__(
@@ -402,12 +402,12 @@ class PauseScheduleRequest(_message.Message):
 
 
 class PauseScheduleResponse(_message.Message):
-    """It fires no more."""
+    """The result of PauseSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SCHEDULE_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def schedule(self) -> Schedule:
-        """It, as it stands."""
+        """The paused schedule."""
         ...
     def __init__(
         self,
@@ -418,12 +418,12 @@ class PauseScheduleResponse(_message.Message):
 
 
 class ResumeScheduleRequest(_message.Message):
-    """Asks to let a schedule fire again."""
+    """The request for ResumeSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name: _builtins.str
     """The name within the system."""
     def __init__(
@@ -435,12 +435,12 @@ class ResumeScheduleRequest(_message.Message):
 
 
 class ResumeScheduleResponse(_message.Message):
-    """It fires again."""
+    """The result of ResumeSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SCHEDULE_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def schedule(self) -> Schedule:
-        """It, as it stands."""
+        """The resumed schedule."""
         ...
     def __init__(
         self,
@@ -451,17 +451,17 @@ class ResumeScheduleResponse(_message.Message):
 
 
 class TriggerScheduleRequest(_message.Message):
-    """Asks to fire a schedule now."""
+    """The request for TriggerSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[3]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name: _builtins.str
     """The name within the system."""
     request_id: _builtins.str
-    """Names the trigger, so that a repetition does not fire twice; made up if empty."""
+    """The idempotency key, so that a retry does not fire twice. Generated if empty."""
     def __init__(
         self,
         *,
@@ -472,12 +472,12 @@ class TriggerScheduleRequest(_message.Message):
 
 
 class TriggerScheduleResponse(_message.Message):
-    """It is due now."""
+    """The result of TriggerSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SCHEDULE_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def schedule(self) -> Schedule:
-        """It, as it stands."""
+        """The triggered schedule."""
         ...
     def __init__(
         self,
@@ -488,18 +488,18 @@ class TriggerScheduleResponse(_message.Message):
 
 
 class DeleteScheduleRequest(_message.Message):
-    """Asks to delete a schedule."""
+    """The request for DeleteSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     NAME_FIELD_NUMBER: _typing.Literal[2]
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[3]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     name: _builtins.str
     """The name within the system."""
     request_id: _builtins.str
-    """Names the request: a repetition within ten minutes does not delete a schedule that was made under the name since. As
-    that of CreateScheduleRequest. Empty: a repetition deletes again.
+    """The idempotency key, as in CreateScheduleRequest. A retry within ten minutes does not delete a newer schedule with
+    the same name. If empty, a retry deletes again.
     """
     def __init__(
         self,
@@ -511,25 +511,25 @@ class DeleteScheduleRequest(_message.Message):
 
 
 class DeleteScheduleResponse(_message.Message):
-    """It is gone, or never was."""
+    """Confirms that the schedule was deleted or did not exist."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class PreviewScheduleRequest(_message.Message):
-    """Asks when a spec would fire."""
+    """The request for PreviewSchedule."""
     DESCRIPTOR: _descriptor.Descriptor
     SPEC_FIELD_NUMBER: _typing.Literal[1]
     COUNT_FIELD_NUMBER: _typing.Literal[2]
     AFTER_MS_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def spec(self) -> ScheduleSpec:
-        """What it does."""
+        """The spec to preview."""
         ...
     count: _builtins.int
-    """How many times to tell, at most 1,000; 0 stands for 5."""
+    """The number of times to return, at most 1,000; 0 means 5."""
     after_ms: _builtins.int
-    """From when on, in milliseconds since 1970; 0 for now."""
+    """Return times after this one, in Unix milliseconds; 0 means now."""
     def __init__(
         self,
         *,

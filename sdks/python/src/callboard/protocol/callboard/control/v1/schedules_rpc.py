@@ -31,14 +31,15 @@ from .schedules_pb2 import (
 
 
 class SchedulesService:
-    """Calls that are made by the clock. Answered by every node."""
+    """Manages schedules. Any node can serve these methods."""
     CREATE_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/CreateSchedule", CreateScheduleRequest, CreateScheduleResponse)
-    """Makes a schedule. Making one again that is the same changes nothing. An attempt whose answer was lost is repeated
-    with the same request id: it does nothing if the first one did it, even if the schedule has fired or was deleted since.
+    """Creates a schedule. Creating an identical schedule again has no effect. If the response is lost, retry with the
+    same request id: the retry does nothing if the first attempt succeeded, even if the schedule has since fired or
+    been deleted.
     """
     UPDATE_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/UpdateSchedule", UpdateScheduleRequest, UpdateScheduleResponse)
-    """Gives a schedule another spec; it keeps its counters, and occurrences that were due before are as they were.
-    An interval without starts_at_ms starts again when the spec changes.
+    """Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. An
+    interval without starts_at_ms restarts when the spec changes.
     """
     GET_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/GetSchedule", GetScheduleRequest, GetScheduleResponse)
     """Describes a schedule."""
@@ -47,10 +48,10 @@ class SchedulesService:
     PAUSE_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/PauseSchedule", PauseScheduleRequest, PauseScheduleResponse)
     """Keeps a schedule from firing until it is resumed."""
     RESUME_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/ResumeSchedule", ResumeScheduleRequest, ResumeScheduleResponse)
-    """Lets a schedule fire again; what was due meanwhile counts as missed."""
+    """Resumes a paused schedule. Occurrences that were due during the pause count as missed."""
     TRIGGER_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/TriggerSchedule", TriggerScheduleRequest, TriggerScheduleResponse)
-    """Fires a schedule now, beside its own times; a paused one too."""
+    """Fires a schedule immediately, in addition to its regular times. Also works on a paused schedule."""
     DELETE_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/DeleteSchedule", DeleteScheduleRequest, DeleteScheduleResponse)
     """Deletes a schedule. An occurrence that was handed to its actor still runs."""
     PREVIEW_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/PreviewSchedule", PreviewScheduleRequest, PreviewScheduleResponse)
-    """Says when a spec would fire, without making a schedule."""
+    """Returns the times at which a spec would fire, without creating a schedule."""

@@ -99,7 +99,7 @@ try:
         b"\"\x04\xa0\xe7\x18\x020\x01B\x1b\x0a\x17io.callboard.gateway.v1P\x01b\x06proto3"
     )
 except TypeError as _refused:
-    # Another module may have brought another version of this file. It counts, if it has the same types.
+    # Another module may have registered a different version of this file. Use it if it has the same types.
     try:
         _known = _pool.FindFileByName("callboard/gateway/v1/gateway.proto")
     except KeyError:

@@ -32,9 +32,9 @@ class InvokeMode(_enum.IntEnum, metaclass=_EnumType):
     INVOKE_MODE_UNSPECIFIED = 0
     """Treated as INVOKE_MODE_SYNC."""
     INVOKE_MODE_SYNC = 1
-    """Answer when the action has run."""
+    """Respond when the action has run."""
     INVOKE_MODE_ASYNC = 2
-    """Answer when the call is accepted. For durable actors acceptance is committed: the call survives any crash and its
+    """Respond when the call is accepted. For durable actors acceptance is committed: the call survives any crash and its
     deadline no longer applies.
     """
 INVOKE_MODE_UNSPECIFIED: _typing.Final = InvokeMode.INVOKE_MODE_UNSPECIFIED
@@ -61,10 +61,10 @@ class InvokeRequest(_message.Message):
     AFTER_REQUEST_ID_FIELD_NUMBER: _typing.Literal[14]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Whom to call."""
+        """The actor to call."""
         ...
     action: _builtins.str
-    """Which action."""
+    """The name of the action."""
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The argument, encoded."""
@@ -77,17 +77,16 @@ class InvokeRequest(_message.Message):
         """
         ...
     json_text: _builtins.str
-    """The same as JSON text, in which every number arrives as it was written. The reply comes back as JSON text."""
+    """The argument as JSON text, which preserves numbers exactly. The reply is returned as JSON text."""
     request_id: _builtins.str
-    """Identifies the logical call within (system, actor); the same on every retry, 1 to 128 bytes. An action is applied at
-    most once per id. If empty the server makes one up, and then a retry of yours is a new call.
+    """The idempotency key, unique per actor and the same on every retry, 1 to 128 bytes. An action is applied at most
+    once per id. If empty, the server generates one, so a retry counts as a new call.
     """
     created_at_ms: _builtins.int
-    """When the logical call was first made, in Unix milliseconds by the caller's clock; the same on every retry. Calls
-    older than the server's outcome window are refused with REQUEST_EXPIRED. 0 means not known: then the time in a
-    request id that is a hyphenated UUIDv7 counts, unless age_ms is set, and
-    for other ids the server looks through all outcomes that it keeps, which
-    costs more, and cannot tell a retry from a new call once the window has passed.
+    """The time of the first attempt, in Unix milliseconds by the caller's clock; the same on every retry. Calls older
+    than the server's outcome window are rejected with REQUEST_EXPIRED. 0 means unknown. In that case, unless age_ms is
+    set, the server uses the timestamp in the request id if that is a hyphenated UUIDv7. For other ids it searches all
+    stored outcomes, which is slower, and cannot distinguish a retry from a new call once the window has passed.
     """
     timeout_ms: _builtins.int
     """How long the caller waits, in milliseconds. 0 means the default (30 s). On Invoke, grpc-timeout counts too and the
@@ -102,13 +101,12 @@ class InvokeRequest(_message.Message):
     mode: _builtins.int
     """Whether to wait for the action to end."""
     delay_ms: _builtins.int
-    """Makes the call later: this many milliseconds after it was accepted. The reply says only that it was accepted."""
+    """Delays the call by this many milliseconds after it is accepted. The response only confirms the acceptance."""
     due_at_ms: _builtins.int
     """Makes the call at this time, in milliseconds since 1970. Only one of delay_ms and due_at_ms may be set."""
     age_ms: _builtins.int
-    """How long before this attempt the logical call was first made, in milliseconds; 0 on the first attempt. If set, it counts
-    in the place of created_at_ms, so that a caller whose clock is wrong can call. Nodes of an older version go by
-    created_at_ms.
+    """The time since the first attempt, in milliseconds; 0 on the first attempt. If set, it overrides created_at_ms, so
+    that calls work even if the caller's clock is wrong. Older nodes use created_at_ms.
     """
     after_request_id: _builtins.str
     """Keeps calls in order when one is refused: the request id of this client's previous call to the same actor, if that call
@@ -138,7 +136,7 @@ class InvokeRequest(_message.Message):
 
 
 class InvokeResponse(_message.Message):
-    """What the action answered."""
+    """The result of a successful call."""
     DESCRIPTOR: _descriptor.Descriptor
     PAYLOAD_FIELD_NUMBER: _typing.Literal[1]
     JSON_FIELD_NUMBER: _typing.Literal[2]
@@ -159,7 +157,7 @@ class InvokeResponse(_message.Message):
     json_text: _builtins.str
     """The reply as JSON text, if the argument came as JSON text."""
     request_id: _builtins.str
-    """The request id that the call ran under. On InvokeStream only set if the server made it up."""
+    """The request id that the call ran under. On InvokeStream, set only if the server generated it."""
     revision: _builtins.int
     """The revision of the actor's state that the reply was computed on or produced. 0 for types without durable state."""
     durable: _builtins.bool
@@ -194,7 +192,7 @@ class StreamActionRequest(_message.Message):
     CALL_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def call(self) -> InvokeRequest:
-        """The call; neither asynchronous nor for later."""
+        """The call. It must not be asynchronous or delayed."""
         ...
     def __init__(
         self,
@@ -205,7 +203,7 @@ class StreamActionRequest(_message.Message):
 
 
 class StreamActionResponse(_message.Message):
-    """Something of a streaming action."""
+    """One item in the response stream of a streaming action."""
     DESCRIPTOR: _descriptor.Descriptor
     MESSAGE_FIELD_NUMBER: _typing.Literal[1]
     END_FIELD_NUMBER: _typing.Literal[2]
@@ -215,7 +213,7 @@ class StreamActionResponse(_message.Message):
         ...
     @_builtins.property
     def end(self) -> InvokeResponse:
-        """The turn has committed: all but `reply`, with the metadata that no message had. The last item."""
+        """The last item, sent when the turn has committed. It has no `reply`, and carries any metadata not yet sent."""
         ...
     def __init__(
         self,
@@ -284,7 +282,7 @@ class InvokeStreamResponse(_message.Message):
 
 
 class StreamReply(_message.Message):
-    """The end of one call on a stream."""
+    """The result of one call on a stream."""
     DESCRIPTOR: _descriptor.Descriptor
     STREAM_ID_FIELD_NUMBER: _typing.Literal[1]
     RESPONSE_FIELD_NUMBER: _typing.Literal[2]
@@ -297,7 +295,7 @@ class StreamReply(_message.Message):
         ...
     @_builtins.property
     def error(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Why there is none."""
+        """The error, if the call failed."""
         ...
     def __init__(
         self,
@@ -326,7 +324,7 @@ class SpawnRequest(_message.Message):
 
 
 class SpawnResponse(_message.Message):
-    """What came of it."""
+    """The results of Spawn."""
     DESCRIPTOR: _descriptor.Descriptor
     RESULTS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
@@ -341,7 +339,7 @@ class SpawnResponse(_message.Message):
 
 
 class SpawnResult(_message.Message):
-    """What came of activating one actor."""
+    """The result of activating one actor."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     ERROR_FIELD_NUMBER: _typing.Literal[2]
@@ -367,7 +365,7 @@ class SpawnResult(_message.Message):
 
 
 class GetStateRequest(_message.Message):
-    """Whose state to read."""
+    """The request for GetState."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     AS_JSON_FIELD_NUMBER: _typing.Literal[2]
@@ -431,7 +429,7 @@ class GetStateResponse(_message.Message):
 
 
 class PublishRequest(_message.Message):
-    """Something to say on a channel."""
+    """A message to publish to a channel."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     CHANNEL_FIELD_NUMBER: _typing.Literal[2]
@@ -444,9 +442,9 @@ class PublishRequest(_message.Message):
     TIMEOUT_MS_FIELD_NUMBER: _typing.Literal[8]
     AGE_MS_FIELD_NUMBER: _typing.Literal[10]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     channel: _builtins.str
-    """The channel: 1 to 128 bytes without control characters. It need not have been made before."""
+    """The channel: 1 to 128 bytes without control characters. Channels do not need to be created first."""
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The message as bytes."""
@@ -458,17 +456,17 @@ class PublishRequest(_message.Message):
     json_text: _builtins.str
     """The message as JSON text."""
     request_id: _builtins.str
-    """Names the publication; made up if empty. At most 128 bytes."""
+    """The idempotency key, at most 128 bytes. Generated if empty."""
     created_at_ms: _builtins.int
-    """When it was first made, by the caller's clock, in milliseconds since 1970; 0 if not known."""
+    """The time of the first attempt, in Unix milliseconds by the caller's clock; 0 if unknown."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What subscribers see beside the message."""
+        """Metadata delivered with the message."""
         ...
     timeout_ms: _builtins.int
-    """How long to wait, in milliseconds; 0 stands for 30 s."""
+    """How long to wait, in milliseconds; 0 means 30 s."""
     age_ms: _builtins.int
-    """How long before this attempt it was first made, in milliseconds. If set, it counts in the place of created_at_ms."""
+    """The time since the first attempt, in milliseconds. If set, it overrides created_at_ms."""
     def __init__(
         self,
         *,
@@ -488,14 +486,14 @@ class PublishRequest(_message.Message):
 
 
 class PublishResponse(_message.Message):
-    """It was said."""
+    """Confirms that the message was published."""
     DESCRIPTOR: _descriptor.Descriptor
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[1]
     TYPES_FIELD_NUMBER: _typing.Literal[2]
     request_id: _builtins.str
     """The publication's request id."""
     types: _builtins.int
-    """How many actor types listen to the channel."""
+    """The number of actor types that subscribe to the channel."""
     def __init__(
         self,
         *,
@@ -505,22 +503,22 @@ class PublishResponse(_message.Message):
 
 
 class SubscribeRequest(_message.Message):
-    """What to hear."""
+    """The request for Subscribe."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     CHANNELS_FIELD_NUMBER: _typing.Literal[2]
     RESUME_TOKEN_FIELD_NUMBER: _typing.Literal[3]
     AS_JSON_TEXT_FIELD_NUMBER: _typing.Literal[4]
     system: _builtins.str
-    """The system; empty stands for `default`."""
+    """The system; empty means `default`."""
     @_builtins.property
     def channels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The channels, 1 to 64."""
         ...
     resume_token: _builtins.str
-    """Where an earlier stream ended: the newest token that it got. Empty to hear what is said from now on."""
+    """The last resume token received on an earlier stream. Empty to receive only new messages."""
     as_json_text: _builtins.bool
-    """True to receive JSON as text, in which every number is as it was published. Nodes of an older version take it for false."""
+    """True to receive JSON as text, which preserves numbers exactly. Older nodes treat this as false."""
     def __init__(
         self,
         *,
@@ -532,14 +530,14 @@ class SubscribeRequest(_message.Message):
 
 
 class SubscribeResponse(_message.Message):
-    """Something of a subscription."""
+    """One item in a subscription stream."""
     DESCRIPTOR: _descriptor.Descriptor
     SUBSCRIBED_FIELD_NUMBER: _typing.Literal[1]
     MESSAGE_FIELD_NUMBER: _typing.Literal[2]
     MISSED_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def subscribed(self) -> Subscribed:
-        """The subscription holds: whatever is said from now on is heard. The first item of each stream."""
+        """The first item of each stream. All messages published after it are delivered."""
         ...
     @_builtins.property
     def message(self) -> ChannelMessage:
@@ -561,11 +559,11 @@ class SubscribeResponse(_message.Message):
 
 
 class Subscribed(_message.Message):
-    """A subscription holds."""
+    """Confirms that the subscription is active."""
     DESCRIPTOR: _descriptor.Descriptor
     RESUME_TOKEN_FIELD_NUMBER: _typing.Literal[1]
     resume_token: _builtins.str
-    """Where the stream is, before any message."""
+    """The token for resuming from the start of this stream."""
     def __init__(
         self,
         *,
@@ -574,7 +572,7 @@ class Subscribed(_message.Message):
 
 
 class ChannelMessage(_message.Message):
-    """What was said on a channel."""
+    """A message published to a channel."""
     DESCRIPTOR: _descriptor.Descriptor
     CHANNEL_FIELD_NUMBER: _typing.Literal[1]
     ID_FIELD_NUMBER: _typing.Literal[2]
@@ -588,7 +586,7 @@ class ChannelMessage(_message.Message):
     channel: _builtins.str
     """The channel."""
     id: _builtins.str
-    """Names the message; the same each time it is sent."""
+    """The message's id, which stays the same if it is redelivered."""
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The message as bytes."""
@@ -601,16 +599,16 @@ class ChannelMessage(_message.Message):
     """The message as JSON text, if it was JSON and text was asked for."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What subscribers see beside the message."""
+        """Metadata delivered with the message."""
         ...
     @_builtins.property
     def source(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """The actor that said it; unset for messages from outside."""
+        """The publishing actor; unset for messages from external clients."""
         ...
     published_at_ms: _builtins.int
-    """When it was said, in milliseconds since 1970."""
+    """When the message was published, in Unix milliseconds."""
     resume_token: _builtins.str
-    """Where the stream is after this message."""
+    """The token for resuming after this message."""
     def __init__(
         self,
         *,
@@ -633,7 +631,7 @@ class Missed(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     MESSAGES_FIELD_NUMBER: _typing.Literal[1]
     messages: _builtins.int
-    """How many; 0 if that is not known."""
+    """The number of missed messages; 0 if unknown."""
     def __init__(
         self,
         *,

@@ -34,24 +34,24 @@ class GatewayService:
     safe; see callboard.type.v1.CallError for the meaning of their fields.
     """
     INVOKE = Rpc("/callboard.gateway.v1.GatewayService/Invoke", InvokeRequest, InvokeResponse)
-    """Runs one action and answers with its reply."""
+    """Runs one action and returns its reply."""
     INVOKE_STREAM = StreamRpc("/callboard.gateway.v1.GatewayService/InvokeStream", InvokeStreamRequest, InvokeStreamResponse)
     """Runs many actions over one stream. Calls to one actor start in the order in which they were sent; replies come in
     any order. The cheapest way to call, and the one that SDK clients use.
     """
     STREAM_ACTION = StreamRpc("/callboard.gateway.v1.GatewayService/StreamAction", StreamActionRequest, StreamActionResponse)
-    """Runs a streaming action and answers with its messages. They leave before the turn commits, which it has once the
-    stream ends well. Of any other action, the reply is the only message.
+    """Runs a streaming action and streams its messages. Messages are sent before the turn commits; the turn has committed
+    once the stream ends successfully. For a non-streaming action, the reply is the only message.
     """
     SPAWN = Rpc("/callboard.gateway.v1.GatewayService/Spawn", SpawnRequest, SpawnResponse)
     """Activates actors without calling an action."""
     GET_STATE = Rpc("/callboard.gateway.v1.GatewayService/GetState", GetStateRequest, GetStateResponse)
     """Reads the committed state of one actor. Does not activate it and needs no host."""
     PUBLISH = Rpc("/callboard.gateway.v1.GatewayService/Publish", PublishRequest, PublishResponse)
-    """Says something on a channel. Returns when everybody who gets it exactly once is sure to get it; a repetition with the
-    same request id says it no second time.
+    """Publishes a message to a channel. Returns once delivery to all exactly-once subscribers is guaranteed. A retry with
+    the same request id does not publish the message again.
     """
     SUBSCRIBE = StreamRpc("/callboard.gateway.v1.GatewayService/Subscribe", SubscribeRequest, SubscribeResponse)
-    """Hears what is said on channels, from outside. Each message is sent at least once while the stream holds; a stream that
-    is too slow, or comes back too late, is told that it missed something.
+    """Subscribes an external client to channels. Each message is sent at least once while the stream is open. A client
+    that reads too slowly or resumes too late is notified that it missed messages.
     """

@@ -23,7 +23,7 @@ class ConnectRequest(_message.Message):
     FRAMES_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def frames(self) -> _containers.RepeatedCompositeFieldContainer[HostFrame]:
-        """In order."""
+        """The frames, in order."""
         ...
     def __init__(
         self,
@@ -38,7 +38,7 @@ class ConnectResponse(_message.Message):
     FRAMES_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def frames(self) -> _containers.RepeatedCompositeFieldContainer[NodeFrame]:
-        """In order."""
+        """The frames, in order."""
         ...
     def __init__(
         self,
@@ -62,7 +62,7 @@ class HostFrame(_message.Message):
     MESSAGE_FIELD_NUMBER: _typing.Literal[10]
     @_builtins.property
     def hello(self) -> Hello:
-        """Who the host is. First, and only once."""
+        """Identifies the host. Must be the first frame, and is sent only once."""
         ...
     @_builtins.property
     def register(self) -> Register:
@@ -70,7 +70,7 @@ class HostFrame(_message.Message):
         ...
     @_builtins.property
     def result(self) -> TurnResult:
-        """The end of a turn."""
+        """The result of a turn."""
         ...
     @_builtins.property
     def call(self) -> TurnCall:
@@ -78,11 +78,11 @@ class HostFrame(_message.Message):
         ...
     @_builtins.property
     def credit(self) -> Credit:
-        """How many turns the host takes at a time from now on."""
+        """Changes the maximum number of concurrent turns."""
         ...
     @_builtins.property
     def drain(self) -> Drain:
-        """The host is about to leave."""
+        """The host is shutting down."""
         ...
     @_builtins.property
     def pong(self) -> Pong:
@@ -90,11 +90,11 @@ class HostFrame(_message.Message):
         ...
     @_builtins.property
     def state_missing(self) -> StateMissing:
-        """Deprecated: every run carries its state in full, so that none can be missing."""
+        """Deprecated: every run carries its full state."""
         ...
     @_builtins.property
     def alive(self) -> TurnsAlive:
-        """Turns that are alive: their time limits begin anew."""
+        """A heartbeat for turns, which restarts their time limits."""
         ...
     @_builtins.property
     def message(self) -> TurnMessage:
@@ -146,7 +146,7 @@ class NodeFrame(_message.Message):
         ...
     @_builtins.property
     def cancel(self) -> CancelTurn:
-        """A turn that nobody waits for any longer."""
+        """Cancels a turn."""
         ...
     @_builtins.property
     def call_result(self) -> TurnCallResult:
@@ -158,7 +158,7 @@ class NodeFrame(_message.Message):
         ...
     @_builtins.property
     def ping(self) -> Ping:
-        """A sign of life that wants an answer."""
+        """A liveness check, to which the host must reply with Pong."""
         ...
     @_builtins.property
     def drained(self) -> Drained:
@@ -166,7 +166,7 @@ class NodeFrame(_message.Message):
         ...
     @_builtins.property
     def draining(self) -> Draining:
-        """The node is about to leave."""
+        """The node is shutting down."""
         ...
     @_builtins.property
     def topology(self) -> Topology:
@@ -174,7 +174,7 @@ class NodeFrame(_message.Message):
         ...
     @_builtins.property
     def window(self) -> TurnWindow:
-        """The caller of a streaming action has read on."""
+        """Extends the flow control window of a streaming action."""
         ...
     def __init__(
         self,
@@ -196,7 +196,7 @@ class NodeFrame(_message.Message):
 
 
 class Hello(_message.Message):
-    """Who the host is."""
+    """Identifies the host and its capabilities."""
     DESCRIPTOR: _descriptor.Descriptor
     PROTOCOL_MAJOR_FIELD_NUMBER: _typing.Literal[1]
     PROTOCOL_MINOR_FIELD_NUMBER: _typing.Literal[2]
@@ -210,13 +210,13 @@ class Hello(_message.Message):
     protocol_major: _builtins.int
     """The protocol's major version, 1. A node refuses a major version that it does not speak."""
     protocol_minor: _builtins.int
-    """The protocol's minor version, 0. Unknown fields and frames of later minor versions are ignored."""
+    """The host's minor version, which is informational. Unknown fields and frames of later minor versions are ignored."""
     sdk_name: _builtins.str
     """The SDK, for example "callboard-python"."""
     sdk_version: _builtins.str
     """The SDK's version."""
     runtime: _builtins.str
-    """What it runs on, for example "CPython 3.11.7". For people."""
+    """The language runtime, for display; for example "CPython 3.11.7"."""
     instance_id: _builtins.str
     """Chosen by the host process at start, the same on each of its sessions; a UUID."""
     @_builtins.property
@@ -224,7 +224,7 @@ class Hello(_message.Message):
         """Facts about the host that placement may use. "version" names the version of its code, for rollouts."""
         ...
     credits: _builtins.int
-    """How many turns the host takes at a time over the whole session. At least 1."""
+    """The maximum number of concurrent turns on this session. At least 1."""
     state_cache_bytes: _builtins.int
     """Deprecated, and 0: every run carries its state in full."""
     def __init__(
@@ -253,7 +253,7 @@ class Welcome(_message.Message):
     NODES_FIELD_NUMBER: _typing.Literal[6]
     LIMITS_FIELD_NUMBER: _typing.Literal[7]
     session_id: _builtins.int
-    """The node's name for this session."""
+    """The id that the node assigned to this session."""
     node_id: _builtins.int
     """The node."""
     protocol_major: _builtins.int
@@ -261,14 +261,14 @@ class Welcome(_message.Message):
     protocol_minor: _builtins.int
     """The highest minor version that the node knows. Version 1 adds internal actions and named timers."""
     server_version: _builtins.str
-    """The server's version. For people."""
+    """The server's version, for display."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_type_v1_type_pb2.NodeAddress]:
         """All nodes of the cluster. A host in cluster mode opens a session to each."""
         ...
     @_builtins.property
     def limits(self) -> Limits:
-        """What the node refuses to take."""
+        """The size limits that the node enforces."""
         ...
     def __init__(
         self,
@@ -339,7 +339,7 @@ class Register(_message.Message):
 
 
 class Registered(_message.Message):
-    """The answer to Register. All types of a Register are taken, or none."""
+    """The reply to Register. Registration is atomic: either all types are accepted or none."""
     DESCRIPTOR: _descriptor.Descriptor
     REGISTER_ID_FIELD_NUMBER: _typing.Literal[1]
     ERROR_FIELD_NUMBER: _typing.Literal[2]
@@ -348,7 +348,7 @@ class Registered(_message.Message):
     """The number from Register."""
     @_builtins.property
     def error(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Set if the types were refused, for example because they contradict what is registered already."""
+        """Set if the types were rejected, for example because they conflict with the registered definitions."""
         ...
     view_version: _builtins.int
     """The version of the cluster's view that contains the types."""
@@ -397,7 +397,7 @@ class TurnRun(_message.Message):
         """The actor."""
         ...
     activation_id: _builtins.int
-    """Which life of the actor this is. Changes each time it is activated."""
+    """Identifies the activation. Changes each time the actor is activated."""
     epoch: _builtins.int
     """The epoch of the actor's shard. (epoch, Turn.revision) is a fencing token for effects outside Callboard."""
     @_builtins.property
@@ -448,7 +448,7 @@ class Turn(_message.Message):
     READ_ONLY_FIELD_NUMBER: _typing.Literal[12]
     WINDOW_BYTES_FIELD_NUMBER: _typing.Literal[13]
     turn_id: _builtins.int
-    """Names this dispatch. A turn that is run again has a new id, and a result for an old id is dropped."""
+    """Identifies this dispatch. A turn that is run again has a new id, and a result for an old id is dropped."""
     action: _builtins.str
     """The action."""
     @_builtins.property
@@ -473,15 +473,15 @@ class Turn(_message.Message):
         ...
     @_builtins.property
     def chain(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_type_v1_type_pb2.ActorId]:
-        """Every actor whose turn waits for this one, outermost first. A call to any of them would never end."""
+        """The actors whose turns are waiting for this one, outermost first. A call to any of them would deadlock."""
         ...
     revision: _builtins.int
     """The revision that the actor has if this turn commits."""
     read_only: _builtins.bool
     """True if the action must not change state; a state in the result is then ignored."""
     window_bytes: _builtins.int
-    """For a streaming action: how many bytes of messages the host may send ahead; see TurnMessage. 0 means that nobody
-    reads them: the host runs the action to its end, and sends none.
+    """For a streaming action, the initial flow control window in bytes; see TurnMessage. 0 means that there is no reader:
+    the host runs the action to completion and sends no messages.
     """
     def __init__(
         self,
@@ -504,7 +504,7 @@ class Turn(_message.Message):
 
 
 class TurnResult(_message.Message):
-    """The end of a turn."""
+    """The result of a turn."""
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
     REPLY_FIELD_NUMBER: _typing.Literal[2]
@@ -539,12 +539,12 @@ class TurnResult(_message.Message):
         ...
     @_builtins.property
     def workflow(self) -> Workflow:
-        """What is to happen if the turn commits. Ignored with an error and with read-only turns."""
+        """The side effects to perform if the turn commits. Ignored for errors and read-only turns."""
         ...
     @_builtins.property
     def reply_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Text for the caller beside the reply or the error, within the limits of a call's metadata. Over HTTP each entry is a
-        header; one whose name begins with "trailer-" is a trailer of the rest of the name.
+        """Metadata returned with the reply or error, within the limits for call metadata. Over HTTP each entry is a header,
+        except that an entry named "trailer-NAME" becomes the trailer NAME.
         """
         ...
     stack_trace: _builtins.str
@@ -569,8 +569,9 @@ class TurnResult(_message.Message):
 
 
 class TurnMessage(_message.Message):
-    """One message of a streaming action. The host may send one while the turn's window is above 0; each takes the length of its
-    data and 64 bytes from it, so that it may go below. The turn ends with a TurnResult whose reply has no value.
+    """One message of a streaming action. The host may send a message while the turn's window is positive. Each message
+    reduces the window by its data length plus 64 bytes, so the window can become negative. The turn ends with a
+    TurnResult whose reply has no value.
     """
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
@@ -597,14 +598,14 @@ class TurnMessage(_message.Message):
 
 
 class TurnWindow(_message.Message):
-    """Lets a streaming action go on. One for a turn that has ended is passed over."""
+    """Extends the flow control window of a streaming action. Ignored if the turn has ended."""
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
     BYTES_FIELD_NUMBER: _typing.Literal[2]
     turn_id: _builtins.int
     """The turn."""
     bytes: _builtins.int
-    """What is added to its window."""
+    """The number of bytes to add to the window."""
     def __init__(
         self,
         *,
@@ -614,8 +615,8 @@ class TurnWindow(_message.Message):
 
 
 class Workflow(_message.Message):
-    """What a turn sets going. It is committed with the turn's state, in this order: effects, broadcasts, next; nothing of
-    it happens if the turn does not commit. Outputs of volatile and snapshot actors are kept in memory only.
+    """The side effects of a turn. They are committed with the turn's state, in this order: effects, broadcasts, next. None
+    happens if the turn does not commit. For volatile and snapshot actors they are kept only in memory.
     """
     DESCRIPTOR: _descriptor.Descriptor
     EFFECTS_FIELD_NUMBER: _typing.Literal[1]
@@ -628,7 +629,7 @@ class Workflow(_message.Message):
     TIMERS_FIELD_NUMBER: _typing.Literal[8]
     @_builtins.property
     def effects(self) -> _containers.RepeatedCompositeFieldContainer[Effect]:
-        """Calls whose replies nobody waits for. At most 1,024 with broadcasts."""
+        """One-way calls. Effects and broadcasts together are limited to 1,024."""
         ...
     @_builtins.property
     def broadcasts(self) -> _containers.RepeatedCompositeFieldContainer[Broadcast]:
@@ -645,10 +646,10 @@ class Workflow(_message.Message):
     checkpoint: _builtins.bool
     """Save a snapshot actor with this turn, not only at its interval."""
     deactivate: _builtins.bool
-    """Take the actor out of memory when this turn has committed and nothing else waits."""
+    """Deactivate the actor once this turn has committed and its mailbox is empty."""
     delete: _builtins.bool
-    """Delete the actor with this turn: its state, tags and history are gone when the turn has committed, as after
-    ActorsService.DeleteActor. What else the turn sets going still goes.
+    """Delete the actor's state, tags and history when this turn commits, as ActorsService.DeleteActor does. The turn's
+    other side effects still happen.
     """
     @_builtins.property
     def timers(self) -> _containers.RepeatedCompositeFieldContainer[TimerChange]:
@@ -707,7 +708,7 @@ class Effect(_message.Message):
     METADATA_FIELD_NUMBER: _typing.Literal[6]
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Whom it is for; an empty system is the actor's own."""
+        """The target actor. An empty system means the sending actor's system."""
         ...
     action: _builtins.str
     """The action that runs there."""
@@ -721,7 +722,7 @@ class Effect(_message.Message):
     """When it is due, in milliseconds since 1970; 0 for at once. Only one of delay_ms and due_at_ms may be set."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What the callee sees beside the argument."""
+        """Metadata to send with the call."""
         ...
     def __init__(
         self,
@@ -737,7 +738,7 @@ class Effect(_message.Message):
 
 
 class Broadcast(_message.Message):
-    """A message to everybody who listens to a channel of the actor's system."""
+    """A message to all subscribers of a channel in the actor's system."""
     DESCRIPTOR: _descriptor.Descriptor
     CHANNEL_FIELD_NUMBER: _typing.Literal[1]
     PAYLOAD_FIELD_NUMBER: _typing.Literal[2]
@@ -750,7 +751,7 @@ class Broadcast(_message.Message):
         ...
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What the callee sees beside the argument."""
+        """Metadata delivered with the message."""
         ...
     def __init__(
         self,
@@ -763,7 +764,7 @@ class Broadcast(_message.Message):
 
 
 class NextCall(_message.Message):
-    """The actor that answers the caller."""
+    """The actor that the call is passed on to, which replies to the caller."""
     DESCRIPTOR: _descriptor.Descriptor
     TARGET_FIELD_NUMBER: _typing.Literal[1]
     ACTION_FIELD_NUMBER: _typing.Literal[2]
@@ -824,10 +825,10 @@ class TurnCall(_message.Message):
     """
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """Whom to call."""
+        """The actor to call."""
         ...
     action: _builtins.str
-    """Which action."""
+    """The name of the action."""
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The argument. Unset means "no argument"."""
@@ -839,8 +840,8 @@ class TurnCall(_message.Message):
         """Metadata for the call."""
         ...
     request_id: _builtins.str
-    """The call's request id in place of (request id of the turn, call_index), at most 128 bytes: for calls that a later turn
-    may make again and that are to be applied once all the same, as those of a saga's steps. Empty for most calls.
+    """An explicit request id that replaces (request id of the turn, call_index), at most 128 bytes. Use it for a call
+    that a later turn may repeat but that must be applied only once, such as a saga step. Empty for most calls.
     """
     def __init__(
         self,
@@ -874,7 +875,7 @@ class TurnCallResult(_message.Message):
         ...
     @_builtins.property
     def error(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Why there is none."""
+        """The error, if the call failed."""
         ...
     def __init__(
         self,
@@ -889,7 +890,7 @@ class TurnCallResult(_message.Message):
 
 
 class Credit(_message.Message):
-    """Sets how many turns the host takes at a time."""
+    """Sets the maximum number of concurrent turns on the session."""
     DESCRIPTOR: _descriptor.Descriptor
     TURNS_FIELD_NUMBER: _typing.Literal[1]
     turns: _builtins.int
@@ -902,7 +903,9 @@ class Credit(_message.Message):
 
 
 class Drain(_message.Message):
-    """The host is about to leave. The node stops sending turns and answers Drained; the host finishes what it has."""
+    """The host is shutting down. The node stops sending turns and replies with Drained. The host finishes its current
+    turns.
+    """
     DESCRIPTOR: _descriptor.Descriptor
     PERMANENT_FIELD_NUMBER: _typing.Literal[1]
     permanent: _builtins.bool
@@ -921,11 +924,11 @@ class Drained(_message.Message):
 
 
 class Draining(_message.Message):
-    """The node is about to leave. The host finishes its turns, and reconnects elsewhere or later."""
+    """The node is shutting down. The host finishes its turns, then reconnects to another node or later."""
     DESCRIPTOR: _descriptor.Descriptor
     GRACE_MS_FIELD_NUMBER: _typing.Literal[1]
     grace_ms: _builtins.int
-    """How long the node stays, in milliseconds."""
+    """The time until the node stops, in milliseconds."""
     def __init__(
         self,
         *,
@@ -934,7 +937,7 @@ class Draining(_message.Message):
 
 
 class Ping(_message.Message):
-    """A sign of life."""
+    """A liveness check."""
     DESCRIPTOR: _descriptor.Descriptor
     NONCE_FIELD_NUMBER: _typing.Literal[1]
     nonce: _builtins.int
@@ -960,8 +963,8 @@ class Pong(_message.Message):
 
 
 class CancelTurn(_message.Message):
-    """Nobody waits for this turn any longer. The host aborts it and answers Cancelled, or answers its result if it has one
-    already; the node goes by that answer.
+    """Cancels a turn. The host aborts the turn and replies with Cancelled, or with the result if the turn has already
+    finished. That reply determines the outcome.
     """
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
@@ -975,7 +978,7 @@ class CancelTurn(_message.Message):
 
 
 class Deactivated(_message.Message):
-    """Deprecated: no node sends it. Said that an activation ended, or that turns of it were discarded."""
+    """Deprecated: no node sends it. It reported that an activation ended or that its turns were discarded."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
     ACTIVATION_ID_FIELD_NUMBER: _typing.Literal[2]
@@ -995,9 +998,8 @@ class Deactivated(_message.Message):
 
 
 class TurnsAlive(_message.Message):
-    """Says that turns are alive: that they wait for a free place in the host, begin now after such a wait, or are at work. The
-    time limit of each begins anew, and so does that of its waiting successors in the same run. Turns that have ended are
-    passed over.
+    """A heartbeat for turns that are queued in the host, are starting after being queued, or are running. It restarts the
+    time limit of each turn and of the turns after it in the same run. Turns that have ended are ignored.
     """
     DESCRIPTOR: _descriptor.Descriptor
     TURN_IDS_FIELD_NUMBER: _typing.Literal[1]
@@ -1013,7 +1015,7 @@ class TurnsAlive(_message.Message):
 
 
 class StateMissing(_message.Message):
-    """Deprecated: no run names a state token. Said that the host does not hold the state of one."""
+    """Deprecated: no run contains a state token. It reported that the host did not have the state for a token."""
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
     turn_id: _builtins.int

@@ -15,6 +15,6 @@ from .host_pb2 import (
 
 
 class HostService:
-    """Where hosts connect."""
+    """The service that hosts connect to."""
     CONNECT = StreamRpc("/callboard.host.v1.HostService/Connect", ConnectRequest, ConnectResponse)
     """Opens a host session. It ends when either side closes the stream, or when a Ping stays unanswered."""

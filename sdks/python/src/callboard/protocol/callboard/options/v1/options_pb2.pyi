@@ -37,9 +37,9 @@ class ActorOptions(_message.Message):
     name: _builtins.str
     """The type's name. Empty means the service's own name without the package."""
     kind: _builtins.int
-    """The life of its actors. Unset means KIND_UNNAMED."""
+    """How its actors are identified and activated. Unset means KIND_UNNAMED."""
     durability: _builtins.int
-    """What happens to their state. Unset means DURABILITY_DURABLE; pools have no state and leave it out."""
+    """When the actors' state is saved. Unset means DURABILITY_DURABLE. Pools have no state and omit it."""
     state_type: _builtins.str
     """The message that holds the state: a full name, or a name that resolves from the service's package. Empty means that
     the actor keeps its state as JSON.
@@ -53,13 +53,13 @@ class ActorOptions(_message.Message):
     mailbox_limit: _builtins.int
     """How many calls may wait for one actor."""
     shards: _builtins.int
-    """How many shards the keys are spread over. Only the first registration counts."""
+    """How many shards the keys are spread over. Fixed by the first registration."""
     speculation_off: _builtins.bool
     """True to keep actions from running on state that is not yet committed."""
     pool_min: _builtins.int
     """KIND_POOLED: instances that are always in memory. At most pool_max."""
     pool_max: _builtins.int
-    """KIND_POOLED: instances that run at a time in the whole cluster; 0 stands for 16."""
+    """For KIND_POOLED, the maximum number of concurrent instances in the cluster; 0 means 16."""
     def __init__(
         self,
         *,
@@ -79,7 +79,7 @@ class ActorOptions(_message.Message):
 
 
 class ActionOptions(_message.Message):
-    """Describes one action. Reading actions are marked with the standard option `idempotency_level = NO_SIDE_EFFECTS`."""
+    """Describes one action. Read-only actions are marked with the standard option `idempotency_level = NO_SIDE_EFFECTS`."""
     DESCRIPTOR: _descriptor.Descriptor
     SPECULATION_OFF_FIELD_NUMBER: _typing.Literal[1]
     INTERNAL_FIELD_NUMBER: _typing.Literal[2]

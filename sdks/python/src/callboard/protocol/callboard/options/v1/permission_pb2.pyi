@@ -28,21 +28,21 @@ class _EnumType(_enum.EnumMeta):
 
 
 class Permission(_enum.IntEnum, metaclass=_EnumType):
-    """What a caller needs for a method. Roles are sets of permissions; see callboard.control.v1.AccessService."""
+    """A permission that a method requires. Roles are sets of permissions; see callboard.control.v1.AccessService."""
     PERMISSION_UNSPECIFIED = 0
-    """Nothing is said: nobody may call the method."""
+    """No permission is declared, so all calls to the method are denied."""
     PERMISSION_NONE = 1
-    """Nothing is needed, not even a name."""
+    """No permission or authentication is required."""
     PERMISSION_CALL = 2
     """To call actions. Methods for channels and schedules name it too, and accept the narrower permissions below."""
     PERMISSION_HOST = 3
     """To register types and run their actors."""
     PERMISSION_VIEW = 4
-    """To look at states, types, schedules, hosts and the cluster."""
+    """To view state, types, schedules, hosts and the cluster."""
     PERMISSION_OPERATE = 5
     """To save, delete and restore actors, to retry dead letters, to drain nodes."""
     PERMISSION_ADMIN = 6
-    """To say who may do what, to take backups, to remove nodes."""
+    """To manage API keys and access rules, take backups and remove nodes."""
     PERMISSION_PUBLISH = 7
     """To publish to channels."""
     PERMISSION_SUBSCRIBE = 8
@@ -61,5 +61,5 @@ PERMISSION_SUBSCRIBE: _typing.Final = Permission.PERMISSION_SUBSCRIBE
 PERMISSION_SCHEDULE: _typing.Final = Permission.PERMISSION_SCHEDULE
 
 permission: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.MethodOptions, _builtins.int]
-"""What a caller needs for the method."""
+"""The permission that the method requires."""
 PERMISSION_FIELD_NUMBER: _typing.Literal[50804]

@@ -29,7 +29,7 @@ class _EnumType(_enum.EnumMeta):
 class Retry(_enum.IntEnum, metaclass=_EnumType):
     """Whether the same call may be sent again."""
     RETRY_UNSPECIFIED = 0
-    """Not said; treat as RETRY_NEVER."""
+    """Treated as RETRY_NEVER."""
     RETRY_NEVER = 1
     """Sending the call again cannot help: it will fail the same way, or its outcome is final."""
     RETRY_SAFE = 2
@@ -43,15 +43,15 @@ RETRY_SAME_ID: _typing.Final = Retry.RETRY_SAME_ID
 
 
 class Kind(_enum.IntEnum, metaclass=_EnumType):
-    """What kind of life the actors of a type lead."""
+    """How the actors of a type are identified and activated."""
     KIND_UNSPECIFIED = 0
-    """Not said; treated as KIND_UNNAMED."""
+    """Treated as KIND_UNNAMED."""
     KIND_NAMED = 1
     """Exactly one actor, whose key is the type name, activated as soon as a host registered the type."""
     KIND_UNNAMED = 2
     """One actor per key, activated by its first call."""
     KIND_POOLED = 3
-    """Up to pool_max equal instances without state or key; a call goes to any of them."""
+    """Up to pool_max interchangeable instances without state or key. A call goes to any instance."""
 KIND_UNSPECIFIED: _typing.Final = Kind.KIND_UNSPECIFIED
 KIND_NAMED: _typing.Final = Kind.KIND_NAMED
 KIND_UNNAMED: _typing.Final = Kind.KIND_UNNAMED
@@ -59,14 +59,14 @@ KIND_POOLED: _typing.Final = Kind.KIND_POOLED
 
 
 class Durability(_enum.IntEnum, metaclass=_EnumType):
-    """What happens to the state of an actor of a type, and when."""
+    """When the state of a type's actors is saved."""
     DURABILITY_UNSPECIFIED = 0
-    """Not said; treated as DURABILITY_DURABLE."""
+    """Treated as DURABILITY_DURABLE."""
     DURABILITY_DURABLE = 1
-    """A reply leaves only after the state and the outcome that it reports are committed."""
+    """A reply is sent only after the state and the call's outcome are committed."""
     DURABILITY_SNAPSHOT = 2
-    """Replies leave at once; the state is saved on an interval and at deactivation. A crash loses what came after the
-    last save.
+    """Replies are sent immediately. The state is saved periodically and at deactivation, so a crash loses the changes
+    since the last save.
     """
     DURABILITY_VOLATILE = 3
     """The state lives only as long as the activation."""
@@ -77,14 +77,14 @@ DURABILITY_VOLATILE: _typing.Final = Durability.DURABILITY_VOLATILE
 
 
 class Deliver(_enum.IntEnum, metaclass=_EnumType):
-    """Which actors of a type get what is said on a channel."""
+    """Which actors of a type receive the messages of a channel."""
     DELIVER_UNSPECIFIED = 0
-    """By the kind of the type."""
+    """DELIVER_EVERY for NAMED types, DELIVER_ACTIVE for others."""
     DELIVER_ACTIVE = 1
-    """Those that are in memory, at most once."""
+    """Actors in memory receive each message at most once."""
     DELIVER_EVERY = 2
-    """Every actor with a stored state, from its first commit until it is deleted, and the one of a NAMED type at any time,
-    exactly once. Durable types only.
+    """Every actor with stored state receives each message exactly once, from its first commit until it is deleted. The
+    actor of a NAMED type receives messages even without stored state. Durable types only.
     """
 DELIVER_UNSPECIFIED: _typing.Final = Deliver.DELIVER_UNSPECIFIED
 DELIVER_ACTIVE: _typing.Final = Deliver.DELIVER_ACTIVE
@@ -117,14 +117,14 @@ class ActorId(_message.Message):
 
 
 class Payload(_message.Message):
-    """Bytes together with what is needed to read them. Used for arguments, replies and state alike."""
+    """An encoded value and its format. Used for arguments, replies and state."""
     DESCRIPTOR: _descriptor.Descriptor
     CONTENT_TYPE_FIELD_NUMBER: _typing.Literal[1]
     TYPE_URL_FIELD_NUMBER: _typing.Literal[2]
     DATA_FIELD_NUMBER: _typing.Literal[3]
     content_type: _builtins.str
-    """How `data` is encoded: "application/protobuf", "application/json", or any other media type, which the server
-    then carries without looking inside. Empty means "no value".
+    """The media type of `data`: "application/protobuf", "application/json", or any other type, which the server treats as
+    opaque. Empty means "no value".
     """
     type_url: _builtins.str
     """The full name of the protobuf message in `data` ("acme.v1.AddRequest"), without a host prefix. Empty for JSON and
@@ -142,8 +142,8 @@ class Payload(_message.Message):
 
 
 class CallError(_message.Message):
-    """Why a call failed. On unary methods the same facts travel as google.rpc.Status with ErrorInfo (reason, metadata) and
-    RetryInfo; on streams, where one status cannot serve many calls, they travel as this message.
+    """The error of a failed call. Streams use this message, because one gRPC status cannot describe many calls. Unary
+    methods return the same information as google.rpc.Status with ErrorInfo (reason, metadata) and RetryInfo.
     """
     DESCRIPTOR: _descriptor.Descriptor
     CODE_FIELD_NUMBER: _typing.Literal[1]
@@ -163,11 +163,11 @@ class CallError(_message.Message):
     returned it is the reason that the code gave, or "ACTION_ERROR".
     """
     message: _builtins.str
-    """For people: what happened, whether a retry is safe, what to do."""
+    """A human-readable description of what happened, whether a retry is safe, and what to do."""
     retry: _builtins.int
     """Whether and how the call may be sent again."""
     retry_after_ms: _builtins.int
-    """How long to wait before that, in milliseconds. 0 means that there is no advice."""
+    """How long to wait before retrying, in milliseconds. 0 means no recommendation."""
     from_actor: _builtins.bool
     """True if the actor's own code returned the error (a stored outcome), false if Callboard refused or lost the call."""
     @_builtins.property
@@ -179,8 +179,8 @@ class CallError(_message.Message):
         """Typed details that the actor's own code attached."""
         ...
     crashed: _builtins.bool
-    """True if the action's code ended by an error that it does not declare (an exception that nobody caught), so that nobody
-    can say what it did outside Callboard. An error that the code means as its answer leaves it false.
+    """True if the action ended with an undeclared error (an uncaught exception), so its side effects outside Callboard
+    are unknown. False for an error that the action returned deliberately.
     """
     @_builtins.property
     def reply_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -228,12 +228,12 @@ class ActionDefinition(_message.Message):
     """True to keep this action from running on state that is not yet committed."""
     @_builtins.property
     def retry(self) -> RetryPolicy:
-        """How calls that nobody waits for (told, accepted, delayed, scheduled) are tried again when the action fails."""
+        """The retry policy for calls without a waiting caller (one-way, asynchronous, delayed and scheduled calls)."""
         ...
     turn_timeout_ms: _builtins.int
-    """How long one turn of this action may take on a host, in milliseconds, in place of the type's limit. 0 means the type's."""
+    """The time limit for one turn of this action on a host, in milliseconds. 0 means the type's limit."""
     streaming: _builtins.bool
-    """True if the action answers with any number of messages, each of output_type, in place of one reply."""
+    """True if the action returns a stream of output_type messages instead of a single reply."""
     internal: _builtins.bool
     """True if only actors, schedules, timers and channel subscriptions may call the action. Nodes before protocol 1.1 ignore
     it, so a host must not register such an action with them.
@@ -261,8 +261,8 @@ class ActionDefinition(_message.Message):
 
 
 class RetryPolicy(_message.Message):
-    """How a call that nobody waits for is tried again after an error that the action does not declare (CallError.crashed), or
-    one that says that a retry is safe (RETRY_SAFE). When the attempts are used up it becomes a dead letter.
+    """The retry policy for a call without a waiting caller. It applies to undeclared errors (CallError.crashed) and to
+    errors marked RETRY_SAFE. After the last attempt, the call becomes a dead letter.
     """
     DESCRIPTOR: _descriptor.Descriptor
     ATTEMPTS_MAX_FIELD_NUMBER: _typing.Literal[1]
@@ -270,14 +270,14 @@ class RetryPolicy(_message.Message):
     PAUSE_MAX_MS_FIELD_NUMBER: _typing.Literal[3]
     REASONS_FIELD_NUMBER: _typing.Literal[4]
     attempts_max: _builtins.int
-    """How often it is tried in all, at most 1,000. 0 means the default (10); 1 never tries again."""
+    """The total number of attempts, at most 1,000. 0 means the default (10); 1 disables retries."""
     pause_ms: _builtins.int
-    """The pause after the first attempt, in milliseconds; each further one is twice as long. 0 means the default (1 s)."""
+    """The delay before the first retry, in milliseconds. It doubles with each retry. 0 means the default (1 s)."""
     pause_max_ms: _builtins.int
     """The longest pause, in milliseconds, at most a day. 0 means the default (1 min)."""
     @_builtins.property
     def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Errors that the action declares, by their reasons, which are tried again too. At most 32."""
+        """The reasons of declared errors that are also retried. At most 32."""
         ...
     def __init__(
         self,
@@ -290,7 +290,7 @@ class RetryPolicy(_message.Message):
 
 
 class ActorTypeDefinition(_message.Message):
-    """A behaviour that hosts offer: what an actor of this type is and does. Unset numbers mean the default of the server."""
+    """The definition of an actor type, as hosts register it. Unset numbers mean the server's default."""
     DESCRIPTOR: _descriptor.Descriptor
     NAME_FIELD_NUMBER: _typing.Literal[1]
     KIND_FIELD_NUMBER: _typing.Literal[2]
@@ -317,9 +317,9 @@ class ActorTypeDefinition(_message.Message):
     name: _builtins.str
     """The type's name within its system, 1 to 128 bytes."""
     kind: _builtins.int
-    """The life of its actors."""
+    """How its actors are identified and activated."""
     durability: _builtins.int
-    """What happens to their state."""
+    """When the state of its actors is saved."""
     @_builtins.property
     def actions(self) -> _containers.RepeatedCompositeFieldContainer[ActionDefinition]:
         """The actions, in any order; names are unique."""
@@ -337,7 +337,7 @@ class ActorTypeDefinition(_message.Message):
     mailbox_limit: _builtins.int
     """How many calls may wait for one actor. 0 means the default (1,000)."""
     shards: _builtins.int
-    """How many shards the keys are spread over. Only the first registration counts. 0 means the default (64; NAMED 1)."""
+    """How many shards the keys are spread over. Fixed by the first registration. 0 means the default (64; NAMED 1)."""
     speculation_off: _builtins.bool
     """True to keep every action of the type from running on state that is not yet committed."""
     @_builtins.property
@@ -346,12 +346,12 @@ class ActorTypeDefinition(_message.Message):
         ...
     @_builtins.property
     def subscriptions(self) -> _containers.RepeatedCompositeFieldContainer[ChannelSubscription]:
-        """Channels whose messages the actors get. At most 64."""
+        """The channels that the actors subscribe to. At most 64."""
         ...
     pool_min: _builtins.int
-    """POOLED: instances that are always in memory. At most pool_max."""
+    """For POOLED types, the number of instances that always stay in memory. At most pool_max."""
     pool_max: _builtins.int
-    """POOLED: instances that run at a time in the whole cluster; 0 stands for 16. At most 4,096."""
+    """For POOLED types, the maximum number of concurrent instances in the cluster; 0 means 16. At most 4,096."""
     history_revisions: _builtins.int
     """How many committed revisions are kept to be read and restored; 0 keeps none unless history_age_ms is set. At most
     100,000.
@@ -359,18 +359,18 @@ class ActorTypeDefinition(_message.Message):
     history_age_ms: _builtins.int
     """How long committed revisions are kept, in milliseconds; 0 sets no limit of age."""
     state_version: _builtins.int
-    """The version of the state's shape, which hosts write into the content type of the states that they produce
-    ("application/json; version=2"). 0 means that it has none. A state is not handed to hosts of a lower version while one
-    that knows it is connected.
+    """The version of the state's schema. Hosts write it into the content type of each state ("application/json;
+    version=2"). 0 means unversioned. A state is not sent to a host with a lower version while a host that supports its
+    version is connected.
     """
     outcomes_ms: _builtins.int
-    """How long the outcomes of calls are remembered, in milliseconds, so that a repeated call is applied once. 0 means the
-    default (10 min), which is the least; at most 7 days.
+    """How long call outcomes are kept for deduplicating retries, in milliseconds. 0 means the default (10 min), which is
+    also the minimum. At most 7 days.
     """
     @_builtins.property
     def comments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The comments of the service and of what it uses, by full name ("acme.v1.Cart.Add", "acme.v1.Item.price"): protobuf's
-        runtimes leave them out of descriptors. Reflection and OpenAPI show them.
+        """The proto comments of the service and the types it uses, by full name ("acme.v1.Cart.Add", "acme.v1.Item.price").
+        Protobuf runtimes strip comments from descriptors, so they are sent here for reflection and OpenAPI.
         """
         ...
     state_json_schema: _builtins.str
@@ -404,8 +404,8 @@ class ActorTypeDefinition(_message.Message):
 
 
 class TimerDefinition(_message.Message):
-    """An action at a fixed interval. It begins when the actor comes into memory and ends when it leaves; intervals that
-    pass while an earlier one is late count as one. An actor of a NAMED type with timers stays in memory.
+    """An action that runs at a fixed interval while the actor is in memory. Ticks that are missed while an earlier one is
+    late are merged into one. An actor of a NAMED type with timers stays in memory.
     """
     DESCRIPTOR: _descriptor.Descriptor
     ACTION_FIELD_NUMBER: _typing.Literal[1]
@@ -423,7 +423,7 @@ class TimerDefinition(_message.Message):
 
 
 class ChannelSubscription(_message.Message):
-    """What the actors of a type hear of a channel."""
+    """An actor type's subscription to a channel."""
     DESCRIPTOR: _descriptor.Descriptor
     CHANNEL_FIELD_NUMBER: _typing.Literal[1]
     ACTION_FIELD_NUMBER: _typing.Literal[2]
@@ -431,11 +431,11 @@ class ChannelSubscription(_message.Message):
     channel: _builtins.str
     """The channel's name within the system: 1 to 128 bytes without control characters."""
     action: _builtins.str
-    """The action that gets the message as its argument; empty stands for `receive`. Its metadata names the channel as
-    `callboard-channel`.
+    """The action that receives the message as its argument; empty means `receive`. The call's metadata entry
+    `callboard-channel` names the channel.
     """
     deliver: _builtins.int
-    """Which actors get it; unspecified stands for EVERY with NAMED types and for ACTIVE with others."""
+    """Which actors receive messages. Unspecified means EVERY for NAMED types and ACTIVE for others."""
     def __init__(
         self,
         *,
@@ -446,12 +446,12 @@ class ChannelSubscription(_message.Message):
 
 
 class NodeAddress(_message.Message):
-    """A node of the cluster as others reach it."""
+    """The id and address of a cluster node."""
     DESCRIPTOR: _descriptor.Descriptor
     NODE_ID_FIELD_NUMBER: _typing.Literal[1]
     ADDRESS_FIELD_NUMBER: _typing.Literal[2]
     node_id: _builtins.int
-    """The node's number, never used twice in the life of a cluster."""
+    """The node's id, which is never reused within a cluster."""
     address: _builtins.str
     """host:port of the node's gateway and host listener."""
     def __init__(

@@ -12,15 +12,15 @@ import io.callboard.sdk.Reply;
 /**
  * One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.
  *
- * Extend this class, and offer yours to a host with its constructor.
+ * Extend this class, and register your subclass's constructor with a host.
  */
 public abstract class IncrementorActor implements Actor<IncrementorState> {
-  /** The state of an actor that has none yet. */
+  /** Returns the initial state of a new actor. */
   protected IncrementorState initial() {
     return IncrementorState.getDefaultInstance();
   }
 
-  /** Runs before anything else in each life of a counter, and counts the lives. */
+  /** Runs first in each activation of a counter, and counts the activations. */
   protected abstract Reply<InitResponse> init(
       Context<IncrementorState> context, InitRequest request) throws Exception;
 
@@ -28,7 +28,7 @@ public abstract class IncrementorActor implements Actor<IncrementorState> {
   protected abstract Reply<AddResponse> add(
       Context<IncrementorState> context, AddRequest request) throws Exception;
 
-  /** Adds without a reply; meant for asynchronous calls. */
+  /** Adds an amount without returning the total. Intended for asynchronous calls. */
   protected abstract Reply<CastResponse> cast(
       Context<IncrementorState> context, CastRequest request) throws Exception;
 
@@ -36,7 +36,7 @@ public abstract class IncrementorActor implements Actor<IncrementorState> {
   protected abstract Reply<TotalResponse> total(
       ReadContext<IncrementorState> context, TotalRequest request) throws Exception;
 
-  /** Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED. */
+  /** Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED. */
   protected abstract Reply<StopResponse> stop(
       Context<IncrementorState> context, StopRequest request) throws Exception;
 

@@ -9,7 +9,7 @@ import io.callboard.sdk.Caller;
 /**
  * One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.
  *
- * Finds actors for a caller: a client, the context of a turn, or a test kit.
+ * Creates actor references for a caller: a client, a turn's context, or a test kit.
  */
 public final class IncrementorClient {
   private final Caller caller;
@@ -18,17 +18,17 @@ public final class IncrementorClient {
     this.caller = caller;
   }
 
-  /** Calls through this caller. */
+  /** Returns a client that makes its calls through the given caller. */
   public static IncrementorClient of(Caller caller) {
     return new IncrementorClient(caller);
   }
 
-  /** The actor with this key. */
+  /** Returns a reference to the actor with this key. */
   public IncrementorRef ref(String key) {
     return new IncrementorRef(caller, ActorId.of(IncrementorDef.TYPE, key));
   }
 
-  /** The actor with this key in another system. */
+  /** Returns a reference to the actor with this key in another system. */
   public IncrementorRef ref(String system, String key) {
     return new IncrementorRef(caller, new ActorId(system, IncrementorDef.TYPE, key));
   }

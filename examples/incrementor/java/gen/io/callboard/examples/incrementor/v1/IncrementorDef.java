@@ -10,7 +10,7 @@ import io.callboard.sdk.Codecs;
 /**
  * One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.
  *
- * What hosts and callers agree on: names, actions and settings.
+ * The actor type's names, actions and settings, shared by hosts and callers.
  */
 public final class IncrementorDef {
   /** The actor type's name. */
@@ -19,7 +19,7 @@ public final class IncrementorDef {
   /** The proto service's full name. */
   public static final String SERVICE = "callboard.examples.incrementor.v1.Incrementor";
 
-  /** Runs before anything else in each life of a counter, and counts the lives. */
+  /** Runs first in each activation of a counter, and counts the activations. */
   public static final Action<InitRequest, InitResponse> INIT =
       Action.protobuf(
           "Init", InitRequest.getDefaultInstance(), InitResponse.getDefaultInstance());
@@ -29,7 +29,7 @@ public final class IncrementorDef {
       Action.protobuf(
           "Add", AddRequest.getDefaultInstance(), AddResponse.getDefaultInstance());
 
-  /** Adds without a reply; meant for asynchronous calls. */
+  /** Adds an amount without returning the total. Intended for asynchronous calls. */
   public static final Action<CastRequest, CastResponse> CAST =
       Action.protobuf(
           "Cast", CastRequest.getDefaultInstance(), CastResponse.getDefaultInstance());
@@ -39,12 +39,12 @@ public final class IncrementorDef {
       Action.protobuf(
           "Total", TotalRequest.getDefaultInstance(), TotalResponse.getDefaultInstance());
 
-  /** Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED. */
+  /** Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED. */
   public static final Action<StopRequest, StopResponse> STOP =
       Action.protobuf(
           "Stop", StopRequest.getDefaultInstance(), StopResponse.getDefaultInstance());
 
-  /** The actor type. */
+  /** The actor type's definition. */
   public static final ActorDefinition<IncrementorActor, IncrementorState> DEFINITION =
       ActorDefinition.<IncrementorActor, IncrementorState>builder(
               TYPE, Codecs.protobuf(IncrementorState.getDefaultInstance()))
@@ -56,34 +56,34 @@ public final class IncrementorDef {
           .readOnly(TOTAL, IncrementorActor::total)
           .action(STOP, IncrementorActor::stop)
           .comments(
-              "callboard.examples.incrementor.v1.AddRequest", "What to add.",
-              "callboard.examples.incrementor.v1.AddRequest.amount", "May be negative.",
-              "callboard.examples.incrementor.v1.AddResponse", "What came of it.",
+              "callboard.examples.incrementor.v1.AddRequest", "The request of Add.",
+              "callboard.examples.incrementor.v1.AddRequest.amount", "The amount to add. May be negative.",
+              "callboard.examples.incrementor.v1.AddResponse", "The response of Add.",
               "callboard.examples.incrementor.v1.AddResponse.language", "The language of the host that ran the turn: \"typescript\", \"python\" or \"java\".",
-              "callboard.examples.incrementor.v1.AddResponse.total", "The sum after the addition.",
-              "callboard.examples.incrementor.v1.CastRequest", "What to add.",
-              "callboard.examples.incrementor.v1.CastRequest.amount", "May be negative.",
-              "callboard.examples.incrementor.v1.CastResponse", "Nothing.",
+              "callboard.examples.incrementor.v1.AddResponse.total", "The total after the addition.",
+              "callboard.examples.incrementor.v1.CastRequest", "The request of Cast.",
+              "callboard.examples.incrementor.v1.CastRequest.amount", "The amount to add. May be negative.",
+              "callboard.examples.incrementor.v1.CastResponse", "The empty response of Cast.",
               "callboard.examples.incrementor.v1.Incrementor", "One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.",
               "callboard.examples.incrementor.v1.Incrementor.Add", "Adds, and answers the new total.",
-              "callboard.examples.incrementor.v1.Incrementor.Cast", "Adds without a reply; meant for asynchronous calls.",
-              "callboard.examples.incrementor.v1.Incrementor.Init", "Runs before anything else in each life of a counter, and counts the lives.",
-              "callboard.examples.incrementor.v1.Incrementor.Stop", "Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.",
+              "callboard.examples.incrementor.v1.Incrementor.Cast", "Adds an amount without returning the total. Intended for asynchronous calls.",
+              "callboard.examples.incrementor.v1.Incrementor.Init", "Runs first in each activation of a counter, and counts the activations.",
+              "callboard.examples.incrementor.v1.Incrementor.Stop", "Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.",
               "callboard.examples.incrementor.v1.Incrementor.Total", "Answers the total.",
-              "callboard.examples.incrementor.v1.IncrementorState", "What a counter remembers.",
-              "callboard.examples.incrementor.v1.IncrementorState.additions", "How many amounts were added.",
-              "callboard.examples.incrementor.v1.IncrementorState.lives", "How often the counter came to life.",
-              "callboard.examples.incrementor.v1.IncrementorState.stopped", "True once the counter was stopped.",
+              "callboard.examples.incrementor.v1.IncrementorState", "The stored state of a counter.",
+              "callboard.examples.incrementor.v1.IncrementorState.additions", "The number of amounts that were added.",
+              "callboard.examples.incrementor.v1.IncrementorState.lives", "The number of times that the counter has been activated.",
+              "callboard.examples.incrementor.v1.IncrementorState.stopped", "True if the counter has been stopped.",
               "callboard.examples.incrementor.v1.IncrementorState.total", "The sum of all amounts.",
-              "callboard.examples.incrementor.v1.InitRequest", "Nothing.",
-              "callboard.examples.incrementor.v1.InitResponse", "Nothing.",
-              "callboard.examples.incrementor.v1.StopRequest", "Nothing.",
-              "callboard.examples.incrementor.v1.StopResponse", "What the counter held at the end.",
-              "callboard.examples.incrementor.v1.StopResponse.total", "The sum.",
-              "callboard.examples.incrementor.v1.TotalRequest", "Nothing.",
-              "callboard.examples.incrementor.v1.TotalResponse", "What the counter holds.",
-              "callboard.examples.incrementor.v1.TotalResponse.additions", "How many amounts were added.",
-              "callboard.examples.incrementor.v1.TotalResponse.total", "The sum.")
+              "callboard.examples.incrementor.v1.InitRequest", "The empty request of Init.",
+              "callboard.examples.incrementor.v1.InitResponse", "The empty response of Init.",
+              "callboard.examples.incrementor.v1.StopRequest", "The empty request of Stop.",
+              "callboard.examples.incrementor.v1.StopResponse", "The response of Stop.",
+              "callboard.examples.incrementor.v1.StopResponse.total", "The final total.",
+              "callboard.examples.incrementor.v1.TotalRequest", "The empty request of Total.",
+              "callboard.examples.incrementor.v1.TotalResponse", "The response of Total.",
+              "callboard.examples.incrementor.v1.TotalResponse.additions", "The number of amounts that were added.",
+              "callboard.examples.incrementor.v1.TotalResponse.total", "The sum of all amounts.")
           .build();
 
   private IncrementorDef() {}

@@ -12,45 +12,45 @@ import java.util.concurrent.CompletableFuture;
 /**
  * One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.
  *
- * One actor as its callers see it.
+ * A reference for calling one actor.
  */
 public final class IncrementorRef extends ActorRef {
-  /** The actor with this id. */
+  /** Creates a reference to the actor with this id. */
   public IncrementorRef(Caller caller, ActorId id) {
     super(caller, id);
   }
 
   /**
-   * Runs before anything else in each life of a counter, and counts the lives.
+   * Runs first in each activation of a counter, and counts the activations.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public InitResponse init(InitRequest request) {
     return caller().call(id(), IncrementorDef.INIT, request);
   }
 
   /**
-   * Runs before anything else in each life of a counter, and counts the lives.
+   * Runs first in each activation of a counter, and counts the activations.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public InitResponse init(InitRequest request, CallOptions options) {
     return caller().call(id(), IncrementorDef.INIT, request, options);
   }
 
   /**
-   * Runs before anything else in each life of a counter, and counts the lives.
+   * Runs first in each activation of a counter, and counts the activations.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<InitResponse> initAsync(InitRequest request) {
     return caller().callAsync(id(), IncrementorDef.INIT, request);
   }
 
   /**
-   * Runs before anything else in each life of a counter, and counts the lives.
+   * Runs first in each activation of a counter, and counts the activations.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<InitResponse> initAsync(InitRequest request, CallOptions options) {
     return caller().callAsync(id(), IncrementorDef.INIT, request, options);
@@ -59,7 +59,7 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Adds, and answers the new total.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public AddResponse add(AddRequest request) {
     return caller().call(id(), IncrementorDef.ADD, request);
@@ -68,7 +68,7 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Adds, and answers the new total.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public AddResponse add(AddRequest request, CallOptions options) {
     return caller().call(id(), IncrementorDef.ADD, request, options);
@@ -77,7 +77,7 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Adds, and answers the new total.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<AddResponse> addAsync(AddRequest request) {
     return caller().callAsync(id(), IncrementorDef.ADD, request);
@@ -86,43 +86,43 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Adds, and answers the new total.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<AddResponse> addAsync(AddRequest request, CallOptions options) {
     return caller().callAsync(id(), IncrementorDef.ADD, request, options);
   }
 
   /**
-   * Adds without a reply; meant for asynchronous calls.
+   * Adds an amount without returning the total. Intended for asynchronous calls.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public CastResponse cast(CastRequest request) {
     return caller().call(id(), IncrementorDef.CAST, request);
   }
 
   /**
-   * Adds without a reply; meant for asynchronous calls.
+   * Adds an amount without returning the total. Intended for asynchronous calls.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public CastResponse cast(CastRequest request, CallOptions options) {
     return caller().call(id(), IncrementorDef.CAST, request, options);
   }
 
   /**
-   * Adds without a reply; meant for asynchronous calls.
+   * Adds an amount without returning the total. Intended for asynchronous calls.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<CastResponse> castAsync(CastRequest request) {
     return caller().callAsync(id(), IncrementorDef.CAST, request);
   }
 
   /**
-   * Adds without a reply; meant for asynchronous calls.
+   * Adds an amount without returning the total. Intended for asynchronous calls.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<CastResponse> castAsync(CastRequest request, CallOptions options) {
     return caller().callAsync(id(), IncrementorDef.CAST, request, options);
@@ -131,7 +131,7 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Answers the total.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public TotalResponse total(TotalRequest request) {
     return caller().call(id(), IncrementorDef.TOTAL, request);
@@ -140,7 +140,7 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Answers the total.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public TotalResponse total(TotalRequest request, CallOptions options) {
     return caller().call(id(), IncrementorDef.TOTAL, request, options);
@@ -149,7 +149,7 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Answers the total.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<TotalResponse> totalAsync(TotalRequest request) {
     return caller().callAsync(id(), IncrementorDef.TOTAL, request);
@@ -158,43 +158,43 @@ public final class IncrementorRef extends ActorRef {
   /**
    * Answers the total.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<TotalResponse> totalAsync(TotalRequest request, CallOptions options) {
     return caller().callAsync(id(), IncrementorDef.TOTAL, request, options);
   }
 
   /**
-   * Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.
+   * Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public StopResponse stop(StopRequest request) {
     return caller().call(id(), IncrementorDef.STOP, request);
   }
 
   /**
-   * Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.
+   * Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.
    *
-   * Waits for the reply.
+   * Calls the action and waits for the reply.
    */
   public StopResponse stop(StopRequest request, CallOptions options) {
     return caller().call(id(), IncrementorDef.STOP, request, options);
   }
 
   /**
-   * Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.
+   * Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<StopResponse> stopAsync(StopRequest request) {
     return caller().callAsync(id(), IncrementorDef.STOP, request);
   }
 
   /**
-   * Closes the counter for good: from then on Add and Cast fail with COUNTER_STOPPED.
+   * Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.
    *
-   * Completes with the reply.
+   * Calls the action and returns a future for the reply.
    */
   public CompletableFuture<StopResponse> stopAsync(StopRequest request, CallOptions options) {
     return caller().callAsync(id(), IncrementorDef.STOP, request, options);
