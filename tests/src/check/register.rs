@@ -124,7 +124,7 @@ impl<'a> Search<'a> {
             match operation.act {
                 Act::Read { seen: Some(seen) } => drop(observed.insert(seen)),
                 Act::Swap { expected, swapped: Some(false), .. } => {
-                    drop(not_observed.insert(expected))
+                    not_observed.insert(expected);
                 }
                 // A swap without a reply may have observed its expected value.
                 Act::Swap { expected, .. } => drop(observed.insert(expected)),
