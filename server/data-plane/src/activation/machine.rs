@@ -563,12 +563,13 @@ fn reply_to_all(item: QueuedCall, outcome: Outcome, fx: &mut Vec<Effect>) {
 /// Sends an outcome to one waiter.
 ///
 /// If the outcome is a link, the node that replies to the caller follows it: a peer does so itself, and this node uses
-/// [`Effect::Follow`]. The link is not followed for the sender of a delivery, which only needs to know that the
-/// delivery arrived.
+/// [`Effect::Follow`]. The link is not followed for a delivery or a broadcast scan, whose sender only needs to know
+/// that the call arrived.
 fn send_outcome(to: ReplyTo, deadline: Tick, outcome: Outcome, fx: &mut Vec<Effect>) {
     match outcome {
         Ok(Reply { next: Some(link), .. })
-            if !to.is_peer() && !matches!(to, ReplyTo::Delivery(_) | ReplyTo::Discard) =>
+            if !to.is_peer()
+                && !matches!(to, ReplyTo::Delivery(_) | ReplyTo::Scan(_) | ReplyTo::Discard) =>
         {
             fx.push(Effect::Follow { to, deadline, link });
         }
