@@ -84,15 +84,15 @@ impl Schedules for ControlSchedules {
     }
 
     fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence> {
-        self.0.due(after, until, limit)
+        self.0.firings().due(after, until, limit)
     }
 
     fn next_due(&self, after: Millis) -> Option<Millis> {
-        self.0.next_due(after)
+        self.0.firings().next_due(after)
     }
 
     async fn ended(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
-        self.0.record_results(ends).await
+        self.0.firings().record_results(ends).await
     }
 
     async fn once(

@@ -7,6 +7,7 @@
 mod batch;
 mod check;
 mod firing_result;
+mod firings;
 mod late;
 mod set_back;
 mod times;
@@ -15,19 +16,17 @@ pub(crate) mod zones;
 use std::sync::Arc;
 
 use callboard_types::{
-    ActorId, CallError, DELAYED_CALL_ID_ENTRY, DueCursor, ErrorKind, Millis, NodeId, Occurrence,
-    OccurrenceResult, limits,
+    ActorId, CallError, DELAYED_CALL_ID_ENTRY, ErrorKind, Millis, NodeId, Occurrence, limits,
 };
-use futures::future::join_all;
 use tokio::sync::watch;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::{
     machine::{
         Command,
-        command::{ANNOTATIONS_VERSION, CreateSystem},
+        command::CreateSystem,
         schedules::{
-            Argument, Change, ChangeResult, DueOccurrence, NextTime, Overlap, Schedule, Spec, When,
+            Argument, Change, ChangeResult, NextTime, Overlap, Schedule, Spec, When,
             change::{
                 Create, ManualTrigger, RACED, RENEWAL_VERSION, Resume, ScheduleName, Update,
                 over_quota,
@@ -41,6 +40,7 @@ use crate::{
 };
 
 pub(crate) use batch::Batcher;
+pub use firings::Firings;
 pub(crate) use late::LateScanner;
 pub use zones::version as time_zones;
 
@@ -515,80 +515,11 @@ impl Schedules {
         self.proposer.publisher.schedules()
     }
 
-    /// Returns up to `limit` occurrences after the cursor `after` that are due by `until`, in order. Includes
-    /// occurrences whose targets other nodes own. Omits occurrences that are too late to fire; these are counted as
-    /// missed.
+    /// Returns the interface for firing due schedules.
     #[must_use]
-    pub fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence> {
-        let (mut found, mut after) = (Vec::new(), after);
-        loop {
-            let wanted = limit - found.len();
-            // Clone only pointers while holding the lock.
-            let due: Vec<_> = {
-                let state = self.proposer.replicated.read();
-                let due = state.machine.schedules().due(after, until).take(wanted);
-                due.map(|(at, schedule)| (at, Arc::clone(schedule))).collect()
-            };
-            let Some((last, _)) = due.last() else {
-                return found;
-            };
-            after = *last;
-            let whole = due.len() < wanted;
-            for (at, schedule) in &due {
-                if let Some(one) = DueOccurrence::at(*at, schedule)
-                    && self.dispatched.may_fire(self.node, &self.proposer.publisher, &one, until)
-                {
-                    found.push(one.to_occurrence());
-                }
-            }
-            if whole || found.len() >= limit {
-                return found;
-            }
-        }
-    }
-
-    /// Returns the earliest due time that is later than `after`.
-    #[must_use]
-    pub fn next_due(&self, after: Millis) -> Option<Millis> {
-        self.proposer.replicated.read().machine.schedules().next_due(after)
-    }
-
-    /// Records the results of firings, and waits until they are committed.
-    ///
-    /// # Errors
-    /// `StoreUnavailable` if the results were not committed in time. The call can be retried.
-    pub async fn record_results(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
-        let now = self.proposer.now()?;
-        let end_of_call = match (
-            self.cluster_supports(ANNOTATIONS_VERSION),
-            self.cluster_supports(LATER_VERSION),
-        ) {
-            (true, _) => Change::LaterCompletionByValue,
-            (false, true) => Change::LaterCompletion,
-            (false, false) => Change::Completion,
-        };
-        let changes: Vec<Change> = {
-            let state = self.proposer.replicated.read();
-            let all = state.machine.schedules();
-            let known = ends.iter().map(|end| all.by_number(end.schedule).cloned());
-            let known: Vec<Option<Arc<Schedule>>> = known.collect();
-            drop(state);
-            let ends = ends.iter().zip(known);
-            let change = |(end, known): (&OccurrenceResult, Option<Arc<Schedule>>)| {
-                let known = known?;
-                let ended = firing_result::change(end, &known, now);
-                Some(if known.is_delayed_call() {
-                    end_of_call(ended)
-                } else {
-                    Change::Completion(ended)
-                })
-            };
-            ends.filter_map(change).collect()
-        };
-        let committed = join_all(changes.into_iter().map(|change| self.change(change))).await;
-        committed.into_iter().try_for_each(|committed| committed.map(|_| ()))?;
-        self.dispatched.forget(&ends);
-        Ok(())
+    pub fn firings(&self) -> Firings<'_> {
+        let Self { node, proposer, batcher, dispatched, .. } = self;
+        Firings { node: *node, proposer, batcher, dispatched }
     }
 
     async fn change(&self, change: Change) -> ChangeResult {

@@ -57,7 +57,7 @@ fn delete(node: &Node, name: &str, request_id: &str) {
 /// Waits until occurrences are due, and records them as fired.
 fn fire(node: &Node) {
     let due = until_due(node, 1);
-    node.run(node.handle.schedules().record_results(due.iter().map(end).collect()))
+    node.run(node.handle.schedules().firings().record_results(due.iter().map(end).collect()))
         .expect("committed");
 }
 
@@ -102,7 +102,7 @@ fn a_delay_that_has_passed_fires_no_second_time_and_neither_does_a_date() {
     let error = create(node, dated("another")).expect_err("its time has passed");
     assert_eq!(error.kind, ErrorKind::InvalidArgument);
     assert!(error.message.contains("catch-up window"), "{error}");
-    assert_eq!(node.handle.schedules().due(DueCursor::default(), Millis::now(), 10), []);
+    assert_eq!(node.handle.schedules().firings().due(DueCursor::default(), Millis::now(), 10), []);
 }
 
 #[test]

@@ -46,7 +46,7 @@ pub(super) fn until_due(node: &Node, count: usize) -> Vec<Occurrence> {
     node.run(async {
         let polling = async {
             loop {
-                let due = schedules.due(DueCursor::default(), Millis::now(), 100);
+                let due = schedules.firings().due(DueCursor::default(), Millis::now(), 100);
                 if due.len() >= count {
                     return due;
                 }
@@ -96,11 +96,11 @@ fn the_leader_dies_between_due_and_ended_and_no_occurrence_is_lost_or_ends_twice
     survivor.run(async {
         let schedules = survivor.handle.schedules();
         // Retry until a new leader is elected.
-        while schedules.record_results(ends.clone()).await.is_err() {
+        while schedules.firings().record_results(ends.clone()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        schedules.record_results(ends.clone()).await.expect("known");
-        assert_eq!(schedules.due(DueCursor::default(), Millis::now(), 100), []);
+        schedules.firings().record_results(ends.clone()).await.expect("known");
+        assert_eq!(schedules.firings().due(DueCursor::default(), Millis::now(), 100), []);
         for number in 0..20 {
             let known = schedules.get("default", &format!("s{number}")).expect("there");
             assert_eq!(known.counters(), Counters { fired: 1, missed: 0, failed: 0 });
@@ -168,8 +168,8 @@ fn a_call_that_runs_for_longer_than_the_window_is_not_late() {
     let due = until_due(node, 1);
     // Query an hour ahead, as if the occurrence had been dispatched long ago.
     let later = Millis::now().plus(3_600_000);
-    assert_eq!(schedules.due(DueCursor::default(), later, 10), due, "it still runs");
-    node.run(schedules.record_results(vec![end(&due[0])])).expect("committed");
+    assert_eq!(schedules.firings().due(DueCursor::default(), later, 10), due, "it still runs");
+    node.run(schedules.firings().record_results(vec![end(&due[0])])).expect("committed");
     let next = until_due(node, 1);
     assert_eq!((next[0].number, next[0].at.schedule), (2, due[0].at.schedule));
     assert_ne!(next[0].request_id(), due[0].request_id());
@@ -206,7 +206,7 @@ fn pause_resume_update_and_trigger_work_through_any_node() {
     node.run(async {
         schedules.delete("shop", "nightly", "").await.expect("deleted");
         schedules.delete("shop", "nightly", "").await.expect("gone already");
-        assert_eq!(schedules.due(DueCursor::default(), Millis::now(), 10), []);
+        assert_eq!(schedules.firings().due(DueCursor::default(), Millis::now(), 10), []);
     });
 }
 
@@ -258,7 +258,7 @@ fn a_delayed_call_is_made_once_for_its_request_id() {
     assert_eq!(due[0].argument, call(soon, "Add").argument);
     assert_eq!(due[0].request_id(), "r-1", "the request id is preserved for deduplication");
     node.run(async {
-        schedules.record_results(vec![end(&due[0])]).await.expect("committed");
+        schedules.firings().record_results(vec![end(&due[0])]).await.expect("committed");
         schedules.once("r-1", &call(soon, "Add"), 0).await.expect("it was made");
         let mut spaced = call(soon, "Add");
         spaced.argument.2 = Bytes::from_static(b" 7.0 ");
@@ -266,7 +266,7 @@ fn a_delayed_call_is_made_once_for_its_request_id() {
         let other =
             schedules.once("r-1", &call(soon, "Remove"), 0).await.expect_err("another call");
         assert_eq!(other.kind, ErrorKind::RequestIdReused);
-        assert_eq!(schedules.due(DueCursor::default(), Millis::now(), 10), []);
+        assert_eq!(schedules.firings().due(DueCursor::default(), Millis::now(), 10), []);
     });
 }
 
@@ -467,7 +467,7 @@ fn a_million_pending_schedules_fit_one_node_and_come_back() {
     nodes[0].stop();
     let began = Tick::now();
     nodes[0].restart();
-    let back = nodes[0].handle.schedules().next_due(Millis(0));
+    let back = nodes[0].handle.schedules().firings().next_due(Millis(0));
     assert!(back.is_some(), "all are back when it is ready");
     measured(&format!("restarted in {} ms", Tick::now().micros_since(began) / 1_000));
 }
@@ -497,12 +497,12 @@ fn an_alarm_that_is_set_again_while_it_rings_rings_again() {
         };
         let next = set.next().expect("a next occurrence");
         assert!(next.due() > rings.at.due && set.generation() > rings.generation);
-        node.run(schedules.record_results(vec![end(&rings)])).expect("committed");
+        node.run(schedules.firings().record_results(vec![end(&rings)])).expect("committed");
         assert_eq!(schedules.get("default", "alarm").and_then(|alarm| alarm.next()), Some(next));
     }
     let rings = until_due(node, 1).remove(0);
     node.run(schedules.create("default", "alarm", alarm(), false, "third")).expect("repeated");
-    node.run(schedules.record_results(vec![end(&rings)])).expect("committed");
+    node.run(schedules.firings().record_results(vec![end(&rings)])).expect("committed");
     assert!(schedules.get("default", "alarm").is_none(), "a retry changes nothing");
 }
 
