@@ -161,7 +161,7 @@ impl Failure {
         match format {
             Format::Table | Format::Name => output::print_stderr_escaped(&self.text(color)),
             Format::Json | Format::Jsonl => {
-                output::print_stderr_escaped(&visible_json(&self.json()))
+                output::print_stderr_escaped(&visible_json(&self.json()));
             }
         }
     }

@@ -156,7 +156,7 @@ impl<W: Write> Printer<W> {
     pub(crate) fn list<T: Printable>(&mut self, items: &[T], truncated: bool) -> io::Result<()> {
         match self.format {
             Format::Table => {
-                columns(&mut self.out, T::COLUMNS, items.iter().map(Printable::cells))?
+                columns(&mut self.out, T::COLUMNS, items.iter().map(Printable::cells))?;
             }
             Format::Json => {
                 let list = List { items, truncated };

@@ -137,7 +137,7 @@ impl World {
         }
         match what {
             EventKind::Arrives { from, to: Endpoint::Store, message } => {
-                self.at_store(from, message)
+                self.at_store(from, message);
             }
             EventKind::Arrives { from, to: Endpoint::Node(node), message } => {
                 if self.is_paused(node) {

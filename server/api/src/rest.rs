@@ -116,7 +116,7 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
 /// Finds the rule for a request.
 ///
 /// A trailing slash is part of the value of a `**`. Other rules ignore the slash, unless it could indicate a missing
-/// value: `DELETE /results/` must not delete all books when `DELETE /results/{id}` was intended.
+/// value: `DELETE /books/` must not delete all books when `DELETE /books/{id}` was intended.
 fn find_rule<'a>(req: &RestRequest, system: &System, sent: &'a [&'a str]) -> Option<RuleMatch<'a>> {
     let rule_for = |path: &[&str]| {
         system.rules_for(path).find(|rule| req.matches_method(&rule.http_method)).cloned()

@@ -131,7 +131,7 @@ impl JoiningNode<'_> {
                     return Ok(Some(Identity::member(cluster_id, group, node_id)));
                 }
                 Ok(_) => {
-                    tracing::warn!(address, "a member's join response has no id for this node")
+                    tracing::warn!(address, "a member's join response has no id for this node");
                 }
                 Err(error) if error.retry() == Retry::Never => {
                     let address = address.clone();

@@ -1,8 +1,8 @@
 //! The shard worker: the only owner of its shards' activations, so the call path needs no locks.
 //!
-//! A worker runs in rounds. Each round takes a batch of messages from the inbox, passes them to the components, and then sends
-//! all output at once. Many turns therefore share a frame, many commits a transaction, and many replies a message. A worker
-//! waits only for its inbox and its timers.
+//! A worker runs in rounds. Each round takes a batch of messages from the inbox, passes them to the components, and then
+//! sends all output at once. Many turns therefore share a frame, many commits a transaction, and many replies a message. A
+//! worker waits only for its inbox and its timers.
 //!
 //! Each component keeps its state private, and uses only those further down in this table:
 //!

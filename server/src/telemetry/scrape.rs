@@ -19,7 +19,8 @@ use tokio::sync::Mutex;
 
 use super::snapshot::{Snapshot, Value};
 
-/// The time from a call's arrival at its actor to the start of its turn, excluding retry delays, by `system`, `type` and `action`.
+/// The time from a call's arrival at its actor to the start of its turn, excluding retry delays, by `system`, `type` and
+/// `action`.
 pub(super) const TURN_WAIT_SECONDS: &str = "callboard_turn_wait_seconds";
 /// The time from the start of a turn to the host's result, by `system`, `type` and `action`.
 pub(super) const TURN_HOST_SECONDS: &str = "callboard_turn_host_seconds";

@@ -192,5 +192,5 @@ fn a_service_survives_sighup_and_reports_an_invalid_otlp_endpoint() {
     terminate(&process);
     let output = process.wait_with_output().expect("the node ends");
     assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
-    assert!(stderr(&output).contains("must be a URL such as http://"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("must look like http://"), "{}", stderr(&output));
 }

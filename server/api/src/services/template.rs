@@ -1,5 +1,5 @@
 //! Parses and matches the path template of an HTTP rule, as defined by `google/api/http.proto`:
-//! `/v1/{name=shelves/*}/results/{id}:lend`.
+//! `/v1/{name=shelves/*}/books/{id}:lend`.
 
 use std::ops::Range;
 

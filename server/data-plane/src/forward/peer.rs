@@ -393,7 +393,7 @@ impl Peer {
         for message in round.drain(..) {
             match message {
                 ToPeer::Calls(forwards) => {
-                    forwards.into_iter().for_each(|pending| self.take(pending))
+                    forwards.into_iter().for_each(|pending| self.take(pending));
                 }
                 ToPeer::CallersGone(unwanted) => self.drop_unwanted(&unwanted),
                 ToPeer::ViewChanged => {

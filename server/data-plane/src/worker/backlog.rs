@@ -1,8 +1,8 @@
 //! Accepted calls that wait in the store because there is no memory for them.
 //!
-//! An accepted call needs only its inbox row. Under memory pressure, a newly accepted call leaves memory as soon as its row is
-//! durable. The rows that a previous owner left behind are likewise read only when there is capacity. To preserve the order of
-//! arrival, new calls to an actor wait until its backlog has been read.
+//! An accepted call needs only its inbox row. Under memory pressure, a newly accepted call leaves memory as soon as its row
+//! is durable. The rows that a previous owner left behind are likewise read only when there is capacity. To preserve the
+//! order of arrival, new calls to an actor wait until its backlog has been read.
 
 mod rows;
 

@@ -1,8 +1,9 @@
 //! Delivers channel messages to the subscribed actors of a worker's shards.
 //!
 //! For a subscription of all actors, each shard first records the message in the store. A broadcast scan then calls the
-//! shard's actors in key order, one message at a time, and stores its cursor as it goes. When the shard moves, the next owner
-//! resumes from that cursor. For a subscription of active actors, the message is delivered at most once and is not recorded.
+//! shard's actors in key order, one message at a time, and stores its cursor as it goes. When the shard moves, the next
+//! owner resumes from that cursor. For a subscription of active actors, the message is delivered at most once and is not
+//! recorded.
 
 mod active;
 mod recorder;

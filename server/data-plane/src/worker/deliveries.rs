@@ -31,8 +31,8 @@ use crate::{
 /// The ticket for a row deletion that the state machine does not wait for. Real tickets start at 1.
 const NO_TICKET: u64 = 0;
 
-/// Returns the lowest outbox sequence of an epoch. Each epoch has its own range, so that a sequence stored with a timer never
-/// refers to a different row later. An epoch that is too high for this continues after the shard's last row.
+/// Returns the lowest outbox sequence of an epoch. Each epoch has its own range, so that a sequence stored with a timer
+/// never refers to a different row later. An epoch that is too high for this continues after the shard's last row.
 pub(super) fn first_sequence(epoch: Epoch) -> u64 {
     if epoch.0 < 1 << 22 { epoch.0 << 40 } else { 0 }
 }
@@ -193,7 +193,7 @@ impl DeliveryRunner {
 
     pub(super) fn on_attempt_result(&mut self, cx: &mut Context, result: &DeliveryOutcome) {
         self.step(cx, |machine, now, fx| {
-            machine.on_result(result.ticket, &result.outcome, now, fx)
+            machine.on_result(result.ticket, &result.outcome, now, fx);
         });
     }
 

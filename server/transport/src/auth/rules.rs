@@ -26,8 +26,9 @@ struct Versioned {
 impl AccessRules {
     /// Installs the keys and rules of a cluster view. Call it before the view is published.
     pub fn set(&self, view_version: u64, access: Arc<Access>) {
-        let next = Arc::new(Versioned { view_version, access: Arc::clone(&access) });
-        if !Arc::ptr_eq(&self.0.current.swap(next).access, &access) {
+        let next = Arc::new(Versioned { view_version, access });
+        let previous = self.0.current.swap(Arc::clone(&next));
+        if !Arc::ptr_eq(&previous.access, &next.access) {
             self.0.changes.send_replace(());
         }
     }

@@ -39,7 +39,7 @@ fn admit(authenticator: &Authenticator, path: &str, tokens: &[&str]) -> Result<S
 #[test]
 fn unauthenticated_callers_reach_only_the_health_check() {
     let (rules, secret) = cluster();
-    let authenticator = Authenticator::required(Keys::default(), rules.clone(), Lease::unlimited());
+    let authenticator = Authenticator::required(Keys::default(), rules, Lease::unlimited());
     assert_eq!(admit(&authenticator, HEALTH, &[]), Ok(String::new()));
     let good = format!("Bearer {secret}");
     let spaced = format!("bearer   {secret} ");
@@ -61,11 +61,8 @@ fn unauthenticated_callers_reach_only_the_health_check() {
 fn the_admin_key_and_disabled_authentication_allow_everything() {
     let (rules, _) = cluster();
     let root = api_key::hash_of("a key of the operator's own");
-    let authenticator = Authenticator::required(
-        Keys { root: Some(root), tokens: None },
-        rules.clone(),
-        Lease::unlimited(),
-    );
+    let authenticator =
+        Authenticator::required(Keys { root: Some(root), tokens: None }, rules, Lease::unlimited());
     let tokens = ["Bearer a key of the operator's own"];
     for path in [CALL, DRAIN] {
         assert_eq!(admit(&authenticator, path, &tokens), Ok(ROOT.into()));
@@ -77,7 +74,7 @@ fn the_admin_key_and_disabled_authentication_allow_everything() {
 #[test]
 fn a_certificate_names_its_holder_unless_a_token_does() {
     let (rules, secret) = cluster();
-    let authenticator = Authenticator::required(Keys::default(), rules.clone(), Lease::unlimited());
+    let authenticator = Authenticator::required(Keys::default(), rules, Lease::unlimited());
     let shown = PeerCertificate { name: "spiffe://shop/cart".into(), expires_at: Millis(0) };
     let mut headers = HeaderMap::new();
     let name = |headers: &HeaderMap| {

@@ -66,7 +66,7 @@ fn changes(before: Option<&NodeView>, after: &NodeView) -> Vec<ClusterEvent> {
     }
     match (before.is_some_and(|before| before.voter), after.voter) {
         (false, true) => {
-            events.push(event(Kind::VoterAdded, id, format!("node {id} became a voter")))
+            events.push(event(Kind::VoterAdded, id, format!("node {id} became a voter")));
         }
         (true, false) => {
             events.push(event(Kind::VoterRemoved, id, format!("node {id} is no longer a voter")));

@@ -189,7 +189,7 @@ impl Activation {
         for OutcomeRequest { mut call, .. } in waits {
             match found {
                 Ok(Some(found)) => {
-                    send_outcome(call.reply_to, call.deadline, found.to_outcome(), fx)
+                    send_outcome(call.reply_to, call.deadline, found.to_outcome(), fx);
                 }
                 Ok(None) => {
                     let ran = matches!(

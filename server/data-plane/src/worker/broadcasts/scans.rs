@@ -310,7 +310,7 @@ impl ShardScan {
             let action = &subscription.action;
             match transcode::to_argument(runtime, action, &message.payload) {
                 Ok(argument) => {
-                    actions.push((action.clone(), argument, message.request_id(action)))
+                    actions.push((action.clone(), argument, message.request_id(action)));
                 }
                 Err(error) => {
                     tracing::warn!(system = %runtime.view.system, r#type = %runtime.view.name,
