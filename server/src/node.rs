@@ -148,10 +148,9 @@ impl Node {
         let listeners = Listeners::bind(config)?;
         let addresses = listeners.addresses();
         let identity = listeners.secrets.as_ref().map(Secrets::identity);
-        listeners
-            .certificates
-            .into_iter()
-            .for_each(|read| background.spawn(reload::reload_periodically(read)));
+        for certificates in listeners.certificates {
+            background.spawn(reload::reload_periodically(certificates));
+        }
         if let Some(secrets) = listeners.secrets {
             startup::report("waiting for a node of the cluster to accept the join token");
             secrets.start(background).await?;

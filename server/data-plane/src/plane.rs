@@ -141,22 +141,16 @@ impl DataPlane {
         let insight = StatsCollector::new(router.clone(), peers, sessions.clone());
         let announce = sessions.clone().announce_nodes(router.catalog_reader());
         let reader = |jobs| {
-            let (store, budget) = (Arc::clone(&store), budget.clone());
-            Reader::new(store, workers.clone(), jobs, budget, fatal.clone())
+            Reader::new(Arc::clone(&store), workers.clone(), jobs, budget.clone(), fatal.clone())
         };
         let scheduler =
             Scheduler::new(router.clone(), lease, Arc::clone(&schedules), Arc::clone(&store));
         let host_options = (options.host_ping, options.version);
         let hosts = Hosts::new(router.clone(), directory, sessions.clone(), host_options);
         let review = hosts.clone().review_schemas();
-        let (here, local_channels) = (insight.clone(), channels.clone());
-        let forwarding = Forwarding::new(
-            router.clone(),
-            inspector.clone(),
-            here,
-            local_channels,
-            Arc::clone(&sinks),
-        );
+        let (here, local) = (insight.clone(), channels.clone());
+        let forwarding =
+            Forwarding::new(router.clone(), inspector.clone(), here, local, Arc::clone(&sinks));
         Self {
             workers: built,
             store_tasks: vec![

@@ -41,7 +41,7 @@ pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
     ) -> Result<u64, CallError>;
 
     /// Registers types together with their schema histories. Called only if the cluster view [supports
-    /// them](ClusterView::keeps_schemas).
+    /// them](ClusterView::supports_schema_history).
     ///
     /// # Errors
     /// Fails like [`register_types`](Self::register_types). Also returns `DescriptorChanged` if a history was built
