@@ -148,7 +148,7 @@ impl Node {
         let listeners = Listeners::bind(config)?;
         let addresses = listeners.addresses();
         let identity = listeners.secrets.as_ref().map(Secrets::identity);
-        for certificates in listeners.certificates {
+        if let Some(certificates) = listeners.certificates {
             background.spawn(reload::reload_periodically(certificates));
         }
         if let Some(secrets) = listeners.secrets {
