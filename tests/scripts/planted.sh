@@ -29,7 +29,7 @@ declare -A UNIT_TESTS=(
   [row-gone-early]="data_plane deliveries::machine"
   [delivery-not-kept]="data_plane activation::machine"
   [link-not-stored]="data_plane activation::machine"
-  [walk-done-early]="data_plane channels::machine_walk"
+  [walk-done-early]="data_plane channels::machine_scan"
   [firing-ended-early]="data_plane scheduler::machine"
 )
 # The bugs that a lone node always shows when it is killed. reply-before-commit shows only if a kill interrupts a commit.
