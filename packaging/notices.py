@@ -17,9 +17,9 @@ PROGRAM = "callboard-cli"
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 PREAMBLE = """Third-party notices
 
-The program callboard includes Rust's standard library (MIT OR Apache-2.0, Copyright The Rust Project
-Contributors), and the libraries that are listed here. The Rust crates are unchanged: the source of
-each is published under its name and version, and in its repository."""
+The program callboard includes Rust's standard library (MIT OR Apache-2.0, Copyright The Rust
+Project Contributors), and the libraries that are listed here. The Rust crates are unchanged: the
+source of each is published under its name and version, and in its repository."""
 
 
 def tree() -> str:

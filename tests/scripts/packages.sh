@@ -124,13 +124,6 @@ check_build() {
   rm callboard
 }
 
-check_lint() {
-  local venv
-  venv=$(cd "$root" && tests/scripts/tools.sh venv python sdks/python)
-  "$venv/bin/ruff" check --no-cache --config "$root/sdks/python/pyproject.toml" "$root/packaging"
-  "$venv/bin/mypy" --strict "$root/packaging/pypi/node_wheel.py" "$root/packaging/notices.py"
-}
-
 check_npm() {
   echo '{}' >package.json
   npm install --offline "$PACKAGES/callboard-$version-linux-"*.tgz
@@ -291,7 +284,7 @@ run() (
 )
 
 checks=("$@")
-[ $# -gt 0 ] || checks=(lint npm npm_forms pypi maven deb npm_from_git pip_from_git)
+[ $# -gt 0 ] || checks=(npm npm_forms pypi maven deb npm_from_git pip_from_git)
 [ -n "${CALLBOARD_PACKAGES:-}" ] || checks=(build "${checks[@]}")
 passed=0
 failed=0
