@@ -1,5 +1,5 @@
-//! Counts the faults and effects that occurred in a run. A fault that never occurred, or never had an effect, tested
-//! nothing.
+//! Counts the faults that a run injected and the effects that they had, such as a change of leader. The counts reveal
+//! faults that test nothing because they never occur or never have an effect.
 
 use std::collections::BTreeMap;
 

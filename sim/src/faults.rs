@@ -9,9 +9,9 @@ pub(crate) struct Fault {
     pub(crate) begins: u64,
     /// The end time.
     pub(crate) ends: u64,
-    /// The kind of fault. Never one of the effect kinds.
+    /// The kind of fault. `Seen` also has variants for the effects of faults, which are never used here.
     pub(crate) kind: Seen,
-    /// The affected node. A fault that targets the leader replaces this when it starts.
+    /// The affected node. If the fault targets the leader, this is set to the current leader when the fault starts.
     pub(crate) node: usize,
     /// The other node of a pair.
     pub(crate) other: usize,

@@ -12,7 +12,7 @@ pub(crate) type Actor = (u32, u32);
 /// The result of an operation, as its caller saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OperationResult {
-    /// An add was acknowledged as the actor's n-th, counted from 1.
+    /// An `add` call was acknowledged. The value is its position in the actor's list of adds, counted from 1.
     Added(usize),
     /// A read returned these adds, in order.
     Read(Vec<u32>),

@@ -299,7 +299,8 @@ impl Raft {
             }
             RaftMessage::Append { term, before, before_term, entries, commit, round } => {
                 self.follow(term);
-                // A stale leader gets the current term, but nothing that it could count as a confirmation.
+                // Reply to a stale leader with the current term only. The reply must not count towards that leader's
+                // quorum.
                 let (mut matched, mut acked) = (None, 0);
                 if term == self.term {
                     acked = round;

@@ -1,10 +1,12 @@
 //! Tracks the memory that the node's work uses, and decides when to shed load as it approaches `limits.memory`.
 //!
-//! Data from clients and from the store is tracked by its buffer: [`Budget::hold`] returns the same bytes, and
-//! subtracts their size when the last copy is dropped. No component needs its own accounting, and a call counts the
-//! same in a mailbox, in the forwarding queue and on its way to a host. Items that are too small for this are estimated
-//! from their number, once per tick, by their holders ([`Budget::adjust`]). The budget takes no locks, and a small call
-//! does not touch it.
+//! Large buffers track themselves. [`Budget::hold`] wraps a buffer and adds its size to the usage. The size is
+//! subtracted again when the last clone of the buffer is dropped. A call's argument is therefore counted once, whether
+//! it is in a mailbox, in the forwarding queue or on its way to a host.
+//!
+//! Small items are not tracked individually. Once per tick, each component estimates their total size from their number
+//! and reports the change with [`Budget::adjust`]. A small call therefore never updates the budget itself. The budget
+//! takes no locks.
 
 use std::sync::{
     Arc,
@@ -152,8 +154,10 @@ impl Budget {
         u64::try_from(self.0.parts[part as usize].load(Ordering::Relaxed)).unwrap_or(0)
     }
 
-    /// Returns the total usage in bytes. The backlog counts only up to its share of the limit, because a larger backlog
-    /// would leave no memory for running its own calls.
+    /// Returns the total usage in bytes.
+    ///
+    /// The index of the backlog (accepted calls that wait in the store) is counted only up to its share of the limit.
+    /// If a very large index were counted in full, no memory would be left to run the calls and shrink the backlog.
     #[must_use]
     pub fn used(&self) -> u64 {
         let counted = |part| match part {

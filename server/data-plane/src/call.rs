@@ -1,7 +1,7 @@
 //! The representation of a call inside a node: the request, and the destination of its reply.
 //!
-//! A call is created by a gateway, by a turn, or from an inbox row. Its activation owns it until it is replied to,
-//! which happens once.
+//! A call is created by a gateway, by a turn, or from an inbox row. The activation of the target actor owns the call
+//! until it replies. Each call is replied to once.
 
 mod delivery;
 mod ids;
@@ -122,14 +122,16 @@ pub struct Call {
     /// True if the gateway converted the argument from JSON using the type's descriptors. An owner with different
     /// descriptors then rejects the call.
     pub from_json: bool,
-    /// True if a host on any node may already have started the call. Only the request id then prevents it from being
-    /// applied twice, and no error may claim that it was not run.
+    /// True if a host on any node may already have started the call. Such a call must never fail with an error that
+    /// says "the call was not run". Only deduplication by request id keeps it from being applied twice.
     pub begun: bool,
     /// The number of earlier failures of the action, as counted by the sender of a delivery.
     pub tries: u32,
-    /// True if the call is a delivery, which is backed by a row at the sender: an effect, a schedule firing or a
-    /// broadcast. A delivery has no deadline and is not rejected for the age of its row. Its outcome is kept until the
-    /// sender confirms that the row is deleted.
+    /// True if the call is a *delivery*: a side effect, a schedule firing or a channel message. The sender stores a row
+    /// for each delivery, and retries from that row.
+    ///
+    /// A delivery has no deadline, and is not rejected because its row is old. The target keeps the outcome until the
+    /// sender confirms that it has deleted the row.
     pub delivery: bool,
     /// The pipes and forwards that led to the call, oldest first. Usually `None`.
     pub hops: Option<Box<Vec<Hop>>>,
@@ -137,7 +139,8 @@ pub struct Call {
     pub pool_permit: Option<PoolPermit>,
     /// The permit from the system's quota. `None` if there is no quota or the call does not come from a client.
     pub permit: Option<quotas::Permit>,
-    /// The hash of the request id of a call that the actor must have accepted before this one; 0 for none.
+    /// Identifies this call's predecessor by the hash of its request id, or 0 if there is none. The actor rejects this
+    /// call unless it has already accepted the predecessor.
     pub after: u64,
     /// The destination of the reply.
     pub reply_to: ReplyTo,
@@ -225,8 +228,8 @@ pub enum ReplyTo {
     },
     /// The sender of a delivery, which holds the row that backs the call.
     Delivery(DeliveryWaiter),
-    /// The broadcast scan on the worker that runs the call. `None` if the message was pushed to active actors only, so
-    /// the outcome is not needed.
+    /// A broadcast scan on the same worker, which is delivering a channel message. The ticket is `None` if the message
+    /// goes to active actors only, because nothing waits for the outcome of such a call.
     Scan(Option<Box<ScanTicket>>),
     /// No waiter, as for a replayed accepted call or an initialisation.
     Discard,
@@ -255,8 +258,8 @@ pub struct ScanTicket {
 impl ReplyTo {
     /// Returns true if the waiter is another node, which holds the call in its forwarding queue.
     ///
-    /// A worker that cannot serve such a call replies `NotOwner`, or `LeaseLost` if the call may have been applied
-    /// here, and the other node finds the owner. Only calls from this node's own callers go to the
+    /// If a worker cannot serve a forwarded call, it replies `NotOwner`, or `LeaseLost` if the call may have been
+    /// applied here. The other node then looks up the owner again. Only calls from this node's own callers go to the
     /// [`ForwardQueue`](crate::forward::ForwardQueue), so a call is never forwarded in a loop.
     #[must_use]
     pub fn is_peer(&self) -> bool {
@@ -296,15 +299,16 @@ pub struct StreamSink {
     pub peer: bool,
     /// The budget that replies count against until the caller reads them.
     pub memory: Budget,
-    /// The channel for batches of replies. It is never full, because its capacity is the stream's in-flight limit and
-    /// every batch completes at least one call.
+    /// The channel for batches of replies. Sending never finds it full: it has one slot for each call that the stream
+    /// may have in flight, and every batch holds at least one reply.
     pub batches: mpsc::Sender<Vec<StreamOutcome>>,
 }
 
 impl StreamSink {
     /// Sends replies to the stream. Does nothing if the caller has disconnected.
     pub fn send(&self, mut answers: Vec<StreamOutcome>) {
-        // Peers always read their replies, and apply the memory limit for their own callers.
+        // Replies to another node are exempt from the memory limit. That node always reads them, and applies its own
+        // limit when it passes them to its callers.
         if !self.peer {
             answers
                 .iter_mut()
@@ -320,7 +324,7 @@ pub fn drop_reply_if_memory_full(outcome: &mut Outcome, memory: &Budget) {
     let large = |reply: &Reply| reply.payload.data.len() >= limits::MEMORY_WEIGHED_BYTES_MIN;
     if outcome.as_ref().is_ok_and(large) && memory.is_at(100) {
         let text = "the call completed, but its reply was dropped because unread replies have filled limits.memory. \
-             Read them, and retry the call with the same request id";
+             Read the pending replies, then retry the call with the same request id";
         let error = CallError::new(ErrorKind::OutcomeUnknown, text);
         *outcome = Err(error.with("limit", memory.limit()).retry_after(limits::MEMORY_RETRY_MS));
     }

@@ -190,7 +190,8 @@ impl Catalog {
         Self { types: types.collect(), view: Arc::clone(view), systems }
     }
 
-    /// Returns the descriptor pools, keyed by the address of their encoded bytes, which views share.
+    /// Returns the decoded descriptors, keyed by the memory address of their encoded bytes. The address works as a key
+    /// because successive cluster views share the same buffer.
     fn pools(&self) -> HashMap<*const u8, LazyPool> {
         let types = self.types.iter();
         types.map(|of| (of.view.descriptor_set.as_ptr(), Arc::clone(&of.descriptors))).collect()

@@ -145,7 +145,7 @@ pub fn check_metadata(metadata: &Metadata) -> Result<(), CallError> {
         return Ok(());
     }
     let message = format!(
-        "the metadata has {} entries and {bytes} bytes, over the limit of {} and {}; the call was not \
+        "the metadata has {} entries and {bytes} bytes, but the limits are {} entries and {} bytes; the call was not \
          run",
         metadata.len(),
         limits::METADATA_ENTRIES_MAX,

@@ -1,8 +1,7 @@
 //! Delivers the side effects of committed turns, from writing the outbox row until the row can be deleted.
 //!
 //! [`machine::Deliveries`] is a pure state machine. Each worker has one and executes its effects. An [`Item`] is a call
-//! or a channel message, and omits the data that its row already has. Deliveries are ordered per source and target, as
-//! `server/ARCHITECTURE.md` describes.
+//! or a channel message. Deliveries are ordered per source and target, as `server/ARCHITECTURE.md` describes.
 
 pub mod broadcast;
 pub mod confirm;
@@ -21,8 +20,8 @@ use crate::call::{Call, ReplyTo};
 /// The internal action that waits for the outcome of the call with the same request id.
 pub const OUTCOME_ACTION: &str = "$outcome";
 
-/// Builds the call that requests the outcome of a call that was passed on. It is marked as begun, so that no error
-/// claims that the call was not run.
+/// Builds the `$outcome` call that fetches the result of a pipe or forward from the next actor. It has `begun` set,
+/// because the original call has already run and no error may say otherwise.
 pub(crate) fn outcome_call(reply_to: ReplyTo, deadline: Tick, request_id: String) -> Call {
     Call { request_id, deadline, begun: true, reply_to, ..Call::of(OUTCOME_ACTION) }
 }

@@ -1,8 +1,11 @@
 //! Distributes channel messages to every subscribed shard in the cluster, and to every node for its subscribed clients.
 //!
-//! The fan-out is one task on the first worker's thread. A message is done once every shard that delivers to all of its
-//! actors has recorded it. Failed sends are retried using the newest cluster view. The first round tries every node
-//! before the message counts as published, so messages from one source keep their order as long as nothing fails.
+//! The fan-out is one task on the first worker's thread. If a type subscribes all of its actors, each of its shards
+//! must record the message in the store. The publish succeeds once all such shards have done so. Failed sends are
+//! retried using the newest cluster view.
+//!
+//! Every node is tried at least once before the publish succeeds. Messages from one source therefore arrive in order
+//! unless a send fails.
 
 mod local;
 mod subscribers;
@@ -42,8 +45,8 @@ const CONCURRENT_MAX: usize = 256;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout for sending a message to a node that has no subscribed shards but may have subscribed clients.
 const CLIENTS_ONLY_TIMEOUT: Duration = Duration::from_millis(500);
-/// The time limit for distributing the message of an outbox row, in milliseconds. The row's owner then retries if it
-/// still owns the row.
+/// The time limit for distributing a message that an actor published, in milliseconds. After a timeout, the message is
+/// retried from its outbox row.
 const ROW_ATTEMPT_MS: u64 = 30_000;
 /// How long nodes without subscribed shards are retried in the background, in milliseconds.
 const CLIENTS_ONLY_RETRY_MS: u64 = 5_000;
@@ -141,7 +144,7 @@ impl FanOutQueue {
         let (_, shards) =
             count_subscribers(&self.catalog.load().view, &message.system, &message.channel);
         if is_too_wide(shards) {
-            let text = "the channel has more subscribed shards than one message may reach; the message was not \
+            let text = "the types that subscribe to the channel have too many shards in total; the message was not \
                  published. Subscribe fewer types, or give them fewer shards";
             let error = CallError::new(ErrorKind::QuotaExceeded, text);
             return Err((job, error.with("limit", limits::BROADCAST_SHARDS_MAX)));

@@ -75,7 +75,8 @@ pub(crate) enum ForwardEvent {
 /// A call in the forwarding queue.
 #[derive(Debug)]
 pub(crate) struct PendingForward {
-    /// The call. Its version of the actor type records the owner that it was last sent to, if any.
+    /// The call. If it has been sent before, the shard map in `routed.actor_type` names the owner that it was last sent
+    /// to.
     pub(crate) routed: RoutedCall,
     /// The number of times that an owner has rejected the call.
     pub(crate) returns: u32,
@@ -85,27 +86,30 @@ pub(crate) struct PendingForward {
     pub(crate) sent: bool,
     /// True if an owner has already rejected the call once because its descriptors changed.
     pub(crate) refreshed: bool,
-    /// When a delivery, which has no deadline, stops waiting for an owner. Its sender retries it afterwards.
+    /// The time at which a delivery stops waiting for an owner and is left to its sender to retry. Deliveries need this
+    /// limit because they have no deadline.
     pub(crate) expires_at: Tick,
     /// The call's slot in the queue, or `None` if the queue was full.
     slot: Option<QueueSlot>,
 }
 
 impl PendingForward {
-    /// Returns true if sending the call twice could run it twice, because it changes an actor whose outcomes are not
-    /// stored.
+    /// Returns true if resending the call could apply it twice. This is the case if the action can change state and the
+    /// actor is not durable, because only durable actors store the outcomes that deduplicate calls.
     pub(crate) fn is_unsafe_to_resend(&self) -> bool {
         let (definition, call) = (&self.routed.actor_type.definition, &self.routed.call);
         let action = definition.actions.get(&call.action).filter(|_| !call.activates_only);
         definition.durability != Durability::Durable && action.is_some_and(|found| !found.read_only)
     }
 
-    /// Returns true if the waiter needs the result at the end of a chain, not only the first link.
+    /// Returns true if the waiter needs the final reply of a chain of pipes and forwards. Other waiters only need to
+    /// know that the first actor ran the call.
     pub(crate) fn follows(&self) -> bool {
         !matches!(self.routed.call.reply_to, ReplyTo::Delivery(_) | ReplyTo::Discard)
     }
 
-    /// Turns a call that was passed on into an outcome request to the linked actor, with the same waiter and deadline.
+    /// Follows a pipe or forward. Replaces this call with an `$outcome` request to the actor that `link` names, and
+    /// keeps the waiter and the deadline.
     ///
     /// # Errors
     /// Fails if the linked actor's type is not in this node's catalog. A retry finds the link again.
@@ -263,8 +267,8 @@ fn not_owner() -> CallError {
     )
 }
 
-/// Returns the error for a call that the owner may have run without storing an outcome, so that resending it could run
-/// it twice.
+/// Returns the error for a call that cannot be resent safely. The owner may have run it, and has no stored outcome with
+/// which to detect a duplicate.
 fn maybe_run(_: &PendingForward) -> CallError {
     CallError::new(
         ErrorKind::OutcomeUnknown,

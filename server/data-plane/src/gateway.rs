@@ -50,7 +50,7 @@ use identity::identity;
 /// A stream of items for a caller. An error ends the stream.
 pub type Items<T> = BoxStream<'static, Result<T, CallError>>;
 
-/// The maximum margin by which a call's deadline precedes that of its transport.
+/// The most that is subtracted from a transport's timeout, so that the call times out before the transport does.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(15);
 
 /// The gateway of one node. Cheap to clone.
@@ -211,7 +211,8 @@ impl Gateway {
         is_delayed: bool,
         now: Tick,
     ) -> Result<bool, CallError> {
-        // A stream of calls was authenticated when it was opened, which may be long ago.
+        // Check for each call that this node's access rules are still current. A stream is authenticated only when it
+        // is opened, which may have been long ago.
         auth.check_rules_current(self.router.lease(), now)?;
         let needs = if is_delayed { Permission::Schedule } else { Permission::Call };
         auth.check_for(needs, target)?;
@@ -293,8 +294,10 @@ impl Drop for CallGuard<'_> {
     }
 }
 
-/// Returns the shorter of a request's timeout, where 0 means none, and its transport's timeout. The latter is reduced
-/// slightly, because the transport ends a call without an explanation and our error must arrive first.
+/// Returns the shorter of two timeouts: `asked` from the request (0 for none), and `header` from the transport.
+///
+/// `header` is reduced slightly first. The caller then receives Callboard's error, which explains the timeout, before
+/// the transport cancels the call without an explanation.
 #[must_use]
 pub fn effective_timeout_ms(asked: u32, header: Option<Duration>) -> u32 {
     let Some(header) = header else { return asked };

@@ -18,8 +18,11 @@ struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Returns `None` if the action has no key field, or the argument is not its request message. JSON arguments come
-    /// only from other actors, and the host handles JSON that does not match the message.
+    /// Interprets an argument as the action's request message. Returns `None` if the action has no key field, or if the
+    /// argument is of another type.
+    ///
+    /// A JSON argument, which can only come from another actor, is converted first. If the conversion fails, this
+    /// returns `None` and leaves the argument for the host to handle.
     fn of(actor_type: &'a TypeRuntime, action: &str, argument: &Payload) -> Option<Self> {
         let (name, field) = actor_type.key_fields().get(action)?;
         let Payload { content_type, type_url, data } = argument;

@@ -214,8 +214,8 @@ impl Handle {
             .max_decoding_message_size(limits::MESSAGE_BYTES_MAX)
     }
 
-    /// Starts trace sampling and returns the turns of sampled traces. A fraction `share`, from 0 to 1, of the calls
-    /// without a trace start one.
+    /// Starts trace sampling, and returns a receiver for the sampled turns. `share` is the probability, from 0 to 1,
+    /// that a call without a trace starts a new trace.
     pub async fn sample(&self, share: f64) -> mpsc::Receiver<SampledTurn> {
         let (to, turns) = mpsc::channel(limits::SPANS_WAITING_MAX);
         self.router.workers().send_all(|| Message::Sample(Sampler::new(share, to.clone()))).await;

@@ -3,9 +3,10 @@
 //! Each instance is a hidden volatile actor with its own shard and its number as the key. A pool therefore runs as many
 //! concurrent turns in the cluster as it has instances.
 //!
-//! The node that receives a call chooses the instance. It prefers idle instances, then local ones, then low numbers, so
-//! that instances above the pool's minimum are deactivated when they are not needed. A node counts only the calls that
-//! it sent and the calls to its own instances, so choosing needs no communication.
+//! The node that receives a call chooses the instance. It prefers idle instances, then local ones, then those with low
+//! numbers. Under low load, the instances with high numbers therefore stay idle and are deactivated, down to the pool's
+//! minimum. A node counts only the calls that it sent and the calls to its own instances, so choosing needs no
+//! communication.
 
 use std::sync::{
     Arc,
@@ -19,7 +20,8 @@ use callboard_types::{ActorId, NodeId, ShardOwner};
 pub struct Pool {
     /// Calls per instance.
     calls: Box<[AtomicU32]>,
-    /// The round-robin position for asynchronous calls, whose permits may be released before they have run.
+    /// The round-robin position for asynchronous calls. The call counts alone cannot balance these calls, because their
+    /// permits may be released before they have run.
     round_robin: AtomicU32,
 }
 
@@ -57,8 +59,12 @@ impl Pool {
         PoolPermit { pool: Arc::clone(self), number, moved: false }
     }
 
-    /// Chooses the best instance that is not barred. It prefers, in order, instances that have an owner, that have
-    /// fewer calls, that are local, and that have a lower number.
+    /// Chooses an instance, skipping those for which `barred` returns true. The criteria, most important first, are:
+    ///
+    /// - The instance's shard has an owner and is not moving.
+    /// - The instance has the fewest calls.
+    /// - The instance is on this node.
+    /// - The instance has the lowest number.
     pub(crate) fn choose(
         &self,
         owners: &[ShardOwner],
@@ -78,8 +84,8 @@ impl Pool {
             let owner = owners[number as usize];
             let unserved = owner.node == NodeId::ZERO || owner.is_moving();
             let calls = self.calls[number as usize].load(Ordering::Relaxed);
-            // Asynchronous calls are spread round-robin regardless of the node, because not every node counts them
-            // while they are queued.
+            // Do not prefer local instances for asynchronous calls. Not every node counts these calls while they are
+            // queued, so they are spread round-robin instead.
             let far = !wish.asynchronous && owner.node != wish.node;
             let rank = (unserved, calls, far);
             if best.is_none_or(|(least, _)| rank < least) {

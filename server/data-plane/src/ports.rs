@@ -16,16 +16,16 @@ pub trait Directory: std::fmt::Debug + Send + Sync + 'static {
     /// Returns a receiver for the newest cluster view.
     fn view(&self) -> watch::Receiver<Arc<ClusterView>>;
 
-    /// Returns the node's lease, which entitles it to reply for its shards. The lease is checked immediately before
-    /// sending replies that no commit covers.
+    /// Returns the node's lease, which entitles it to reply for its shards. A reply that is not backed by a commit,
+    /// such as the result of a read, is sent only if the lease is valid at that moment.
     fn lease(&self) -> Lease;
 
     /// Reports that this node has released shards that are moving: no turn of these epochs is running or will ever be
     /// committed. Never blocks. The report is resent until a leader receives it.
     fn released(&self, shards: Vec<(ShardId, Epoch)>);
 
-    /// Reports that the store has higher epochs for these shards than this node was assigned, so that the cluster
-    /// raises them further. Never blocks.
+    /// Reports that the epochs in the store are higher than those that this node was assigned for these shards. The
+    /// control plane then assigns epochs above the stored ones. Never blocks.
     fn epoch_too_low(&self, stored: Vec<(ShardId, Epoch)>);
 
     /// Registers types for a system atomically, and returns the version of a cluster view that contains them.
@@ -133,7 +133,8 @@ impl Schedules for NoSchedules {
 pub enum Hosting {
     /// The node has at least one host.
     Some,
-    /// The last host has disconnected. It may be restarting, so the node stays eligible for a while.
+    /// The last host has disconnected. The host may be restarting, so the node stays eligible to own the type's shards
+    /// for a while.
     None,
     /// The last host has disconnected and announced that it will not be replaced, so other nodes may take the shards
     /// immediately.

@@ -2,8 +2,8 @@
 //!
 //! All types of a system share one [`Usage`], so a call finds it through its type. A call updates a few atomic counters
 //! and takes no lock. Nothing is counted for a system without a quota. New work from clients that exceeds the quota is
-//! rejected with a retry delay. Work that was accepted earlier has priority: it may borrow from the next second, and is
-//! retried if it still does not fit.
+//! rejected with a retry delay. Work that was accepted earlier, such as a side effect, has priority. It may also use
+//! the next second's allowance, and is retried later if that is used up too.
 //!
 //! Nodes exchange their usage once a second. Each node admits as much as the others leave unused, and at least an equal
 //! share of the quota.
@@ -35,13 +35,14 @@ pub struct Usage {
     system: Arc<str>,
     /// This node's share of the quota, or `None` if the system has no quota.
     part: ArcSwapOption<NodeShare>,
-    /// The rate limiter's state: the time up to which admitted calls have used the rate. See [`RateLimit`].
+    /// The rate limiter's timestamp, which each admitted call advances. See [`RateLimit`].
     filled: AtomicU64,
     /// The retry time that was given to the last rejected caller.
     next_retry: AtomicU64,
     /// The number of calls admitted since the quota was set.
     admitted: AtomicU64,
-    /// The call count at the last sample, and the number of calls in the second before it.
+    /// `seen` is the value of `admitted` at the last sample. `per_second` is the number of calls in the second before
+    /// that sample.
     seen: AtomicU64,
     per_second: AtomicU64,
     running: AtomicU64,
@@ -51,8 +52,9 @@ pub struct Usage {
     /// The number of actors and their bytes at the last count of the store.
     actors: AtomicU64,
     stored_bytes: AtomicU64,
-    /// The number of actors that calls have created on this node, and how many of them the last count is sure to
-    /// include: those created before the previous count started.
+    /// `created` is the number of actors that calls have created on this node. `known` is how many of them are
+    /// certainly included in `actors`. A new actor may not be stored yet when a count starts, so `known` is the value
+    /// that `created` had one count earlier.
     created: AtomicU64,
     known: AtomicU64,
     /// The value of `created` when the last count started.
@@ -166,8 +168,8 @@ impl Usage {
         part.as_deref().map_or(Ok(()), |part| self.take(part, now, 2 * SECOND))
     }
 
-    /// Counts a call that a turn waits for. It is never rejected because the turn has already started, but it delays
-    /// other calls.
+    /// Counts a synchronous call from one actor to another. The call is never rejected, because the calling turn is
+    /// already running. It still uses up the rate, so fewer other calls are admitted.
     pub fn charge(&self, now: Tick) {
         if let Some(part) = self.part.load().as_deref() {
             self.admitted.fetch_add(1, Relaxed);

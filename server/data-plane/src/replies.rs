@@ -48,7 +48,8 @@ impl ReplyBuffer {
                 self.turns.push(TurnCallReply { session, turn_id, call_index, outcome });
             }
             ReplyTo::Delivery(waiter) => self.deliveries.push((waiter, outcome)),
-            // A broadcast scan gets its results directly from its worker, and retries if it does not.
+            // Nothing to send. A broadcast scan gets its results directly from its worker, and retries a call whose
+            // result does not arrive.
             ReplyTo::Scan(_) | ReplyTo::Discard => {}
         }
     }
@@ -94,8 +95,8 @@ impl ReplyBuffer {
     /// Replaces every queued outcome that depends on this node's ownership with the error `by`, and returns how many
     /// were replaced.
     ///
-    /// Durable replies are kept, because they stay true regardless of who owns the shard. So are the errors that report
-    /// that this node does not serve the shard.
+    /// Two kinds of outcome are kept, because they are true whichever node owns the shard: committed replies, and
+    /// errors that say that this node does not serve the shard.
     pub fn withhold(&mut self, by: &CallError) -> usize {
         let mut count = 0;
         let mut replace = |outcome: &mut Outcome| {

@@ -352,7 +352,7 @@ impl Route {
 pub(crate) fn not_synced() -> CallError {
     CallError::new(
         ErrorKind::LeaseLost,
-        "the node does not have the cluster time and types yet, because it has not reached a majority; the \
+        "the node is not ready, because it has not yet reached a majority of the cluster; the \
              call was not run. Retry it with the same request id, at another node if possible",
     )
 }

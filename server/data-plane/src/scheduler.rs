@@ -42,14 +42,14 @@ const PAGE: usize = 256;
 const ROUND_RESULTS_MAX: usize = 1_024;
 /// The maximum number of results per report to the cluster.
 const REPORT_MAX: usize = 2_048;
-/// The minimum interval between the starts of two passes, in milliseconds.
+/// The minimum interval between the starts of two passes (scans of all due occurrences), in milliseconds.
 const PASS_MS: u64 = 20;
-/// Passes use at most 1/`PASS_SHARE` of the thread's time.
+/// Scanning the due occurrences uses at most 1/`PASS_SHARE` of the thread's time.
 const PASS_SHARE: u64 = 10;
 /// The delay before a failed report is retried, in milliseconds.
 const REPORT_RETRY_MS: u64 = 100;
-/// How long after its due time an occurrence waits for an unknown type or system, in milliseconds. This node's cluster
-/// view may lag.
+/// How long after its due time an occurrence waits for an unknown type or system, in milliseconds. The type may exist
+/// and just not be in this node's cluster view yet.
 const UNKNOWN_TYPE_TIMEOUT_MS: i64 = 10_000;
 /// The maximum sleep before a future occurrence, in milliseconds. It is short because the wall clock may jump.
 const SLEEP_MAX_MS: u64 = 500;
@@ -170,7 +170,8 @@ impl Scheduler {
             wake = wake.min(self.report_after);
         }
         wake = wake.min(self.firings.next_pause().max(self.pass_after));
-        // Start from the last check, because nothing else wakes the loop for occurrences that became due since then.
+        // Search from the time of the last check, not from now. An occurrence that became due in between would
+        // otherwise never wake the loop.
         if let Some(due) = self.schedules.next_due(self.checked_at.min(now.wall)) {
             let millis = u64::try_from(due.0.saturating_sub(now.wall.0)).unwrap_or(0);
             wake = wake.min(now.tick.plus_millis(millis.min(SLEEP_MAX_MS)));
@@ -191,7 +192,8 @@ impl Scheduler {
         self.checked_at = began.wall;
         let catalog = self.router.catalog_reader().load_full();
         if !self.lease.is_valid_for(began.tick, catalog.view.version) {
-            // Other nodes may own the targets by now. A new pass finds the missed occurrences once the lease is back.
+            // Fire nothing without a lease, because other nodes may own the targets by now. Once the lease is back, a
+            // new scan finds the occurrences that were missed.
             self.firings.request_pass();
             self.pass_after = began.tick.plus_millis(PASS_MS);
             return;
@@ -333,8 +335,8 @@ fn jitter(ticket: u64) -> u64 {
     ticket.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32
 }
 
-/// Returns true if this node reports the failure of occurrences that no node can fire. Only the live node with the
-/// lowest id does.
+/// Returns true if this is the live node with the lowest id. That node reports the error when no node can fire an
+/// occurrence, for example because its type does not exist.
 fn reports_failures(catalog: &Catalog, node: NodeId) -> bool {
     let up = catalog.view.nodes.iter().filter(|one| one.state == NodeState::Up);
     up.map(|one| one.id).min() == Some(node)

@@ -357,7 +357,8 @@ impl Worker {
         }
     }
 
-    /// Runs the timers, commits and dispatches every touched activation, and sends the round's output.
+    /// Ends a round: runs the due timers, commits and dispatches the turns of every activation that changed, and sends
+    /// the buffered output.
     fn end_round(&mut self) {
         self.executor.run_timers();
         let now = self.executor.cx.round.now;

@@ -143,7 +143,8 @@ pub struct SessionCall {
     pub action: String,
     /// The action's argument.
     pub argument: Payload,
-    /// The call's timeout in milliseconds, or 0 to use the remaining time of the turn.
+    /// The call's timeout in milliseconds, or 0 for the default call timeout. The deadline of the calling turn's own
+    /// call also applies.
     pub timeout_ms: u32,
     /// The call's metadata.
     pub metadata: crate::call::Metadata,
@@ -440,8 +441,8 @@ impl Workers {
 
 /// Returns a catalog reader, and the task that keeps it updated from the cluster view until the control plane stops.
 ///
-/// Workers receive each version before it is published to readers, so that no call reaches a worker that does not have
-/// its type.
+/// Each new catalog is sent to the workers before readers can see it. A worker therefore always knows a type before the
+/// first call to that type arrives.
 pub fn follow(
     mut views: watch::Receiver<Arc<ClusterView>>,
     workers: Workers,

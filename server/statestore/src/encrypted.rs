@@ -5,10 +5,12 @@
 //! bound to its row and cannot be decrypted in another row. Values that were written before encryption was enabled are
 //! returned unchanged.
 //!
-//! A value that cannot be decrypted is never treated as absent. A request for one actor's rows is
-//! [rejected](Error::Rejected). A page holds rows of many actors, so a damaged row in it is returned still encrypted,
-//! and fails later when it is decoded. A page is rejected only if the node lacks the key, because in that case the rows
-//! are intact.
+//! A value that cannot be decrypted is never treated as absent. The result depends on the read:
+//!
+//! - A read of one actor's rows is [rejected](Error::Rejected).
+//! - In a page with rows of many actors, a damaged row is returned still encrypted. It fails later when it is decoded,
+//!   and does not block the other rows.
+//! - If the node lacks the key, the whole page is rejected. Its rows are intact and must not be discarded as damaged.
 
 use std::sync::Arc;
 
@@ -113,7 +115,8 @@ impl StateStore for Encrypted {
         limit: usize,
     ) -> Result<Vec<InboxEntry>, Error> {
         let mut entries = self.store.inbox_index(shard, after, limit).await?;
-        // This slightly underestimates calls that were stored before encryption was enabled.
+        // Report plaintext sizes by subtracting the encryption overhead. The result is slightly too low for calls that
+        // were stored before encryption was enabled.
         let extra = self.keys.encryption_key().map_or(0, |_| value::EXTRA_BYTES as u64);
         entries.iter_mut().for_each(|entry| entry.bytes = entry.bytes.saturating_sub(extra));
         Ok(entries)

@@ -117,8 +117,9 @@ pub trait StateStore: Send + Sync + 'static {
     /// Reads actors. Returns one entry per id, in order, which is `None` if the actor has no row.
     async fn load(&self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error>;
 
-    /// Reads the spill packs that may hold the outcome of a call created at the given time, which are the packs with
-    /// `from <= time <= until`. Returns one unordered list per query, in query order.
+    /// Looks up older outcomes that were moved out of their actor's row. Each query gives an actor and a call's
+    /// creation time, and matches the actor's packs with `from <= time <= until`. Returns one unordered list per query,
+    /// in query order.
     ///
     /// `Millis(0)` means that the time is unknown, and reads all of the actor's packs. A lookup is cheap if each pack
     /// covers a short time span, which is the case if the oldest outcomes are spilled first.
@@ -141,8 +142,9 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<InboxEntry>, Error>;
 
-    /// Raises the low-water mark of shards to `to`. The mark never decreases. A claim whose epoch differs from the
-    /// stored one is ignored without an error, because only the shard's owner raises the mark.
+    /// Raises the low-water mark of shards to `to`. The mark is the time before which outcomes may be deleted, and it
+    /// never decreases. A claim whose epoch differs from the stored one is ignored without an error, because only the
+    /// shard's owner raises the mark.
     async fn raise_low_water(&self, claims: &[ShardClaim], to: Millis) -> Result<(), Error>;
 
     /// Deletes the fence rows of a deleted type. Nothing raises that type's low-water marks any more, so the rows would
@@ -190,8 +192,10 @@ pub trait StateStore: Send + Sync + 'static {
         limit: usize,
     ) -> Result<(Vec<OutboxRow>, bool), Error>;
 
-    /// Returns the earliest due time after `after` among a shard's outbox rows, if there is one, and the rows' highest
-    /// sequence number (0 if there are no rows).
+    /// Returns two values for a shard's outbox:
+    ///
+    /// - The earliest due time that is later than `after`, if there is one.
+    /// - The highest sequence number, or 0 if the outbox is empty.
     async fn outbox_bounds(
         &self,
         shard: &ShardId,

@@ -335,8 +335,9 @@ pub enum CommitResult {
         /// The revision in the row; zero if there is none.
         stored: Revision,
     },
-    /// The store rejects this item in any batch. A store never returns this variant: it fails the whole batch with
-    /// [`Error::Rejected`](crate::Error::Rejected), and the caller identifies the item by retrying the batch in parts.
+    /// The store cannot write this item, even in a batch of its own. Only the commit writer produces this variant. The
+    /// store itself fails the whole batch with [`Error::Rejected`](crate::Error::Rejected), and the writer finds the
+    /// item by retrying the batch in parts.
     Rejected,
 }
 

@@ -28,8 +28,8 @@ use crate::{
 const PROPOSE_EVERY: u64 = 200_000;
 /// The interval at which a leader plans shard moves, in microseconds.
 const PLAN_EVERY: u64 = 300_000;
-/// A gap between ticks above which a leader assumes that it was paused, and does not blame other nodes for missing
-/// renewals. In microseconds.
+/// If two ticks are more than this many microseconds apart, the leader assumes that its own process was paused. It then
+/// does not count the missing lease renewals against the other nodes.
 const STALL: u64 = 1_000_000;
 /// The maximum number of concurrent shard moves.
 const MOVES: usize = 2;
@@ -210,7 +210,7 @@ impl Control {
             let shards = intents.released.clone();
             commands.push(Command::Released(Released { node, shards }));
         }
-        // The owner keeps only the requests for shards that this node still owns, so they cannot disturb a newer owner.
+        // `raised` lists only shards that this node still owns, so these requests cannot disturb a newer owner.
         let raised: Vec<_> = intents.raised.clone();
         if !raised.is_empty() {
             commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised }));

@@ -100,7 +100,7 @@ pub(super) struct Owner {
     next_turn: u64,
     next_commit: u64,
     /// The newest store session number. It only increases, so a session that was fenced off is never reused, even if
-    /// its shard returns.
+    /// the node loses a shard and later regains it.
     newest_session: u64,
 }
 

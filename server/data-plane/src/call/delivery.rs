@@ -17,8 +17,8 @@ pub struct DeliveryOutcome {
 
 /// Waits for the result of one delivery. A result is sent even if the call is dropped in transit.
 ///
-/// The owner must never have more deliveries in flight than the channel's capacity, so that sending a result never
-/// blocks and no result is lost.
+/// The sender must not have more deliveries in flight than its result channel has slots. This guarantees that there is
+/// space for every result, without blocking.
 #[derive(Debug)]
 pub struct DeliveryWaiter {
     results: mpsc::Sender<DeliveryOutcome>,

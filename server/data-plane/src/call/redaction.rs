@@ -14,8 +14,8 @@ pub struct ErrorRedaction {
 }
 
 impl ErrorRedaction {
-    /// Returns the error as the caller may see it. Hidden text is logged, because a node keeps only its newest
-    /// failures.
+    /// Returns the error as the caller may see it. Any text that is removed is written to the log. An operator might
+    /// not find it otherwise, because the node's list of failures holds only the newest entries.
     #[must_use]
     pub fn apply(this: Option<&Self>, mut error: CallError) -> CallError {
         let what = match error.kind {
@@ -33,7 +33,7 @@ impl ErrorRedaction {
             request_id,
             reason = error.reason(),
             error = text,
-            "hid an error from the caller and returned the request id instead"
+            "call failed; the caller received the request id instead of the error details"
         );
         error.message =
             format!("{what}. An operator can find the cause by the request id {request_id:?}");

@@ -14,8 +14,8 @@ pub struct Reply {
     pub revision: Revision,
     /// True if the effect, or the acceptance, is committed.
     pub durable: bool,
-    /// Set if the turn passed the call on, so another actor provides the reply. Only the forwarding queue and the
-    /// worker see such a reply: they follow the link before replying to the caller.
+    /// Set if the turn passed the call on with a pipe or forward. The link names the actor that has the real reply.
+    /// Callers never see a link, because the forwarding queue or the worker first fetches the reply from that actor.
     pub next: Option<Box<Link>>,
     /// Optional reply data. Usually `None`.
     pub extras: Option<Box<ReplyExtras>>,
@@ -47,7 +47,8 @@ impl ReplyExtras {
     }
 }
 
-/// The location of the reply to a call that was passed on.
+/// Names the actor and request id at which to fetch the reply, after a turn has passed its call on with a pipe or
+/// forward.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
     /// The next actor.

@@ -31,8 +31,8 @@ pub struct StreamedMessage {
 }
 
 impl StreamedMessage {
-    /// Creates a message and counts it against the memory budget, however small it is. Thousands of messages fit into a
-    /// window, and they are not estimated by number elsewhere.
+    /// Creates a message and counts it against the memory budget. Even small messages are counted, because a turn can
+    /// have thousands of unread messages and no other estimate includes them.
     #[must_use]
     pub fn new(turn_id: u64, mut payload: Payload, metadata: Metadata, memory: &Budget) -> Self {
         // Copy the data, because a slice would keep the whole frame in memory until the slowest reader is done.
@@ -71,8 +71,8 @@ pub type Messages = mpsc::UnboundedReceiver<(u64, StreamedMessage)>;
 #[derive(Debug)]
 pub struct MessageSink {
     stream_id: u64,
-    /// The channel to the reader. It is unbounded because the turns' windows limit its contents, so a slow reader
-    /// blocks only its own turn.
+    /// The channel to the reader. It needs no bound, because each turn stops sending when its flow-control window is
+    /// full. A slow reader therefore blocks only the turn that it reads from.
     messages: mpsc::UnboundedSender<(u64, StreamedMessage)>,
     cut_off: CancellationToken,
     /// The number of messages that have been sent.
@@ -111,7 +111,7 @@ impl MessageSink {
             .map_err(|_| interrupted("its reader disconnected"))
     }
 
-    /// Returns true if the call must not run again for this reader, because it would receive messages twice.
+    /// Returns true if the call must not run again, because the reader would then receive some messages twice.
     #[must_use]
     pub fn is_used(&self) -> bool {
         self.sent > 0 || self.complete

@@ -40,7 +40,7 @@ impl TypeRuntime {
             None => Err(CallError::new(
                 ErrorKind::CallCycle,
                 format!(
-                    "every instance of the pool {} is waiting for this call, so it would never complete; it \
+                    "every instance of the pool {} is waiting for this call, so running it would deadlock; the call \
                          was not made",
                     self.view.name
                 ),
@@ -64,8 +64,8 @@ impl TypeRuntime {
         }
     }
 
-    /// Returns a permit for another instance, for a call whose instance is full. Returns `None` if the call was already
-    /// moved once or there is no other instance.
+    /// Returns a permit for a different instance of the pool, after the first choice turned out to have a full mailbox.
+    /// Returns `None` if the call has already been moved once, or if there is no other instance.
     pub(crate) fn other_pool_permit(
         &self,
         node: NodeId,

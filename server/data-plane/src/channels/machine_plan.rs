@@ -47,8 +47,8 @@ pub fn is_too_wide(shards: usize) -> bool {
     shards > limits::BROADCAST_SHARDS_MAX
 }
 
-/// Iterates over the subscribed types. The two flags are true if a subscription of the type delivers to every actor,
-/// and to active actors only.
+/// Iterates over the types that subscribe to a channel, as `(type, every, active)`. `every` is true if the type has a
+/// subscription for all of its actors. `active` is true if it has a subscription for its active actors only.
 fn subscribed_types<'a>(
     view: &'a ClusterView,
     system: &'a str,

@@ -53,8 +53,8 @@ pub enum Next<'a> {
 // === impl Ring ===
 
 impl Ring {
-    /// Creates an empty ring. `evicted_until` is the sequence number and time of the last message that may have been
-    /// evicted before.
+    /// Creates an empty ring. The channel may have had a ring before, whose messages are gone. `evicted_until` is an
+    /// upper bound on the sequence number and arrival time of those messages.
     #[must_use]
     pub fn new(evicted_until: (u64, Millis)) -> Self {
         Self { evicted_until, ..Self::default() }

@@ -13,10 +13,11 @@ use super::{
     message::Publication,
 };
 
-/// How far back a subscriber that resumes from another node is rewound, in milliseconds. Nodes receive a message at
-/// different times and have different clocks. The subscriber may get some messages twice.
+/// How far a subscription is rewound when it resumes with a token from another node, in milliseconds. The rewind is
+/// needed because nodes receive a message at different times, and their clocks differ. As a result, the subscriber may
+/// get some messages twice.
 const OVERLAP_MS: i64 = 10_000;
-/// The eviction queue is compacted when its length exceeds twice the number of buffered messages by this much.
+/// The eviction queue is compacted when it is longer than `2 * buffered messages + ORDER_SLACK`.
 const ORDER_SLACK: usize = 1_024;
 
 /// A channel, as (system, channel name).
@@ -59,7 +60,8 @@ pub struct Rings {
     sequence: u64,
     /// When the node started to receive messages, or 0 until the cluster time is known.
     since: Millis,
-    /// The sequence number and time of the newest evicted message among all channels whose rings were removed.
+    /// The sequence number and time of the newest message in any ring that has been removed. A subscriber that resumes
+    /// from an earlier point on a new ring may have missed messages.
     forgotten: (u64, Millis),
 }
 
@@ -142,8 +144,8 @@ impl Rings {
         }
     }
 
-    /// Records the start time once the cluster time is known. Messages that arrived earlier are older than any time
-    /// that a subscriber can specify.
+    /// Sets `since` the first time that the cluster time is known. Messages that arrived before then count as older
+    /// than any time from which a subscriber can resume.
     fn record_start_time(&mut self, now: Millis) {
         if self.since == Millis(0) {
             self.since = now;

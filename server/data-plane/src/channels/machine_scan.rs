@@ -1,9 +1,9 @@
 //! The broadcast scan: delivers the messages that a shard has recorded to its actors, one message at a time and in key
 //! order. A pure state machine.
 //!
-//! The rows in the store record the remaining work, and no state here outlives an epoch. An actor at or before the
-//! durable cursor is never called again. The next owner may call an actor after the cursor again, and the stored
-//! outcome then deduplicates the call.
+//! Each message has a row in the store with a *cursor*: the key up to which all actors have received the message. The
+//! state in this module is discarded when the shard's epoch ends, and the next owner resumes after the stored cursor.
+//! It may call some actors a second time. Those actors return their stored outcome instead of running the action again.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -54,7 +54,8 @@ pub enum ScanEffect<M> {
     Advance(u64, String, String),
     /// Mark the message as done in the store, and pass the result to [`Scanner::on_written`].
     Done(u64, String),
-    /// Confirm the deliveries to these actors. The durable cursor has passed them, so their markers are not needed.
+    /// Notify these actors that the message will not be sent to them again, because the stored cursor has passed their
+    /// keys. They can then remove the delivery markers that protect them from duplicates.
     Confirm(M, Vec<Arc<str>>),
 }
 
@@ -89,7 +90,7 @@ struct Scan<M> {
     first: u64,
     /// The actors after the cursor that have received the message.
     passed: Vec<Arc<str>>,
-    /// How many of `passed` the cursor write in progress covers.
+    /// The number of actors at the start of `passed` that are covered by the cursor that is being written.
     written: usize,
     writing: bool,
     done: bool,
@@ -219,7 +220,7 @@ impl<M: Clone> Scanner<M> {
         }
     }
 
-    /// Handles the result of a scan's write. If it is not known to be durable, it is written again.
+    /// Handles the result of writing a scan's cursor or completion. The write is repeated unless `durable` is true.
     pub fn on_written(&mut self, number: u64, durable: bool, effects: &mut Vec<ScanEffect<M>>) {
         let Some(scan) = self.current.as_mut().filter(|scan| scan.number == number) else { return };
         scan.writing = false;
@@ -238,8 +239,8 @@ impl<M: Clone> Scanner<M> {
         }
     }
 
-    /// Appends the next operations to `effects`. Starts at most `deliveries` deliveries, and subtracts the number that
-    /// it started.
+    /// Appends the next operations to `effects`. `deliveries` is the number of deliveries that may still be started,
+    /// and is decremented for each one that this step starts.
     pub fn step(&mut self, now: Tick, deliveries: &mut usize, effects: &mut Vec<ScanEffect<M>>) {
         if self.current.is_none() {
             self.begin_next(effects);

@@ -4,7 +4,8 @@ use std::{fmt, str::FromStr};
 
 use callboard_types::{CallError, ErrorKind, Millis};
 
-/// A position in the messages that one node has received. Other nodes resume from its time instead.
+/// A position in the messages that one node has received. That node resumes from the sequence number. Any other node
+/// resumes from the arrival time, because each node numbers messages independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ResumeToken {
     /// The node incarnation that assigned the sequence number.

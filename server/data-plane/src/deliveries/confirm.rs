@@ -1,4 +1,7 @@
-//! Confirmations, which the sender of a delivery sends to the target once the outbox row is deleted.
+//! Confirmations, which tell the target of a delivery that the delivery will not be retried.
+//!
+//! The target stores a *delivery marker* for each delivery, so that it can detect a retry. Once the sender has deleted
+//! the outbox row, it sends a confirmation, and the target can remove the marker.
 
 use bytes::Bytes;
 use callboard_types::Tick;
@@ -16,8 +19,8 @@ const CONFIRM_TIMEOUT_MS: u64 = 30_000;
 pub struct Confirmation {
     /// The delivery's request id.
     pub request_id: String,
-    /// True if attempts may have had different creation times. The target must then keep the marker for as long as a
-    /// late attempt may arrive.
+    /// True if the attempts of this delivery may have been sent with different creation times. Only the marker can then
+    /// identify a delayed attempt as a duplicate, so the target keeps it for as long as such an attempt may arrive.
     pub restamped: bool,
 }
 

@@ -31,8 +31,8 @@ pub struct DeadLetterBody {
     pub origin: Origin,
 }
 
-/// The storage format. Version 1 supports only the side effects of turns, and is still written for them so that earlier
-/// releases can read them.
+/// The storage format. Version 1 can hold only a side effect of a turn. Side effects are still written as version 1, so
+/// that earlier releases can read their dead letters.
 #[derive(Serialize, Deserialize)]
 enum DeadLetterRecord {
     V1 { item: Bytes, error: CallError, attempts: u32, due_at: Millis },

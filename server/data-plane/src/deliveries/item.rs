@@ -88,8 +88,8 @@ enum ItemRecord {
     },
 }
 
-/// A borrowed form of [`ItemRecord`] with the same encoding. It avoids copies, because rows are written for every side
-/// effect but are rarely read.
+/// A borrowed form of [`ItemRecord`] with the same encoding, for writing a row without copying its fields. Only writing
+/// is optimised, because every side effect is written but few are read back.
 #[derive(Serialize)]
 enum ItemRecordRef<'a> {
     CallV1 {
@@ -225,8 +225,8 @@ impl CallItem {
         !self.hops.is_empty() && error.is_crash() && error.retry() == Retry::Never
     }
 
-    /// Builds the call for one delivery attempt. `created_at` is the time of the attempt, which may be later than that
-    /// of the item, because the target rejects calls that are older than its retained outcomes.
+    /// Builds the call for one delivery attempt. For an old item, `created_at` is later than the item's own creation
+    /// time. The target would reject the original time, because it does not keep outcomes for that long.
     #[must_use]
     pub fn attempt(&self, source: &ActorId, created_at: Millis, reply_to: ReplyTo) -> Call {
         let lineage = Lineage { caller: Some(source.clone()), chain: self.chain.clone() };

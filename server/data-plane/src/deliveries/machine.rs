@@ -4,9 +4,12 @@
 //! Rows wait in *target queues*, one per source and target. The head of a queue is retried until it completes, and then
 //! the next row follows. Queues do not block each other.
 //!
-//! Newly committed rows are passed in from memory. Rows that are only in the store are read in *passes* over a shard:
-//! when the shard is acquired, when a row becomes due, and after rows did not fit into memory. A queue that has a row
-//! only in the store is *absent*: its later rows are not taken from memory, because they would overtake that row.
+//! Newly committed rows are passed in from memory. Other rows must be read from the store. A *pass* is one page-by-page
+//! scan of a shard's due rows. A pass starts when the node acquires the shard, when a delayed row becomes due, and
+//! after rows did not fit into memory.
+//!
+//! If a row does not fit into memory, its queue is marked as *absent*. An absent queue takes no newly committed rows,
+//! because they would overtake the row that was left in the store.
 
 mod confirms;
 mod messages;
@@ -45,20 +48,20 @@ use crate::{call::Outcome, catalog::TypeShard};
 pub const ROWS_HELD_MAX: usize = 16_384;
 /// The maximum total size of those rows in bytes. A small memory limit lowers it.
 pub const ROWS_BYTES_MAX: usize = 64 * 1_024 * 1_024;
-/// The maximum number of outputs of volatile and snapshot actors that wait in one worker's memory. Turns that would add
-/// more fail.
+/// The maximum number of memory-only side effects per worker. These come from volatile and snapshot actors, which write
+/// no outbox rows. A turn fails if it would exceed the limit.
 pub const MEMORY_ROWS_MAX: usize = 65_536;
-/// The maximum total size of those outputs in bytes. A small memory limit lowers it.
+/// The maximum total size of the memory-only side effects in bytes. A small memory limit lowers it.
 pub const MEMORY_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 /// The maximum number of rows of one target queue in memory.
 const QUEUE_ROWS_MAX: usize = 256;
 /// The initial and maximum delay before the head of a queue is retried, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 5_000);
-/// Attempts for items older than this carry the current time instead of the item's, because targets reject old calls.
-/// In milliseconds.
+/// The age in milliseconds above which an item is *restamped*: its attempts use the current time as their creation
+/// time. The target would otherwise reject the call as too old.
 const RESTAMP_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 2;
-/// Confirmations for items older than this report that attempts may have carried other times. It is less than
-/// [`RESTAMP_AGE_MS`] to allow for clock differences between the nodes that made the attempts.
+/// The age in milliseconds above which a confirmation reports that the item may have been restamped. It is less than
+/// [`RESTAMP_AGE_MS`], because an earlier attempt may have come from a node whose clock was ahead.
 const RESTAMPED_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
 /// A completed row whose deletion is being committed.
@@ -89,7 +92,7 @@ pub struct Deliveries {
     pauses: BTreeSet<(Tick, usize)>,
     /// Delayed outputs that have no outbox row, by due time and number.
     later: BTreeMap<(Millis, u64), (QueueKey, Row)>,
-    /// The attempts in flight, each with its queue unless that has been dropped.
+    /// Maps the ticket of each attempt in flight to its queue, or to `None` if the queue has been dropped.
     flights: HashMap<u64, Option<usize>>,
     deletions: HashMap<u64, PendingDeletion>,
     confirms: ConfirmationBatches,
@@ -177,7 +180,8 @@ impl Deliveries {
         self.paused = paused;
     }
 
-    /// Prepares for shutdown. Outbox rows are left to their next owner, but outputs without rows are still attempted.
+    /// Prepares for shutdown. Outbox rows are left to the next owner. Memory-only side effects are still attempted,
+    /// because they would be lost otherwise.
     pub fn shut_down(&mut self) {
         self.closing = true;
     }
@@ -192,13 +196,13 @@ impl Deliveries {
 
     // === pending rows ===
 
-    /// Returns true if no more outputs without rows should be added.
+    /// Returns true if the memory-only side effects have reached their limit.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.memory.rows >= MEMORY_ROWS_MAX || self.memory.bytes >= self.bytes_max.1
     }
 
-    /// Returns true if attempts, deletions or confirmations are pending, or outputs without rows are ready to send.
+    /// Returns true if attempts, deletions or confirmations are pending, or a memory-only side effect is ready to send.
     #[must_use]
     pub fn is_busy(&self) -> bool {
         let unsaved = |queue: &usize| !self.queues.get(*queue).key.stored;
@@ -357,9 +361,10 @@ impl Deliveries {
         self.complete_head(queue, error, now, fx);
     }
 
-    /// Drops the timer with this sequence number and request id, which the actor has replaced or cancelled, so that its
-    /// retry does not block the actor's later timers. A row that is not the head of its queue needs no action, because
-    /// the actor drops its call.
+    /// Stops retrying a timer that its actor has replaced or cancelled, so that it does not block the actor's later
+    /// timers. The timer is identified by its sequence number and request id.
+    ///
+    /// Only the head of the queue is checked. A timer further back is sent as usual, and the actor ignores it.
     pub fn drop_timer(
         &mut self,
         place: TypeShard,
@@ -379,9 +384,13 @@ impl Deliveries {
         }
     }
 
-    /// Deletes a row whose action failed and that waits for a retry. Returns the ticket of its [`Effect::End`] and its
-    /// request id. Returns `None` for any other row, which may have run, and for a step of a pipe or forward, whose caller
-    /// would wait for an outcome.
+    /// Cancels a call that is waiting for a retry after its action failed, and deletes its row. Returns the ticket of
+    /// the [`Effect::End`] and the call's request id.
+    ///
+    /// Returns `None` and cancels nothing in two cases:
+    ///
+    /// - The row is in any other state, so the call may already have been applied.
+    /// - The call is a step of a pipe or forward, so the original caller is waiting for its outcome.
     pub fn cancel_retry(
         &mut self,
         place: TypeShard,
@@ -482,8 +491,10 @@ impl Deliveries {
         fx.push(Effect::End { ticket, place, epoch, sequence, dead });
     }
 
-    /// Handles the commit result of a row's deletion. `durable` is `None` if the result is unknown. A plain deletion is
-    /// then written again. A dead letter is not: the shard is read again to see whether the row still exists.
+    /// Handles the commit result of a row's deletion. `durable` is `None` if the result is unknown.
+    ///
+    /// After an unknown result, the deletion is normally repeated. If it also inserted a dead letter, the shard is read
+    /// again instead, to find out whether the row still exists.
     pub fn on_row_deleted(
         &mut self,
         ticket: u64,

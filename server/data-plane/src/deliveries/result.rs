@@ -6,8 +6,8 @@ use callboard_types::{
 
 use crate::call::Outcome;
 
-/// How long a delivery to an unknown system, type or action is retried, in milliseconds. A node's cluster view may lag
-/// behind.
+/// How long a delivery to an unknown system, type or action is retried, in milliseconds. Retrying helps if the target
+/// was just registered and is not in a node's cluster view yet.
 pub const UNKNOWN_TARGET_TIMEOUT_MS: u64 = 10_000;
 
 /// The effect of an attempt's outcome on its outbox row.
@@ -17,9 +17,10 @@ pub enum DeliveryResult {
     Delivered,
     /// The delivery is retried after a delay.
     Again,
-    /// The delivery is retried for as long as cluster views may lag behind, and then becomes a dead letter.
+    /// The delivery is retried for [`UNKNOWN_TARGET_TIMEOUT_MS`], and then becomes a dead letter.
     AgainUntilTimeout,
-    /// The action failed and is retried according to its policy, which counts only failures of the action.
+    /// The action failed and is retried according to its retry policy. Attempts that failed for other reasons do not
+    /// count towards the policy's limit.
     ByPolicy(RetryPolicy),
     /// The delivery can never succeed and becomes a dead letter.
     Dead,

@@ -146,7 +146,8 @@ impl Subscribers {
             state.waiting.entry(Arc::clone(&key)).or_default().push((id, Arc::clone(&news)));
             positions.push((key, place));
         }
-        // A subscriber that disconnects before its first message resumes from the same position.
+        // Create a token for the starting position, so that the subscriber can resume even if it disconnects before its
+        // first message.
         let now = ResumeToken {
             incarnation: self.0.incarnation,
             sequence: state.rings.sequence(),

@@ -53,8 +53,8 @@ pub(super) enum ToPeer {
     ViewChanged,
 }
 
-/// A call in flight, with the previous value of [`PendingForward::sent`]. `None` if the caller has stopped waiting: the
-/// call still uses a credit until the peer replies.
+/// A call in flight, and the value that [`PendingForward::sent`] had before this attempt. The entry becomes `None` if
+/// the caller stops waiting. It is not removed then, because the call uses a credit until the peer replies.
 type Flight = Option<(PendingForward, bool)>;
 
 /// An open stream.
@@ -209,7 +209,8 @@ impl Peer {
     /// Sends and receives until the stream breaks or the task must stop.
     async fn serve(&mut self, link: PeerStream) -> Status {
         let PeerStream { calls, mut ends } = link;
-        // The channel lives only as long as the stream, because the peer's next incarnation reuses turn ids.
+        // Use a new channel of window updates for each stream. A restarted peer reuses turn ids, so an update from an
+        // old stream could reach the wrong turn.
         let (read, mut windows) = mpsc::channel(limits::FORWARDS_IN_FLIGHT_MAX);
         let mut round = Vec::new();
         loop {
@@ -357,7 +358,8 @@ impl Peer {
         full && pending.routed.move_to_other_instance(self.catalog.load().view.node)
     }
 
-    /// Follows the link of a call that was passed on. The forwarder then finds the owner of the linked actor.
+    /// Handles a reply that points to another actor after a pipe or forward. The call returns to the forwarder, which
+    /// sends it to that actor's owner to fetch the final reply.
     fn follow(&mut self, mut pending: PendingForward, link: call::Link) {
         let catalog = self.catalog.load_full();
         match pending.follow(&catalog, link) {
@@ -366,9 +368,11 @@ impl Peer {
         }
     }
 
-    /// Returns all calls to the forwarder after the stream has ended, with the calls in flight first and in their
-    /// original order. The peer may have run them. Stored outcomes deduplicate them for durable actors, and calls that
-    /// change other actors fail with `OutcomeUnknown`.
+    /// Returns all calls to the forwarder after the stream has ended. The calls that were in flight come first, in
+    /// their original order.
+    ///
+    /// The peer may already have run the calls in flight. Resending is safe for durable actors, which deduplicate
+    /// calls. A call that can change a non-durable actor fails with `OutcomeUnknown` instead.
     fn on_stream_closed(&mut self, why: &Status) {
         self.credits = 0;
         self.cancels.clear();
@@ -495,8 +499,10 @@ impl Peer {
     }
 }
 
-/// Returns true if a call that was rejected with this error should be resent instead of failed. That is the case if the
-/// peer is not the owner, is stopping or has lost its lease, and once if it has different descriptors.
+/// Returns true if a call that the peer rejected with this error should be resent.
+///
+/// A call is resent if the peer is not the owner, is stopping or has lost its lease. A call that was converted from
+/// JSON is also resent if the peer has different descriptors, but only once.
 fn should_resend(pending: &PendingForward, error: &CallError) -> bool {
     if error.from_actor.is_some() {
         return false;

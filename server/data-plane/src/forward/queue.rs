@@ -27,7 +27,7 @@ use crate::{
 const ROUND_EVENTS_MAX: usize = 256;
 /// The minimum delay before a held call is checked again, in milliseconds, regardless of its deadline.
 const REVIEW_GRAIN_MS: u64 = 5;
-/// The `due` heap is compacted when its length exceeds twice the number of held calls by this much.
+/// The `due` heap is compacted when it is longer than `2 * held calls + DUE_SLACK`.
 const DUE_SLACK: usize = 1_024;
 /// The capacity of a peer task's inbox, in batches.
 const PEER_INBOX_BATCHES: usize = 1_024;
@@ -158,8 +158,8 @@ impl Forwarder {
         let routed = &pending.routed;
         let owner = routed.actor_type.view.shards.get(routed.shard as usize);
         if owner.is_some_and(|owner| owner.node == self.node && !owner.is_moving()) {
-            // Only a worker sends such a call: it cannot serve the shard although the call's cluster view assigns it
-            // here.
+            // The cluster view assigns the shard to this node, so the call must come from a local worker that could not
+            // serve it. Delay the call, or it would go straight back to that worker.
             pending.on_rejected(self.now);
         }
         self.route(catalog, pending);
@@ -329,8 +329,8 @@ impl Forwarder {
     }
 }
 
-/// Brings a call up to the newest version of its type. An argument that was converted from JSON by other descriptors is
-/// converted again.
+/// Updates a call to the newest version of its actor type. If the argument was converted from JSON and the type's
+/// descriptors have changed since, the argument is converted again.
 fn update(routed: &mut RoutedCall, newest: &Arc<TypeRuntime>) -> Result<(), CallError> {
     let known = &routed.actor_type;
     if routed.call.from_json

@@ -20,7 +20,8 @@ use crate::{
 
 /// The maximum number of redirects that a forwarded call may report.
 pub(crate) const REDIRECTS_MAX: u32 = 2;
-/// The maximum length of a request id between nodes, in bytes. The ids of calls made by turns grow with their chain.
+/// The maximum length of a request id between nodes, in bytes. It exceeds the limit for clients, because each nested
+/// call between actors appends a suffix to its parent's id.
 const REQUEST_ID_BYTES_MAX: usize = limits::REQUEST_ID_BYTES_MAX + 32 * limits::CHAIN_MAX;
 
 /// Converts a call for sending to its owner. Payloads are shared, not copied.
@@ -73,7 +74,7 @@ fn hop_to_proto(hop: &Hop) -> pb_peer::Hop {
     pb_peer::Hop { actor: Some(convert::actor_id_to_proto(&hop.actor)), action: hop.action.clone() }
 }
 
-/// Estimates the encoded size of a call in bytes. The estimate is never much too low.
+/// Estimates the encoded size of a call in bytes. The real size is at most slightly larger.
 pub(super) fn size(call: &ForwardedCall) -> usize {
     let metadata = size_of_metadata(&call.metadata);
     let chain: usize = call.chain.iter().map(|id| id.key.len() + 300).sum();
@@ -98,11 +99,14 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
         return Err(invalid("the request id of the forwarded call is too long; it was not run"));
     }
     if call.chain.len() > limits::CHAIN_MAX {
-        let error = CallError::new(ErrorKind::CallCycle, "the chain of calls is too long");
+        let text = "the chain of calls is too long: too many actors are waiting for nested calls. Make one of the \
+                    calls asynchronous";
+        let error = CallError::new(ErrorKind::CallCycle, text);
         return Err(error.with("limit", limits::CHAIN_MAX));
     }
     if call.hops.len() > limits::HOPS_MAX {
-        let error = CallError::new(ErrorKind::ChainTooLong, "the chain of pipes is too long");
+        let text = "the chain of pipes and forwards is too long; check it for a loop";
+        let error = CallError::new(ErrorKind::ChainTooLong, text);
         return Err(error.with("limit", limits::HOPS_MAX));
     }
     let name = |id: pb::ActorId| ActorId::parse(&id.system, &id.r#type, &id.key);

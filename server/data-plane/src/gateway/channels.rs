@@ -224,8 +224,8 @@ async fn next_item(
     Some((Ok(SubscribeResponse { item: Some(item) }), Some((subscriber_stream, permits))))
 }
 
-/// Rejects a message from the future, or one so old that shards may have forgotten its id, in which case a retry could
-/// publish it twice.
+/// Rejects a message whose creation time is in the future or too far in the past. Shards remember message ids only for
+/// a limited time, so the retry of an old message could be published twice.
 fn check_age(created_at: Millis, wall: Millis) -> Result<(), CallError> {
     let known = created_at.0 != 0;
     if known && created_at < wall.plus(-limits::OUTCOME_WINDOW_MS) {

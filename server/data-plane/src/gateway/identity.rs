@@ -4,18 +4,23 @@ use callboard_types::{CallError, Millis, external_request_id, limits};
 
 use crate::{convert, router::not_synced};
 
-/// The maximum difference between an id's timestamp and its call's time for the id to count as generated for that call.
+/// A UUIDv7 request id contains a timestamp. If the creation time that the caller states is within this many
+/// milliseconds of it, the id's timestamp is used as the creation time.
 const ID_TIME_TOLERANCE_MS: u64 = limits::CREATED_AHEAD_MS.unsigned_abs();
 
-/// The same bound for a retry. It is smaller so that a retry uses the id's timestamp only if the first attempt did too,
-/// however long either was in transit.
+/// The tolerance for a retry. A retry may use the id's timestamp only if the first attempt did too. This tolerance is
+/// therefore smaller, which allows for different network delays of the two attempts.
 const RETRY_ID_TIME_TOLERANCE_MS: u64 = ID_TIME_TOLERANCE_MS / 4;
 
 /// Returns the request id and creation time of a call.
 ///
 /// The caller may send a creation time and an age. The age takes precedence, because the caller's clock may be wrong.
-/// An id that the gateway generates is always new. If the caller chose the id and sent no time, the time is unknown (0)
-/// unless the id contains it.
+///
+/// If the caller sends neither, the creation time depends on the request id:
+///
+/// - Without an id, the gateway generates one and uses the current time.
+/// - For a UUIDv7, the id's timestamp is used.
+/// - For any other id, the time is unknown (0).
 pub(super) fn identity(
     given: String,
     (created_at_ms, age_ms): (i64, Option<u64>),
@@ -41,9 +46,11 @@ pub(super) fn identity(
     Ok((external_request_id(given), if stated.0 == 0 || made_for_this { id_time } else { stated }))
 }
 
-/// Returns the time for a call whose idempotency key is a UUIDv7 of any age. The time never equals the key's own
-/// timestamp, so that every attempt is looked up by its key. It is later than that timestamp if possible, so that a
-/// retry that uses the timestamp finds the outcome.
+/// Chooses the creation time for a call whose idempotency key is a UUIDv7. The key may be much older than the call.
+///
+/// The result never equals the key's timestamp `id_time`, which makes the actor look up every attempt by its key. If
+/// possible, the result is later than `id_time`. A retry that uses `id_time` as its creation time then still finds the
+/// outcome.
 fn time_of_key(id_time: Millis, wall: Millis) -> Millis {
     let after = id_time.plus(1);
     let is_accepted = after.0.abs_diff(wall.0) < ID_TIME_TOLERANCE_MS;

@@ -27,7 +27,8 @@ impl Gateway {
         actors: Vec<pb::ActorId>,
     ) -> Result<SpawnResponse, CallError> {
         if actors.len() > limits::SPAWN_ACTORS_MAX {
-            let error = CallError::new(ErrorKind::InvalidArgument, "too many actors in one Spawn");
+            let text = "too many actors in one Spawn request; split it into smaller requests";
+            let error = CallError::new(ErrorKind::InvalidArgument, text);
             return Err(error.with("limit", limits::SPAWN_ACTORS_MAX));
         }
         let mut waiting = Vec::with_capacity(actors.len());

@@ -99,7 +99,8 @@ enum Stage {
     Running,
     /// The call has completed, but messages may still be buffered.
     Answered(StreamOutcome),
-    /// The single reply of a non-streaming action was returned, and this final item follows.
+    /// The action does not stream, and its reply has been returned as the only message. This response is returned next
+    /// and ends the stream.
     Replied(InvokeResponse),
     Over,
 }
@@ -129,7 +130,7 @@ impl StreamReader {
         }
     }
 
-    /// Credits a message that was read back to the turn's window.
+    /// Reports that the caller has read a message, which frees space in the turn's flow-control window.
     async fn update_window(&mut self, message: &StreamedMessage) {
         let turn_id = message.turn_id;
         // A call to a pool may have gone to another instance.
@@ -174,8 +175,8 @@ impl StreamReader {
         respond(Reply { payload: Payload::default(), ..reply }, request_id, None).map(Item::End)
     }
 
-    /// Converts an error for a stream reader. Clients automatically retry after most platform errors, which would
-    /// duplicate messages, so these become `StreamInterrupted` once a message was returned.
+    /// Converts an error for a stream reader. Once the reader has received a message, most retryable errors become
+    /// `StreamInterrupted`. Clients would otherwise retry automatically and receive the same messages again.
     fn reader_error(&self, error: CallError) -> CallError {
         let error = ErrorRedaction::apply(self.concealed.as_ref(), error);
         match error.kind {

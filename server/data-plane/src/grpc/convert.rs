@@ -79,11 +79,14 @@ pub fn streamed_message(message: TurnMessage, memory: &Budget) -> StreamedMessag
     )
 }
 
-/// Converts the error of a failed turn. Unless the host did not understand the turn, the error is attributed to the
-/// action. A platform error, for example from a call that the action made, counts as an uncaught exception.
+/// Converts the error of a failed turn.
+///
+/// Most errors are attributed to the action. A platform error counts as an uncaught exception, for example if it comes
+/// from a call that the action made. Two kinds remain platform errors: an exceeded size limit, and a host that did not
+/// understand the turn.
 fn host_error(mut error: pb::CallError) -> CallError {
-    // If this actor rethrows another actor's error, the attached reply metadata was meant for this actor and not for
-    // its caller.
+    // Remove any reply metadata. If the action rethrew another actor's error, that metadata was addressed to the action
+    // and must not reach its caller.
     error.reply_metadata.clear();
     error.metadata.retain(|name, _| !name.starts_with(MARK_REPLY));
     // A retry would produce the same value, so a size limit is not treated as a crash.
@@ -148,7 +151,7 @@ pub fn definition(from: pb::ActorTypeDefinition) -> Result<TypeDefinition, CallE
     let unknown = |what: &str, number: i32| {
         CallError::new(
             ErrorKind::InvalidArgument,
-            format!("type {}: {what} {number} is not known to this server; update it", from.name),
+            format!("type {}: {what} {number} is unknown; upgrade the server", from.name),
         )
     };
     to.kind = match pb::Kind::try_from(from.kind) {
@@ -250,7 +253,7 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
             && reasons.len() <= limits::RETRY_REASONS_MAX;
         if !fits {
             let message = format!(
-                "type {}: the retries of action {} are out of range: the limits are {} attempts, pauses of \
+                "type {}: the retry policy of action {} is out of range: it may have at most {} attempts, a pause of \
                      one day, and {} reasons",
                 from.name,
                 action.name,
@@ -291,7 +294,7 @@ fn settings(from: &pb::ActorTypeDefinition, kind: Kind) -> Result<TypeSettings, 
             Ok(pb::Deliver::Every) => Deliver::Every,
             Err(_) => {
                 let text = format!(
-                    "type {}: deliver {} is not known to this server; update it",
+                    "type {}: delivery mode {} is unknown; upgrade the server",
                     from.name, given.deliver
                 );
                 return Err(CallError::new(ErrorKind::InvalidArgument, text));

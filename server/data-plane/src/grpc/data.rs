@@ -82,7 +82,8 @@ impl Actors {
         self.one_actor(Some(id))
     }
 
-    /// Runs a tool on many actors. Each worker receives its calls in one batch, so that they share loads and commits.
+    /// Runs an admin operation on many actors. Each worker receives its calls in one batch, so that they share loads
+    /// and commits.
     async fn run_tool_on_all(
         &self,
         tool: Tool,

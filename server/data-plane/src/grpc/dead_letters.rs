@@ -164,8 +164,8 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Retries the call of a dead letter. A target that already ran the call deduplicates it by its request id. If the
-    /// turn was discarded, that id has a stored error, so the call must already have a new id.
+    /// Retries the call of a dead letter. If the target has already run the call, it deduplicates the retry by its
+    /// request id. `item` must come from [`call_for_retry`], which assigns a new id where necessary.
     async fn retry_call(
         &self,
         source: &ActorId,
@@ -181,7 +181,8 @@ impl DeadLetters {
         let key = item.target.key.to_string();
         let attempt = item.attempt(source, self.router.clock().now(), ReplyTo::Unary(to));
         let deadline = Tick::now().plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
-        // The call has no outbox row any more, so it must not leave a delivery marker that would never be confirmed.
+        // Send an ordinary asynchronous call instead of a delivery. A delivery leaves a marker at the target until its
+        // outbox row is deleted, and this call has no outbox row any more.
         let mut call = Call { asynchronous: true, delivery: false, deadline, ..attempt };
         if origin == Origin::Outside {
             call.lineage = None;
@@ -251,8 +252,11 @@ impl DeadLetters {
     }
 }
 
-/// Returns the call for retrying a dead letter. If it needs a new request id, that is derived from the dead letter's
-/// id, so that repeated retries are deduplicated.
+/// Returns the call for retrying a dead letter.
+///
+/// If the target has stored the error under the original request id, reusing that id would only return the error again.
+/// The call then gets a new id. The new id is derived from the dead letter's id, so retrying the same dead letter twice
+/// runs the call once.
 fn call_for_retry(item: CallItem, error: &CallError, origin: Origin, letter: &str) -> CallItem {
     // An accepted call always has its error stored under its id.
     let discarded = origin != Origin::Turn

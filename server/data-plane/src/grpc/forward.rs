@@ -132,8 +132,8 @@ fn sender<T>(request: &Request<T>) -> Result<NodeId, Status> {
     })
 }
 
-/// Waits for a version of the cluster view, and returns false on timeout. `missed` records the version that timed out,
-/// so that only the first call for it waits.
+/// Waits until this node has a version of the cluster view. Returns false on timeout, and stores the version in
+/// `missed`. Later calls that need the same version then fail immediately instead of waiting again.
 async fn wait_for_view(mut catalog: CatalogReader, version: u64, missed: &mut u64) -> bool {
     if catalog.load().view.version >= version {
         return true;

@@ -186,7 +186,7 @@ impl Hosts {
             ));
         }
         if hello.credits == 0 || hello.credits > limits::CREDITS_MAX {
-            let error = protocol_error("Hello.credits is out of range");
+            let error = protocol_error("Hello.credits is 0 or exceeds the limit");
             return Err(error.with("limit", limits::CREDITS_MAX));
         }
         Ok((hello, rest.collect()))
@@ -248,8 +248,8 @@ impl HostService for Hosts {
         let welcome = self.welcome(id, nodes.clone());
         link.send(vec![NodeFrame { frame: Some(Frame::Welcome(welcome)) }]);
         let reader = reader::Reader::new(self.clone(), auth, Arc::clone(&link));
-        // The session receives topology updates from here on. The topology may have changed since the Welcome was
-        // built.
+        // The session receives updates of the node list only from here on. If the list has changed since the Welcome
+        // frame was built, send the missed update now.
         let view = Arc::clone(&self.router.catalog().view);
         if addresses(&view) != nodes {
             link.send(vec![topology(&view)]);
@@ -319,8 +319,10 @@ impl Frames {
     }
 }
 
-/// Estimates the size of a frame in bytes. The estimate is never much too low. A run (at most 3 MiB of state and
-/// arguments) or a call result can be large. Such a frame is sent alone, which keeps it below the 4 MiB message limit.
+/// Estimates the size of a frame in bytes. The real size is at most slightly larger.
+///
+/// Two kinds of frame can be large: a call result, and a run of turns with up to 3 MiB of state and arguments. A large
+/// frame is sent alone, so that its message stays below the 4 MiB limit.
 fn frame_bytes(frame: &NodeFrame) -> usize {
     match &frame.frame {
         Some(Frame::Run(run)) => {
@@ -353,8 +355,8 @@ impl Stream for Frames {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
         if this.rest.is_empty() {
-            // Poll the reader so that the host closing its side wakes this stream. Often no further frame would wake
-            // it.
+            // Poll the reader task, so that this stream is woken when the host closes its side. There may be no further
+            // outgoing frame to wake it.
             this.ended = this.ended || Pin::new(&mut this.reader).poll(cx).is_ready();
             if this.ended && this.batches.is_empty() {
                 return Poll::Ready(None);

@@ -19,7 +19,8 @@ use crate::{
     workers::Message,
 };
 
-/// The timeout for a node's response. A node that has just died is not detected until its lease expires.
+/// The timeout for a node's response. A node that has just died is still queried, because it counts as up until its
+/// lease expires.
 pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Collects statistics and live traces from workers and nodes. Cheap to clone.

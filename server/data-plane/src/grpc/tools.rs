@@ -34,14 +34,15 @@ fn not_due(due_at: Millis, latest: Millis) -> Result<(), CallError> {
     if due_at > latest {
         return Ok(());
     }
-    let text = "the call is due and was not cancelled. If it is running, cancel it at its target actor. If it waits \
+    let text = "the call was not cancelled, because it is already due for delivery. \
+                If it is running, cancel it at its target actor. If it waits \
                 behind a failing call to the same target, cancel that call first. Otherwise its target is unavailable, \
                 or it is a step of a pipe or forward, which cannot be cancelled between attempts";
     Err(CallError::new(ErrorKind::InvalidArgument, text))
 }
 
 impl Actors {
-    /// Runs a tool at the actor's owner.
+    /// Runs an admin operation at the actor's owner.
     pub(super) async fn use_tool(
         &self,
         id: Option<pb::ActorId>,
@@ -66,7 +67,8 @@ impl Actors {
         if !reply.payload.data.is_empty() || request_id.is_empty() {
             return Ok(!reply.payload.data.is_empty());
         }
-        // Poll the store until the row is deleted. A row that was deleted before it was due was not delivered.
+        // The actor is not handling such a call, so look for it among the actor's outgoing calls. Poll until its outbox
+        // row is gone. If the row disappears before its due time, it was cancelled and not delivered.
         let (mut due, until) =
             (None, Tick::now().plus_millis(callboard_types::limits::CALL_TIMEOUT_DEFAULT_MS));
         loop {
@@ -77,7 +79,8 @@ impl Actors {
             };
             let due_at = *due.insert(Millis(due_at_ms));
             if let Err(is_due) = not_due(due_at, latest) {
-                // With time 0, the owner removes the row only if its action failed and it waits for a retry.
+                // The call is already due. Passing a due time of 0 makes the owner delete the row only if the call is
+                // waiting for a retry after its action failed.
                 let row = (sequence, Millis(0));
                 let reply = self
                     .call_internal(route()?, |own_id, now, to| withdraw_call(row, own_id, now, to))

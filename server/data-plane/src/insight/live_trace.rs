@@ -48,8 +48,8 @@ pub struct LiveTrace {
     pub asked: TraceTurnsRequest,
     ends: Tick,
     left: AtomicU32,
-    /// The rate limiter's state: the time up to which admitted turns have used the rate. It may be up to a second
-    /// ahead.
+    /// The rate limiter's timestamp. Each admitted turn advances it by `1 / rate` seconds. A turn is dropped if that
+    /// would move the timestamp more than a second into the future.
     paid_until: AtomicU64,
     dropped: Arc<AtomicU64>,
     turns: mpsc::Sender<EndedTurn>,

@@ -83,7 +83,8 @@ impl SpanIds {
     #[must_use]
     pub fn of(call: &Call, attempt: u32, actor: [&str; 2]) -> Option<Self> {
         let Context { trace, span, .. } = Context::of(&call.metadata).filter(|it| it.sampled)?;
-        // A call that was passed on inherits its metadata, so only the first attempt of the original call is the root.
+        // Only the first attempt of the original call is the root span. Retries, pipes and forwards carry the same
+        // trace context, so the span id alone does not identify the root.
         if span == root_of(trace) && attempt <= 1 && call.hops.is_none() {
             return Some(Self { trace, parent: None, turn: span });
         }
@@ -142,8 +143,8 @@ impl Sampler {
         xxh3_64_with_seed(&self.draws.to_le_bytes(), self.seed)
     }
 
-    /// Starts a trace for the call if it is sampled. A call that a turn waits for or passes on never starts one,
-    /// because the trace would cover only part of a request.
+    /// Starts a trace for a random sample of the calls that have none. Synchronous calls between actors, pipes and
+    /// forwards are never sampled here, because their trace would begin in the middle of a request.
     pub fn maybe_start_trace(&mut self, call: &mut Call) {
         if self.next_random() >= self.threshold
             || call.lineage.as_ref().is_some_and(|lineage| !lineage.chain.is_empty())

@@ -11,8 +11,8 @@ use crate::{catalog::Catalog, forward::Client, quotas::RemoteUsage};
 
 /// The timeout for another node's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
-/// In larger clusters, each node uses an equal share of a quota, because the cost of exchanging usage grows
-/// quadratically.
+/// The largest cluster in which nodes exchange their quota usage. The cost of the exchange grows quadratically, so in a
+/// larger cluster each node simply gets an equal share of each quota.
 const EXCHANGE_NODES_MAX: usize = 32;
 
 impl Inspector {

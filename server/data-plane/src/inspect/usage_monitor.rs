@@ -1,5 +1,5 @@
-//! Periodically updates the quota usage that calls do not update themselves: the calls of the last second, the usage on
-//! other nodes, and the stored data.
+//! Periodically refreshes three figures that quotas depend on: the number of calls in the last second, the usage on
+//! other nodes, and the amount of stored data.
 
 use std::time::Duration;
 

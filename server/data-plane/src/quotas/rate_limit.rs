@@ -5,7 +5,7 @@
 
 /// One second in nanoseconds, which is how far new calls may advance the timestamp beyond the current time.
 pub(super) const SECOND: u64 = 1_000_000_000;
-/// How far calls that are never rejected may advance the timestamp beyond the current time.
+/// The furthest that [`RateLimit::charge`] may move the timestamp into the future.
 const FILLED_MAX: u64 = 10 * SECOND;
 
 /// The interval per call in nanoseconds, or 0 if there is no limit.
@@ -13,8 +13,8 @@ const FILLED_MAX: u64 = 10 * SECOND;
 pub(super) struct RateLimit(u64);
 
 impl RateLimit {
-    /// Returns a node's share of a rate: the part that the other nodes leave unused if that is known, and at least an
-    /// equal share.
+    /// Returns this node's share of a cluster-wide rate. The node always gets at least `per_second / nodes`. If the
+    /// rate on the other nodes is known and `per_second - others` is higher, it gets that instead.
     pub(super) fn of(per_second: Option<u64>, others: Option<u64>, nodes: u64) -> Self {
         let Some(limit) = per_second else { return Self(0) };
         let equal = nodes * SECOND / limit.max(1);
@@ -38,8 +38,9 @@ impl RateLimit {
         (filled.max(now) + self.0).min((now + FILLED_MAX).max(filled))
     }
 
-    /// Returns the retry time for the next rejected caller, no earlier than `from`. Retries are staggered so that they
-    /// do not arrive together, but by at most a second, because some callers never retry.
+    /// Returns the retry time for the next rejected caller, no earlier than `from`. Each caller gets a slightly later
+    /// time than the previous one, so that the retries do not arrive together. The extra delay is capped at one second,
+    /// because some of the earlier callers will never retry.
     pub(super) fn next_retry(self, turn: u64, from: u64) -> u64 {
         (turn.max(from) + self.0).min(from + SECOND)
     }

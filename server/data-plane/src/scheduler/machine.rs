@@ -1,9 +1,11 @@
 //! Decides which occurrences are fired, retried, completed and forgotten. A pure state machine with no clock and no
 //! I/O.
 //!
-//! Due occurrences are read in *passes* over the node's replica of the schedules, in order of due time. An occurrence
-//! stays due in the replica until the cluster has committed its result, so the machine tracks each one that it has
-//! fired until a pass stops returning it. Between passes, only newly due occurrences are read.
+//! An *occurrence* is one due time of a schedule. A *pass* is a scan of all due occurrences in the node's replica of
+//! the schedules, in order of due time. Between passes, only newly due occurrences are read.
+//!
+//! An occurrence stays due in the replica until the cluster has committed its result. To avoid firing it twice, the
+//! machine remembers each fired occurrence until a pass no longer finds it.
 
 use std::collections::HashMap;
 
@@ -23,13 +25,14 @@ pub(super) const RESULTS_MAX: usize = 16_384;
 const PAUSE_MS: (u64, u64) = (20, 5_000);
 /// The delay before an occurrence with an unknown type or system is checked again, in milliseconds.
 const UNKNOWN_PAUSE_MS: u64 = 1_000;
-/// How long an occurrence with a committed result may still appear as due before it is treated as a new one, in
-/// milliseconds.
+/// How long this node's replica may take to reflect a committed result, in milliseconds. An occurrence that is still
+/// due after this time is treated as a new one.
 const LAG_MAX_MS: u64 = 10_000;
-/// Attempts up to this age use the due time as their creation time, on every node. Older attempts use the current time,
-/// because targets reject old calls. In milliseconds.
+/// The age in milliseconds above which an occurrence is *restamped*. Normally every node uses the due time as the
+/// call's creation time. A restamped call uses the current time, because the target would reject it as too old
+/// otherwise.
 const RESTAMP_AGE_MS: i64 = callboard_types::limits::OUTCOME_WINDOW_MS / 2;
-/// Above this age, the confirmation reports that attempts may have carried other times. It is lower than
+/// The age above which a confirmation reports that the occurrence may have been restamped. It is lower than
 /// [`RESTAMP_AGE_MS`] to allow for clock differences between nodes.
 const RESTAMPED_AGE_MS: i64 = callboard_types::limits::OUTCOME_WINDOW_MS / 4;
 
@@ -58,7 +61,8 @@ impl From<&OccurrenceResult> for FiringId {
 enum Stage {
     /// The call is in flight.
     InFlight,
-    /// The call failed temporarily. The first pass after this tick fires it again if it is still due.
+    /// The call failed temporarily and waits until this time. The next scan then fires the occurrence again if it is
+    /// still due.
     Pausing(Tick),
     /// The firing has completed, but its result is not committed yet.
     Ended,
@@ -269,7 +273,8 @@ impl Firings {
         self.results.push(firing.end(name, Some(error)));
     }
 
-    /// Finishes a pass, and forgets the idle firings that it did not return.
+    /// Finishes a scan of the due occurrences, and forgets the firings that are no longer due. Firings that are in
+    /// flight or have an uncommitted result are always kept.
     fn end_pass(&mut self, now: Now) {
         let Some(began) = self.passing.take() else { return };
         let pass = self.pass;
@@ -371,7 +376,7 @@ impl Firings {
         ends: &[OccurrenceResult],
     ) -> Vec<CompletedFiring> {
         self.reporting -= ends.len();
-        // A later pass forgets them once the node's replica has dropped them.
+        // Request another scan, which forgets these firings once the node's replica no longer lists them as due.
         self.stale = true;
         let mut completed = Vec::with_capacity(ends.len());
         for end in ends {

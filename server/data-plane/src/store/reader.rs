@@ -1,5 +1,6 @@
 //! Performs store reads for the workers, in batches: actor rows, spilled outcomes, and shard claims with their inboxes.
-//! It also raises the low-water mark and deletes the data that expires as a result.
+//! The reader also raises the shards' low-water marks (the time before which calls are rejected as too old), and
+//! deletes the outcomes that expire as a result.
 
 use std::{sync::Arc, time::Duration};
 
@@ -106,14 +107,14 @@ pub struct InboxRead {
     pub bytes: u64,
 }
 
-/// A request for a page of a pass over a shard's outbox.
+/// A request for one page of a shard's due outbox rows.
 #[derive(Debug)]
 pub struct OutboxRead {
     /// The shard, as (type id, number).
     pub place: (u32, u32),
     /// The shard's id in the store.
     pub shard: ShardId,
-    /// The number of the pass, which is returned with the result.
+    /// The number of the outbox scan, which is returned with the result.
     pub number: u64,
     /// Read rows after this (due time, sequence number).
     pub after: (Millis, u64),
@@ -262,8 +263,8 @@ impl Reads {
             self.load(now).await?;
             loads = later;
             if most == 0 {
-                // Memory is full, but a call waits for each load. Load them one at a time while other actors are
-                // evicted.
+                // Memory is full, but loading cannot stop, because calls are waiting for these actors. Load one actor
+                // at a time, and pause so that idle actors can be evicted.
                 tokio::time::sleep(Duration::from_millis(MEMORY_FULL_PAUSE_MS)).await;
             }
         }
@@ -272,8 +273,8 @@ impl Reads {
         }
         for (claims, to) in sorted.low_water {
             self.retry_until_done(|| self.store.raise_low_water(&claims, to)).await?;
-            // A running backup blocks the expiry of tables. Do not retry until it ends, because claims must not wait
-            // for it.
+            // If the store is unavailable, skip the expiry instead of retrying it. A running backup blocks expiry, and
+            // retrying here would hold up shard claims until the backup ends.
             let expire = || async move {
                 match self.store.expire().await {
                     Err(Error::Unavailable(why)) => {
@@ -297,7 +298,8 @@ impl Reads {
         claims: Vec<ShardClaim>,
     ) -> Option<()> {
         let answers = self.retry_until_done(|| self.store.claim(&claims)).await?;
-        // A takeover claims many shards, and their calls wait until all inboxes are read.
+        // Read the inboxes concurrently. A takeover claims many shards, and their calls wait until all inboxes are
+        // read.
         let mut reads: Vec<BoxFuture<'_, Option<ClaimedShard>>> = Vec::new();
         for (claim, claimed) in claims.iter().zip(answers) {
             reads.push(Box::pin(self.take_over(claim, claimed)));
@@ -340,7 +342,7 @@ impl Reads {
         Some(())
     }
 
-    /// Reads a page of an outbox pass. The last page includes the next due time.
+    /// Reads one page of a shard's due outbox rows. The last page includes the next due time.
     async fn outbox(&self, worker: usize, read: OutboxRead) -> Option<()> {
         let OutboxRead { place, shard, number, after, until } = read;
         let rows =

@@ -1,9 +1,12 @@
 //! The commit writer, which groups pending writes into transactions and reports the results to the workers.
 //!
-//! A failed batch is retried until it is written, so its turns are not lost and nothing overtakes it. After a commit
-//! with an unknown outcome, its shards are claimed again, which waits for or excludes the old transaction, and the
-//! affected actors reload their rows. When a commit is discarded, so are the later commits that were computed on top of
-//! it, until the worker reports that the actor has restarted.
+//! Failures are handled as follows:
+//!
+//! - A batch that fails temporarily is retried until it is written. Its turns are not lost, and nothing overtakes it.
+//! - If it is unknown whether a batch was committed, its shards are claimed again. After the claim, the old transaction
+//!   has either finished or can no longer commit. The affected actors then reload their rows.
+//! - If an actor's commit is discarded, its later commits are discarded too, because they build on the lost state. This
+//!   continues until the worker reports that the actor has restarted.
 
 mod causes;
 mod failures;
@@ -48,7 +51,7 @@ enum WritePayload {
     Inbox(Box<InboxInsert>),
     Done(Box<OutboxDone>),
     Broadcast(Box<BroadcastChange>),
-    /// A marker with nothing to write: the activation's later commits were computed after its restart.
+    /// Writes nothing. It tells the writer that the activation has restarted, so its commits are valid again.
     Restarted,
 }
 
@@ -243,8 +246,8 @@ struct WritePartition {
 }
 
 impl WritePartition {
-    /// Returns true if another transaction should start. The first starts as soon as a job is waiting. A second is
-    /// queued behind it once enough jobs have accumulated, so that the store never waits for this task.
+    /// Returns true if another transaction should start. If none is in progress, one waiting job is enough. If one is
+    /// in progress, a second is queued once enough jobs have accumulated, so that the store can start it without a gap.
     fn may_begin(&self) -> bool {
         match self.in_progress {
             0 => !self.waiting.is_empty(),
@@ -343,8 +346,8 @@ impl Writer {
     /// Groups jobs from the front of a write partition into one transaction. Consecutive commits of an actor are merged
     /// into one row.
     fn next_group(&mut self, partition: usize) -> Group {
-        // Take only half of the jobs. Otherwise all calls would wait in one transaction, and the store would then be
-        // idle until their successors arrive. Half keeps both the hosts and the store busy.
+        // Take only half of the waiting jobs, so that the hosts and the store work in parallel. If one transaction took
+        // all jobs, every caller would wait for it, and the store would then be idle until their next calls had run.
         let mut waiting = std::mem::take(&mut self.partitions[partition].waiting);
         let most = (waiting.len() / 2).max(GROUP_JOBS_MIN);
         let mut group = Group::default();
@@ -391,7 +394,8 @@ impl Writer {
         }
     }
 
-    /// Drops the waiting commits that were computed on top of a discarded one, because they omit its changes.
+    /// After a commit was discarded, drops the same activation's waiting commits. They build on the discarded commit,
+    /// but do not contain its writes.
     fn discard_later(&mut self, partition: usize, group: &Group, results: &[Option<CommitResult>]) {
         let places: HashSet<(usize, Slot)> = group.discarded(results).collect();
         if places.is_empty() {
@@ -480,8 +484,9 @@ impl Committer {
         Some(results)
     }
 
-    /// Claims a batch's shards again, which waits for or excludes the transaction whose outcome is unknown. No row may
-    /// be read before that. Returns the shards that another epoch has taken over.
+    /// Claims a batch's shards again after a commit with an unknown outcome. Once the claim returns, that transaction
+    /// has either finished or can no longer commit. Only then is it safe to read the rows. Returns the shards that
+    /// another epoch has taken over.
     async fn claim_again(
         &self,
         batch: &CommitBatch,
@@ -530,8 +535,8 @@ impl Committer {
     }
 }
 
-/// Returns the results of a batch with an unknown outcome after its shards were claimed again. Items of lost shards are
-/// left to the next owner. The others are unknown and can be read back.
+/// Builds the per-item results of a batch whose outcome is unknown. An item gets `FenceLost` if its shard is in `lost`,
+/// and is left to the next owner. Any other item gets `None`, and the worker can read the store to learn its result.
 fn unknown_results(
     batch: &CommitBatch,
     lost: &HashMap<ShardId, Epoch>,

@@ -14,9 +14,11 @@ use crate::{activation::machine::Env, catalog::TypeRuntime, session::SessionLink
 #[derive(Debug)]
 pub(super) struct TypeState {
     pub(super) runtime: Arc<TypeRuntime>,
-    /// The registered definition plus the actions that only hosts of other versions have. `None` if there are none.
+    /// The registered definition, extended with the actions that exist only in other connected host versions. `None` if
+    /// there are no such actions.
     extended: Option<Box<TypeDefinition>>,
-    /// Actions that a connected host declares internal, although the newest registration (by an older host) does not.
+    /// Actions that are public in the registered definition, but that a connected host declares internal. This happens
+    /// when a host with older code was the last to register.
     pub(super) internal_at_hosts: Annotations,
     /// The merged settings of the connected hosts.
     settings: HostSettings,
@@ -42,7 +44,8 @@ pub(super) struct ShardState {
     /// The epoch in which this node owns the shard, or zero if it does not.
     pub(super) epoch: Epoch,
     pub(super) claim: ClaimState,
-    /// The number of the latest claim. The result of an earlier claim lacks the calls that were accepted since.
+    /// The number of the latest claim. Results of earlier claims are ignored, because their list of accepted calls may
+    /// be incomplete.
     pub(super) claim_number: u64,
     /// Whether the node is releasing the shard. No new turn starts then.
     pub(super) moving: bool,
@@ -131,8 +134,8 @@ impl TypeState {
         self.extended.as_deref().unwrap_or(&self.runtime.definition)
     }
 
-    /// Returns how many shards, counted from the first, keep an actor in memory without being called. These are the only
-    /// actor of a NAMED type, and the minimum number of a pool's instances.
+    /// Returns the number of *resident* actors, which stay in memory even without calls. A NAMED type has one, and a
+    /// pool has its minimum number of instances. They occupy the type's first shards, one per shard.
     pub(super) fn resident_shards(&self) -> u32 {
         match self.runtime.definition.kind {
             Kind::Named => 1,

@@ -1,8 +1,12 @@
 //! Decides whether an incoming call is rejected, redirected, parked or passed to its actor's mailbox.
 //!
-//! A call is parked while its shard is being claimed, while its actor's backlog is being read, and while commits are
-//! failing. A database failover takes seconds, so callers wait for it. Their calls do not run meanwhile, so a caller that
-//! times out knows that nothing was applied.
+//! A *parked* call waits here, outside of any mailbox. This happens in three cases:
+//!
+//! - The call's shard is being claimed.
+//! - Earlier calls to the actor are still being read from the store.
+//! - Commits are failing. A database failover takes only seconds, so waiting is better than failing.
+//!
+//! A parked call does not run, so a caller that times out knows that nothing was applied.
 
 mod checks;
 mod parked;
@@ -82,7 +86,8 @@ impl Admission {
             return executor.cx.redirect(routed);
         }
         if let Err(error) = checks::check(executor, self.calls_held(executor), &routed) {
-            // These two make a forwarding node try the new owner, even if the call has already run somewhere.
+            // Return `NotOwner` and `LeaseLost` unchanged, even if the call may have run before. A forwarding node
+            // needs these errors to retry at the new owner.
             let redirects = matches!(error.kind, ErrorKind::NotOwner | ErrorKind::LeaseLost);
             let error = if redirects { error } else { routed.call.refused_for(error) };
             return executor.cx.reject(routed.call.reply_to, error);
@@ -102,7 +107,7 @@ impl Admission {
             return self.parked.push(routed);
         }
         if routed.call.action == CONFIRM_ACTION && executor.find(&routed).is_none() {
-            // The marker in the actor's row expires by itself, which is cheaper than loading the actor.
+            // Do not load an actor just to remove a delivery marker. The marker expires by itself.
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
         if let Err(error) = checks::charge_quota(&routed, executor.cx.round.now) {
@@ -149,7 +154,8 @@ impl Admission {
     /// Rejects the calls that are parked behind a backlog while the node drains. Their callers can retry elsewhere.
     pub(super) fn reject_parked_for_drain(&mut self, cx: &mut Context) {
         let rejected = self.parked.take_if(|routed| {
-            // A rejection would become the stored outcome of a calling turn.
+            // Keep the calls whose callers cannot retry. A calling turn, for example, would store the rejection as its
+            // own outcome.
             let can_retry = !matches!(
                 routed.call.reply_to,
                 ReplyTo::Turn { .. } | ReplyTo::Discard | ReplyTo::Scan(_)
@@ -165,7 +171,8 @@ impl Admission {
     // === store outages ===
 
     fn on_call_in_outage(&mut self, cx: &mut Context, routed: RoutedCall) {
-        // Deliveries and broadcast scans have rows, so they are retried without being parked.
+        // Park only the calls that have a waiting caller. Deliveries and broadcast scans are rejected, because their
+        // senders retry them from stored rows.
         let has_caller = matches!(
             routed.call.reply_to,
             ReplyTo::Unary(_) | ReplyTo::Stream { .. } | ReplyTo::Turn { .. }
@@ -192,8 +199,11 @@ impl Admission {
 
     // === a lapsed lease ===
 
-    /// Handles a call that arrives without a lease. An external caller can try another node. A local turn would store a
-    /// rejection as its outcome, so its call waits, and so does an accepted call.
+    /// Handles a call that arrives while the node has no lease.
+    ///
+    /// Most calls are rejected, so that the caller can try another node. Two kinds wait for the lease instead. An
+    /// accepted call has no caller that could retry it. A call from a local turn waits because the turn would store the
+    /// rejection as its own outcome.
     fn on_call_unleased(&mut self, cx: &mut Context, routed: RoutedCall) {
         match &routed.call.reply_to {
             ReplyTo::Turn { .. } | ReplyTo::Discard => self.unleased.push_back(routed),
@@ -255,8 +265,8 @@ impl Admission {
     }
 }
 
-/// Moves a pool call to another instance if this instance's mailbox is full. Returns the call if it stays. A forwarded call
-/// always stays, because only the node that received it may move it.
+/// Moves a call to another instance of its pool if this instance's mailbox is full. Returns the call if it was not
+/// moved. A forwarded call is never moved here, because the forwarding node chooses its instance.
 fn try_other_instance(
     executor: &mut Executor,
     slot: Slot,
@@ -290,7 +300,8 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
     });
 }
 
-/// Puts accepted calls from the store back into their actors' mailboxes. They were admitted when they were accepted.
+/// Puts accepted calls from the store back into their actors' mailboxes. The admission checks are skipped, because the
+/// calls passed them when they were accepted.
 pub(super) fn replay(executor: &mut Executor, shard: TypeShard, rows: Vec<InboxRow>) {
     for row in rows {
         match inbox_record::decode(&row.call) {

@@ -1,8 +1,9 @@
 //! Accepted calls that wait in the store because there is no memory for them.
 //!
-//! An accepted call needs only its inbox row. Under memory pressure, a newly accepted call leaves memory as soon as its row
-//! is durable. The rows that a previous owner left behind are likewise read only when there is capacity. To preserve the
-//! order of arrival, new calls to an actor wait until its backlog has been read.
+//! An *accepted call* is an asynchronous call that has been stored as an inbox row, so it can be reloaded at any time.
+//! Under memory pressure, a newly accepted call leaves memory as soon as its row is durable. The rows that a previous
+//! owner left behind are likewise read only when there is capacity. To preserve the order of arrival, new calls to an
+//! actor wait until its backlog has been read.
 
 mod rows;
 
@@ -33,8 +34,8 @@ pub(super) struct Backlog {
 impl Backlog {
     /// Returns true if the call must wait so that it does not overtake its actor's backlog.
     ///
-    /// A new accepted call need not wait, because it joins the backlog. It waits only if it could be a retry of a call
-    /// that is already there.
+    /// A new asynchronous call normally need not wait, because it is appended to the backlog. It waits only if it could
+    /// be a retry of a call in the backlog.
     pub(super) fn blocks(&self, routed: &RoutedCall) -> bool {
         let backlog = self.shards.get(&routed.shard_key());
         let Some(backlog) = backlog.filter(|it| it.count_for(routed.key_hash) > 0) else {
@@ -81,9 +82,10 @@ impl Backlog {
 
     /// Requests as many calls from the store as the memory budget allows.
     ///
-    /// When the budget is used up, `trickle` still reads one call of each shard that has a host, within a separate limit.
-    /// The calls that fill the memory might otherwise block the backlog forever. A draining node reads only the shards for
-    /// which `has_waiting_calls` returns true.
+    /// If the budget is used up and `trickle` is true, one call is still read from each shard that has a host, up to a
+    /// separate limit. Without this, other calls could keep the memory full and starve the backlog.
+    ///
+    /// A draining node reads only the shards for which `has_waiting_calls` returns true.
     pub(super) fn read(
         &mut self,
         cx: &mut Context,
@@ -133,7 +135,8 @@ impl Backlog {
         self.bytes_in_flight = self.bytes_in_flight.saturating_sub(bytes);
         let state = cx.shards.get(shard).filter(|state| state.epoch == epoch)?;
         let rows = self.shards.get_mut(&shard).map(|backlog| backlog.take(limit, rows));
-        // If the shard is not settled, the next claim finds these calls again, here or on another node.
+        // Replay nothing if the shard is moving or not claimed. The calls stay in the store, where the next claim finds
+        // them, on this node or another.
         Some(rows.filter(|_| state.is_settled()).unwrap_or_default())
     }
 }

@@ -29,11 +29,12 @@ impl Context {
         self.round.lease_is_valid(self.shards.view_version())
     }
 
-    /// Replaces buffered replies that no commit covers with an error if the lease has lapsed. The shard may then belong to
-    /// another node, with newer state. A pause after this check is harmless: the replies were true when it was made.
+    /// If the lease has expired, replaces each buffered reply that is not backed by a commit with an error. Such a
+    /// reply could be stale, because another node may own the shard by now. It is harmless if the process pauses after
+    /// this check, because the replies were correct at the time of the check.
     ///
-    /// Call this before applying a new cluster view as well. Otherwise replies computed under the old view would benefit
-    /// from a lease that was granted for the new one.
+    /// Also call this before applying a new cluster view. Otherwise a reply that was computed under the old view could
+    /// be sent under a lease that was granted for the new view.
     pub(super) fn withhold_unleased_replies(&mut self) {
         if self.out.has_replies() && !self.lease_is_valid() {
             self.out.withhold_uncommitted_replies();
@@ -83,7 +84,8 @@ impl Context {
 
     /// Passes on a call whose shard belongs to another node.
     pub(super) fn redirect(&mut self, routed: RoutedCall) {
-        // A peer keeps its call in its own forwarding queue, and the shard's next owner resumes a broadcast scan.
+        // Two kinds of call are rejected instead of forwarded. A call from another node is rerouted by that node. A
+        // call from a broadcast scan is repeated by the shard's next owner.
         let is_scan = matches!(routed.call.reply_to, ReplyTo::Scan(_));
         if is_scan || routed.call.reply_to.is_peer() {
             let error = not_served(&routed.call);

@@ -31,8 +31,10 @@ use crate::{
 /// The ticket for a row deletion that the state machine does not wait for. Real tickets start at 1.
 const NO_TICKET: u64 = 0;
 
-/// Returns the lowest outbox sequence of an epoch. Each epoch has its own range, so that a sequence stored with a timer
-/// never refers to a different row later. An epoch that is too high for this continues after the shard's last row.
+/// Returns the lowest outbox sequence number of an epoch. Each epoch has its own range, so numbers are not reused. This
+/// matters because a timer refers to its outbox row by sequence number.
+///
+/// Returns 0 if the epoch is too high to have a range. Numbering then continues after the shard's last row.
 pub(super) fn first_sequence(epoch: Epoch) -> u64 {
     if epoch.0 < 1 << 22 { epoch.0 << 40 } else { 0 }
 }
@@ -114,7 +116,7 @@ impl DeliveryRunner {
         self.machine.retry_all();
     }
 
-    /// Stops taking up stored rows, because the node is draining.
+    /// Stops starting deliveries of outbox rows, because the node is draining.
     pub(super) fn drain(&mut self) {
         self.machine.shut_down();
     }
@@ -170,7 +172,8 @@ impl DeliveryRunner {
         let Some((ticket, request_id)) = cancelled else {
             return cx.out.reply(to, Ok(cancel_reply(false)));
         };
-        // If the reply to the operator is lost, only this line distinguishes the call from a delivered one.
+        // Log the cancellation. If the reply to the operator is lost, the log is the only evidence that the call was
+        // cancelled and not delivered.
         tracing::warn!(request_id, "an operator cancelled a call that was waiting for a retry");
         self.cancellations.insert(ticket, to);
     }
@@ -229,7 +232,8 @@ impl DeliveryRunner {
         self.step(cx, |machine, now, fx| machine.on_row_deleted(ticket, durable, now, fx))
     }
 
-    /// Lets the target of a deleted row drop its delivery marker. Confirmations for other workers are batched into calls.
+    /// Confirms a delivery after its outbox row was deleted, so that the target can remove its delivery marker.
+    /// Confirmations for actors on other workers are sent in batches.
     pub(super) fn confirm(
         &mut self,
         cx: &Context,
@@ -238,7 +242,7 @@ impl DeliveryRunner {
     ) -> Option<LocalConfirmation> {
         let actor_type = cx.shards.catalog().require(&target.system, &target.actor_type).ok()?;
         if actor_type.definition.durability != Durability::Durable {
-            // Only stored outcomes have markers.
+            // Only durable actors store delivery markers, so there is nothing to confirm.
             return None;
         }
         let shard = (actor_type.view.id, actor_type.view.shard_of(&target.key));

@@ -39,7 +39,8 @@ impl Dispatcher {
         }
         let ready = executor.step_untouched(slot, |actor, env, fx| actor.turns_ready(env, fx));
         if executor.table.get(slot).is_some_and(|entry| entry.activation.wants_commit()) {
-            // An admin operation needs no host, so it has just changed the actor, after this round's commit.
+            // `turns_ready` has just run an admin operation, which needs no host. This round's commit step is already
+            // over, so commit the change here.
             commits::commit(executor, slot);
         }
         let Some(ready) = ready.filter(|ready| *ready > 0) else { return true };
@@ -48,7 +49,7 @@ impl Dispatcher {
         if actor_type.shards[entry.shard as usize].moving {
             return true;
         }
-        // Each result carries the state after its turn, so a large state means a short run.
+        // Send fewer turns at once if the state is large, because the host returns the whole state with each result.
         let state = entry.activation.state().0;
         let state_bytes = state.map_or(0, |state| state.data.len());
         let by_size = (limits::PAYLOAD_BYTES_MAX / state_bytes.max(1)).max(1);

@@ -36,7 +36,8 @@ fn release_waiting_calls(executor: &mut Executor, slot: Slot) {
     });
     let out = &mut executor.cx.out;
     for routed in out.local_calls.split_off(before) {
-        // A calling turn would store the rejection as its outcome, and a call without a row or a caller would be lost.
+        // Keep two kinds of call instead of rejecting them. A calling turn would store the rejection as its own
+        // outcome. A call that has neither a caller nor a stored row would be lost.
         if matches!(routed.call.reply_to, ReplyTo::Turn { .. } | ReplyTo::Discard) {
             out.local_calls.push_back(routed);
         } else {

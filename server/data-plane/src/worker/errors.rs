@@ -21,8 +21,8 @@ pub(crate) fn shutting_down() -> CallError {
     )
 }
 
-/// Makes the forwarding node look for the shard's owner. `NotOwner` promises that the call was not run, so a call that
-/// may have run gets `LeaseLost` instead.
+/// Returns the error that makes a forwarding node look up the shard's owner again. This is normally `NotOwner`, which
+/// guarantees that the call was not run. If the call may have run, it is `LeaseLost`.
 pub(super) fn not_served(call: &Call) -> CallError {
     if call.begun {
         return lease_lost();

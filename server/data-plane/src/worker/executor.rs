@@ -19,13 +19,14 @@ use crate::{
     workers::{RoutedCall, Slot},
 };
 
-/// How many entries the list of busy slots may have beyond twice the number of activations before it is compacted.
+/// The list of busy slots is compacted when it is longer than `2 * activations + BUSY_SLACK`.
 const BUSY_SLACK: usize = 1_024;
 
 /// Owns the activations. Every change to an activation is a [`step`](Self::step).
 ///
-/// An effect takes place within the step that produced it, so the executor also holds the three components that effects go
-/// to. They keep their state private and never step an activation.
+/// A step's effects are applied before the step returns. The executor therefore also holds the components that receive
+/// effects: the backlog, the deliveries and the statistics. These keep their state private and never step an
+/// activation.
 #[derive(Debug)]
 pub(super) struct Executor {
     pub(super) cx: Context,

@@ -111,7 +111,8 @@ pub(super) fn on_stream_messages(
     session: &SessionLink,
     messages: Vec<StreamedMessage>,
 ) {
-    // No commit covers a message, so it needs the lease. All of these messages were computed before this check.
+    // Streamed messages are sent before their turn commits, so the node must hold its lease. One check is enough,
+    // because all of these messages were produced before it.
     let leased = executor.cx.lease_is_valid();
     let budget = executor.cx.budget.clone();
     for message in messages {

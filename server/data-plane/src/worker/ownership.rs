@@ -1,8 +1,11 @@
 //! The life cycle of a worker's shards: gaining, claiming, moving and losing them.
 //!
-//! Everything that a shard's activations hold belongs to one epoch. When the epoch ends, the activations are evicted and
-//! their calls are routed again: to this worker if the node still owns the shard, to the forwarding queue if the caller is
-//! local, and otherwise back to the node that forwarded them.
+//! Everything that a shard's activations hold belongs to one epoch. When the epoch ends, the activations are evicted
+//! and their calls are routed again:
+//!
+//! - If this node still owns the shard, the calls return to this worker.
+//! - Otherwise, calls from local callers go to the forwarding queue, and forwarded calls go back to the node that sent
+//!   them.
 
 mod low_water;
 mod moves;
@@ -62,8 +65,8 @@ impl Ownership {
     }
 
     pub(super) fn on_tick(&mut self, executor: &mut Executor) {
-        // Unused types are claimed too, one per tick. Otherwise their low-water marks would never rise, and expired
-        // outcomes could never be deleted.
+        // Claim the shards of one type per tick, even if the type gets no calls. Only a claimed shard raises its
+        // low-water mark, and the store deletes an outcome only once the marks of all shards have passed it.
         self.claim_cursor = (self.claim_cursor + 1) % executor.cx.shards.type_ids().max(1);
         start_type(executor, self.claim_cursor);
         self.moves.repeat_reports(&executor.cx);
@@ -156,8 +159,8 @@ impl Ownership {
         executor.activate_residents(type_id);
     }
 
-    /// Stops serving a shard whose fence row holds the epoch `stored` instead of this node's claim. Its calls wait until the
-    /// cluster view decides where they go.
+    /// Stops serving a shard because the store's fence row no longer matches this node's claim. `stored` is the epoch
+    /// in that row. The shard's calls wait until the cluster view shows where they must go.
     pub(super) fn on_fence_lost(
         &mut self,
         users: &mut ShardUsers<'_>,
@@ -173,7 +176,8 @@ impl Ownership {
             // No other node has the shard: the row was never written, or the store lost it. Claim it again.
             state.claim = ClaimState::Unclaimed;
         } else {
-            // With an equal epoch, another node holds the row. Only a higher epoch can separate the two nodes.
+            // Another node has claimed the shard, with a higher epoch or the same one. In both cases, the control plane
+            // must assign an epoch above the stored one.
             state.claim = ClaimState::Lost;
             self.moves.report_epoch_too_low(shard, id, stored);
         }

@@ -26,8 +26,9 @@ impl Round {
 
     /// Reads the lease and the cluster time. Returns true if the node has just regained its lease.
     ///
-    /// A regained lease counts only once the worker has applied the cluster view of that grant. Until then, a shard that
-    /// moved to another node and back during the gap would be served at its old epoch.
+    /// Each lease grant names a version of the cluster view. After a gap in the lease, the worker must apply that
+    /// version before it treats the lease as valid. A shard may have moved to another node and back during the gap, and
+    /// the worker would otherwise serve it at its old epoch.
     pub(super) fn refresh(&mut self, view_version: u64) -> bool {
         let was_leased = self.leased;
         self.leased = self.lease.is_valid_for(self.now, view_version);

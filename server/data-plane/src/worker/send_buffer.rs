@@ -140,7 +140,7 @@ impl SendBuffer {
         self.replies.has_outcomes()
     }
 
-    /// Replaces the replies that no commit covers with `LeaseLost`.
+    /// Replaces each buffered reply that is not backed by a commit with a `LeaseLost` error.
     pub(super) fn withhold_uncommitted_replies(&mut self) {
         metrics::answers_withheld(self.replies.withhold(&lease_lost()));
     }

@@ -131,7 +131,8 @@ impl Table {
         (entry.generation == slot.generation).then_some(entry)
     }
 
-    /// Returns the activation at the table index in a turn id. It may be a later activation than the turn's own.
+    /// Returns the activation at the table index that a turn id contains. Indexes are reused, so this may not be the
+    /// activation that started the turn.
     pub(super) fn slot_of_turn(&self, turn_id: u64) -> Option<Slot> {
         self.at_index(u32::try_from(turn_id >> 8 & 0xff_ffff).expect("24 bits fit"))
     }

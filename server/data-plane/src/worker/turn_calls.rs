@@ -17,7 +17,8 @@ use crate::{
     workers::SessionCall,
 };
 
-/// Passes a call that a turn makes to the turn's activation, which sends it once earlier commits are durable.
+/// Handles a call from a running turn to another actor. The calling activation holds the call until its earlier commits
+/// are durable, and then sends it.
 pub(super) fn on_call(executor: &mut Executor, session: &Arc<SessionLink>, request: SessionCall) {
     let SessionCall { turn_id, call_index, .. } = request;
     let reply_to = ReplyTo::Turn { session: Arc::clone(session), turn_id, call_index };
@@ -95,7 +96,9 @@ fn build(
         ));
     }
     if chain.len() > limits::CHAIN_MAX {
-        let error = CallError::new(ErrorKind::CallCycle, "the chain of calls is too long");
+        let text = "the chain of calls is too long: too many actors are waiting for nested calls. Make one of the \
+                    calls asynchronous";
+        let error = CallError::new(ErrorKind::CallCycle, text);
         return Err(error.with("limit", limits::CHAIN_MAX));
     }
     // The call continues the trace of the turn's caller.
@@ -111,8 +114,12 @@ fn build(
         0 => limits::CALL_TIMEOUT_DEFAULT_MS,
         millis => u64::from(millis),
     };
-    // A call without a creation time is looked up among all outcomes, and is never rejected for its age. That is needed
-    // when the parent is an old accepted call, and when the turn chose the request id, which an earlier turn may have used.
+    // The call normally inherits its parent's creation time. It gets no creation time in two cases:
+    //
+    // - The parent is old, such as an accepted call that waited long. The target could reject that time as expired.
+    // - The turn chose the request id, which an earlier turn may have used with a different time.
+    //
+    // Without a creation time, the target searches all of its outcomes and never rejects the call for its age.
     let is_recent = parent.created_at > round.wall.plus(-limits::OUTCOME_WINDOW_MS / 2);
     let inherits_time = is_recent && request.request_id.is_empty();
     let call = Call {

@@ -111,8 +111,8 @@ pub async fn broadcast_steps_need_the_fence(fixture: &mut impl Fixture) {
     assert_eq!(rows(&store, 0, 10).await, [row("m", 1, "b")]);
 }
 
-/// The id of a completed message expires one delivery window after every shard's low-water mark has passed it. Other
-/// ids are kept.
+/// The id of a completed message is deleted once every shard's low-water mark is more than `DELIVERED_WINDOW_MS` past
+/// the message's arrival. Other ids are kept.
 pub async fn ids_of_done_broadcasts_are_dropped_when_nobody_repeats_them(
     fixture: &mut impl Fixture,
 ) {

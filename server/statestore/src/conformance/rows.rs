@@ -33,7 +33,8 @@ pub async fn a_revision_mismatch_excludes_only_that_actor(fixture: &mut impl Fix
     assert_eq!(store.commit(again).await.expect("commit"), [mismatch(2)]);
 }
 
-/// A skipped actor spills no outcomes and completes no inbox calls.
+/// If an actor's commit is skipped, its side writes are skipped too: no outcomes are spilled and no inbox rows are
+/// deleted.
 pub async fn an_excluded_actor_leaves_no_trace(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     let batch = CommitBatch {

@@ -71,8 +71,9 @@ pub async fn an_epoch_belongs_to_one_node(fixture: &mut impl SharedFixture) {
     commit(&first, vec![at_epoch(7, turn("a", 0, b"1"))]).await;
 }
 
-/// A claim either waits for commits in progress or fences them off. The state that the new owner loads therefore
-/// includes every commit that was acknowledged to the old owner, and no late commit changes it.
+/// When a new owner claims a shard, each commit in progress either finishes first or is rejected. The new owner
+/// therefore loads every commit that was acknowledged to the old owner, and no late commit changes the state
+/// afterwards.
 pub async fn nothing_of_an_old_epoch_is_committed_once_a_new_one_is_claimed(
     fixture: &mut impl SharedFixture,
 ) {
@@ -157,7 +158,8 @@ pub async fn of_nodes_that_claim_at_once_the_highest_epoch_stays(fixture: &mut i
     }
 }
 
-/// Nodes that own different shards do not interfere with each other, even when they write packs and accepted calls.
+/// Nodes that own different shards do not interfere with each other, even when they write spilled outcomes and accepted
+/// calls.
 pub async fn nodes_commit_side_by_side(fixture: &mut impl SharedFixture) {
     const COMMITS: u64 = 40;
     let mut tasks = vec![];

@@ -1,4 +1,4 @@
-//! Rules for outcomes that were spilled out of their actor's row.
+//! Rules for *spilled* outcomes: older outcomes that were moved out of their actor's row, in groups called *packs*.
 
 use std::sync::Arc;
 
@@ -60,7 +60,8 @@ pub async fn spilled_outcomes_are_found_by_creation_time(fixture: &mut impl Fixt
     assert_eq!(counts[30..36], [2, 0, 0, 0, 0, 0]);
 }
 
-/// Nothing is lost without expiry, however many outcome windows pass. A full ring must not overwrite old packs.
+/// Spilled outcomes are kept until the low-water mark passes them, however old they are. A store that rotates through a
+/// fixed set of tables must not overwrite old packs when it wraps around.
 pub async fn spilled_outcomes_survive_long_after_the_ring_wrapped(fixture: &mut impl Fixture) {
     let store = claimed(fixture).await;
     for n in 0..120_i64 {

@@ -1,8 +1,8 @@
 //! Records in the store which keys it was written with, so that a node without those keys does not start.
 //!
 //! Each key that was ever used to encrypt has a marker, stored as a dead letter under a system name that no actor can
-//! have. This works with every store: dead letters are kept until they are deleted, and the first insert for an id
-//! wins.
+//! have. Dead letters are used because every store already gives them the two properties that a marker needs: they
+//! never expire, and the first insert for an id wins.
 
 use bytes::Bytes;
 use callboard_types::{ActorId, Millis};

@@ -4,8 +4,10 @@ use callboard_types::limits::PAGE_BYTES;
 
 use crate::{Error, is_full_page};
 
-/// A page that is being filled. Encrypted rows are longer, so the inner store may end a page before the decrypted rows
-/// reach [`PAGE_BYTES`]. The caller would mistake such a short page for the last one.
+/// A page of decrypted rows, which may take several reads of the inner store to fill.
+///
+/// Rows shrink when they are decrypted, so a full page from the inner store may end up below [`PAGE_BYTES`]. If it were
+/// returned like that, the caller would mistake it for the last page.
 pub(super) struct Page<R> {
     pub(super) rows: Vec<R>,
     bytes: usize,

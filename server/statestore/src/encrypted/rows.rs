@@ -26,8 +26,8 @@ fn dead_letter(row: &DeadLetterRow) -> Location {
     Location::of(Kind::DeadLetter, &row.source).text(&row.id)
 }
 
-/// Handles a decryption error in a page: ignores a damaged row, which fails later in its decoder, but reports a missing
-/// key.
+/// Handles the result of decrypting one row of a page. A missing key is an error. A damaged row is not an error here:
+/// it stays encrypted, and fails later when it is decoded.
 fn ignore_damaged(opened: Result<(), DecryptError>) -> Result<(), Error> {
     match opened {
         Err(why @ DecryptError::NoKey(_)) => Err(why.into()),

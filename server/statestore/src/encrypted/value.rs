@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{Error, StateBlob};
 
-/// The prefix of every encrypted value. No plaintext value has it: those start with a version number or an item count,
-/// and these bytes decode to a number that is far out of range.
+/// The prefix of every encrypted value. It cannot occur at the start of a plaintext value. Plaintext values start with
+/// a version number or an item count, and these bytes would decode to a number far too large for either.
 const MAGIC: [u8; 4] = [0xff, 0xca, 0xb0, 0x01];
 /// The prefix of an encrypted state's type URL.
 const STATE_PREFIX: &str = "callboard-encrypted:";

@@ -1,7 +1,8 @@
 //! Batches confirmations for targets on other workers or nodes, so that one call confirms several deliveries.
 //!
-//! Confirmations are best effort, and a late one only keeps a marker for longer. A confirmation therefore waits for
-//! others to the same target. The wait is short, because a target that is evicted meanwhile keeps the marker.
+//! Confirmations are best effort. Delaying one is harmless, because the target just keeps its delivery marker for
+//! longer. The delay is short nevertheless: if the target is evicted first, the marker stays in its row until it
+//! expires.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +12,9 @@ use crate::deliveries::confirm::Confirmation;
 
 /// How long a confirmation waits for others, in milliseconds.
 pub const GATHER_MS: u64 = 50;
-/// The batch size at which confirmations to one target are sent immediately. Each pending confirmation holds a marker
-/// in the target's row, which has space for [`MARKS_MAX`](crate::activation::delivery_markers::MARKS_MAX) markers from
-/// all workers of all nodes.
+/// The batch size at which confirmations to one target are sent immediately. It is small because each unconfirmed
+/// delivery occupies a marker in the target's row. All senders in the cluster share that row's
+/// [`MARKS_MAX`](crate::activation::delivery_markers::MARKS_MAX) markers.
 pub const GATHER_MAX: usize = 32;
 /// The maximum number of pending confirmations per worker. When it is reached, all of them are sent.
 pub const GATHERED_MAX: usize = 4_096;
@@ -63,7 +64,8 @@ impl ConfirmationBatches {
         }
     }
 
-    /// Takes the full batches, and all other confirmations too if they are due or `all` is true.
+    /// Takes the confirmations to send now. Full batches are always taken. Partial batches are taken if they are due or
+    /// if `all` is true.
     pub(super) fn take(&mut self, now: Tick, all: bool) -> Vec<(ActorId, Vec<Confirmation>)> {
         let mut taken = std::mem::take(&mut self.full);
         if all || self.due <= now {

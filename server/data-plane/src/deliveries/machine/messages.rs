@@ -18,7 +18,7 @@ pub struct Now {
     pub wall: Millis,
 }
 
-/// A row as a pass reads it.
+/// An outbox row that was read from the store.
 #[derive(Debug)]
 pub struct StoredRow {
     /// The source's key.
@@ -31,7 +31,7 @@ pub struct StoredRow {
     pub item: bytes::Bytes,
 }
 
-/// One page of a pass.
+/// One page of a pass (a scan of a shard's due outbox rows).
 #[derive(Debug, Default)]
 pub struct Page {
     /// The number of the pass that requested the page.
@@ -76,8 +76,8 @@ pub enum Effect {
         /// The dead letter to insert, if the delivery was abandoned.
         dead: Option<Box<FailedDelivery>>,
     },
-    /// Confirm a delivery whose row was deleted. Remove the target's marker if this worker serves the target, and call
-    /// [`Deliveries::batch_confirmation`] otherwise.
+    /// Notify the target that a delivery's row was deleted. If this worker serves the target, remove the target's
+    /// delivery marker directly. Otherwise call [`Deliveries::batch_confirmation`].
     Confirm {
         /// The target.
         target: ActorId,

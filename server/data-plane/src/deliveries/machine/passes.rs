@@ -1,4 +1,5 @@
-//! Reads a shard's outbox rows from the store in passes, and merges them with newly committed rows.
+//! Reads a shard's outbox rows from the store, and merges them with newly committed rows. One page-by-page scan of the
+//! due rows is called a *pass*.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -15,7 +16,8 @@ use crate::{
     deliveries::{Item, dead_letter::Origin},
 };
 
-/// The initial and maximum delay between passes whose rows did not fit into memory, in milliseconds.
+/// The initial and maximum delay before an outbox is read again because its rows did not fit into memory, in
+/// milliseconds.
 const PASS_PAUSE_MS: (u64, u64) = (250, 30_000);
 /// The maximum interval between checks of shards that have future rows, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;
@@ -30,7 +32,8 @@ pub(super) struct Shard {
     actor_type: Arc<str>,
     /// The rows that are in memory or being deleted.
     known: HashSet<u64>,
-    /// The rows that were deleted during the current pass, which may still return them.
+    /// The rows that were deleted since the current scan began. A page that was read before the deletion may still
+    /// contain them.
     deleted: HashSet<u64>,
     /// The queues that have rows only in the store.
     absent: HashSet<QueueKey>,
@@ -181,7 +184,8 @@ impl Deliveries {
         self.admit(place, key, row, now);
     }
 
-    /// Adds a row to its queue, unless the queue is absent or memory is full. Returns true if the row was added.
+    /// Adds a row to its queue and returns true. Returns false if memory is full, or if an earlier row of the queue is
+    /// only in the store.
     fn admit(&mut self, place: TypeShard, key: QueueKey, row: Row, now: Now) -> bool {
         let full = self.stored.rows >= ROWS_HELD_MAX || self.stored.bytes >= self.bytes_max.0;
         let long = self.queues.find(&key).is_some_and(|queue| queue.rows.len() >= QUEUE_ROWS_MAX);

@@ -75,7 +75,8 @@ pub(super) struct TargetQueue {
     pub(super) failures: u32,
     /// When the head was first attempted.
     pub(super) first_tried: Option<Tick>,
-    /// True if the action failed in the last attempt. A durable target has then not applied the call.
+    /// True if the action itself failed in the last attempt. For a durable target, this proves that the call has not
+    /// been applied.
     pub(super) has_head_failed: bool,
     /// True if the head is a timer that was replaced or cancelled. It is not retried.
     pub(super) is_head_replaced: bool,

@@ -30,11 +30,12 @@ impl Peer {
     }
 }
 
-/// Returns the error for a peer without streaming support. It would run the action without a window and reply as if
-/// there were no messages.
+/// Returns the error for a streaming call whose owner runs a release without streaming support. The call must not be
+/// sent there, because that node would run the action without flow control and drop its messages.
 pub(super) fn too_old(_: &PendingForward) -> CallError {
     CallError::new(
         ErrorKind::ProtocolVersion,
-        "the actor's node runs a release without streaming actions, and the call was not sent there. Upgrade every node",
+        "the actor's node runs an older release that does not support streaming actions; the call was not sent. \
+         Upgrade every node",
     )
 }

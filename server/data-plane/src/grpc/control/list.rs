@@ -17,8 +17,8 @@ use crate::{
     store::read_error,
 };
 
-/// The timeout for reading the rows of busy actors. The list is needed most when the actors are waiting for a slow
-/// store.
+/// The timeout for reading the rows of busy actors. A slow store must not block the list, because that is when
+/// operators need it most.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent row reads.
 const ROWS_AT_ONCE: usize = 8;
@@ -135,8 +135,8 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
     Ok(())
 }
 
-/// Truncates the rows to one page of state bytes, because reading tags also reads the states. Returns true if rows were
-/// left for the next page.
+/// Truncates the list once the actors' states add up to the byte limit of a page. The state size matters because an
+/// actor's tags can only be loaded together with its state. Returns true if rows were left for the next page.
 fn cut_to_a_page_of_bytes(rows: &mut Vec<ActorSummary>) -> bool {
     let (all, mut bytes) = (rows.len(), 0);
     rows.retain(|row| {

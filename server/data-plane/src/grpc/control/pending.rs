@@ -35,7 +35,8 @@ impl Pending {
         let (rows, more) = rows.map_err(|error| read_error(&error))?;
         let mut calls: Vec<_> = rows.iter().filter_map(describe).collect();
         if calls.iter().any(|(_, call)| !call.timer.is_empty()) {
-            // Load the actor's row after the outbox rows, so that it lists every timer among them.
+            // The actor's row lists its current timers. Load it after the outbox rows, or a timer that was set between
+            // the two reads would look cancelled.
             let records =
                 store.load(&[route.actor_id()]).await.map_err(|error| read_error(&error))?;
             let record = records.into_iter().flatten().next().unwrap_or_default();

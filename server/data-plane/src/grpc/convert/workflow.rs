@@ -34,7 +34,7 @@ pub(super) fn workflow(
 
 fn checked(from: pb_host::Workflow, now: Millis) -> Result<Workflow, CallError> {
     if from.effects.len() + from.broadcasts.len() + from.timers.len() > limits::TURN_OUTPUTS_MAX {
-        let text = "too many effects, broadcasts and timer changes";
+        let text = "too many effects, broadcasts and timer changes in one turn";
         let error = CallError::new(ErrorKind::InvalidHostAnswer, text);
         return Err(error.with("limit", limits::TURN_OUTPUTS_MAX));
     }
@@ -122,7 +122,7 @@ fn next_call(from: pb_host::NextCall, forwards: bool, now: Millis) -> Result<Nex
 }
 
 fn target(from: Option<pb::ActorId>) -> Result<ActorId, CallError> {
-    super::target(&from.ok_or_else(|| invalid("an output does not specify an actor"))?)
+    super::target(&from.ok_or_else(|| invalid("a side effect has no target actor"))?)
 }
 
 /// Validates the name of an action that a user calls.

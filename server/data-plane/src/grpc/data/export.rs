@@ -77,8 +77,8 @@ impl Actors {
 
     async fn scan(&self, system: &str, page: &mut Page<'_>) -> Result<(), Error> {
         let ExportActorsRequest { r#type, key_prefix, after_key, .. } = page.request;
-        // Listing large states costs as much as loading them, so the batch size grows according to the sizes seen so
-        // far.
+        // Start with a small batch, and size later batches from the average state size so far. Listing more actors than
+        // fit into the page is wasteful, because listing a large state costs as much as loading it.
         let (mut limit, mut rows, mut bytes) = (2, 0, 0);
         let mut listed = self.store.list(system, r#type, key_prefix, after_key, limit).await?;
         loop {

@@ -1,7 +1,7 @@
-//! The part of a bulk retry or drop that one request performs.
+//! Runs one batch of a bulk retry or drop of dead letters. Each request processes one batch.
 //!
-//! The page token holds the time of the first request. Newer dead letters are skipped, or a retried call that fails
-//! again would keep the operation going forever.
+//! The page token holds the time of the first request, and dead letters created after that time are skipped. A retried
+//! call that fails again creates a new dead letter, so the operation might otherwise never end.
 
 use callboard_proto::control::v1::DeadLetterFailure;
 use callboard_types::{CallError, ErrorKind, Millis, Tick, actor_id::check_field, limits};

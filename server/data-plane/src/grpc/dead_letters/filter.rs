@@ -12,8 +12,8 @@ use crate::store::read_error;
 /// The maximum number of store reads per page. After that the page is returned, even if it is empty.
 const READS_MAX: usize = 20;
 
-/// The minimum number of rows in each store read after the first, so that a small page with a rare match still
-/// advances.
+/// The minimum number of rows per store read, except for the first read of a page. Without a minimum, a request with a
+/// small page size and a selective filter would scan very few rows.
 const READ_ROWS_MIN: usize = 500;
 
 /// A scan of one system's dead letters that match a filter.

@@ -72,8 +72,8 @@ impl ForwardResponses {
         {
             bytes += message.size();
             let StreamedMessage { turn_id, payload, metadata: reply_metadata, .. } = message;
-            // Send the payload even if it has no content type, because the reader credits the window with the size that
-            // it receives.
+            // Send the payload even if it has no content type. The reader frees flow-control window space by the size
+            // that it receives, so both nodes must see the same size.
             let Payload { content_type, type_url, data } = payload;
             let payload = Some(pb::Payload { content_type, type_url, data });
             messages.push(ForwardedMessage { forward_id, turn_id, payload, reply_metadata });

@@ -1,8 +1,9 @@
 //! `InvokeStream`: many calls over one stream, batched in both directions.
 //!
 //! One task reads calls and sends them to the workers. The response stream packs the waiting replies into one message.
-//! The number of calls in flight is limited and every batch of replies completes at least one of them, so the reply
-//! queue cannot overflow however slowly the caller reads.
+//!
+//! The reply queue cannot overflow, however slowly the caller reads. Every batch in it holds at least one reply, and
+//! the number of calls in flight is limited.
 
 use std::{
     pin::Pin,

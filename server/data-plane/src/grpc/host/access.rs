@@ -1,5 +1,5 @@
-//! Authorises the calls that a host's actors make. They may call into the systems that the host serves, and wherever
-//! the host's own principal may call.
+//! Authorises the calls that a host's actors make. A call is allowed if the host serves the target's system, or if the
+//! host's own principal may call the target.
 
 use std::collections::HashSet;
 

@@ -114,7 +114,8 @@ impl Reader {
                     sorted.results[worker].push(result);
                 }
                 Some(FromHost::Call(call)) => {
-                    // Earlier results in the message settle earlier turns, so they must reach the worker first.
+                    // Send the results collected so far before this call. They belong to earlier turns, so the worker
+                    // must see them first.
                     let worker = workers.of_turn(call.turn_id);
                     if let Some(call) = self.session_call(call) {
                         self.flush_results(worker, &mut sorted).await;
@@ -141,7 +142,8 @@ impl Reader {
                     return Err(protocol_error("a host may send Hello only once"));
                 }
                 Some(FromHost::StateMissing(_)) => {
-                    return Err(protocol_error("no state token was sent, so none can be missing"));
+                    let text = "the host sent StateMissing, but the node sent no state token";
+                    return Err(protocol_error(text));
                 }
                 Some(FromHost::Message(message)) => {
                     sorted
@@ -154,7 +156,8 @@ impl Reader {
             }
         }
         self.link.release(answered);
-        // The worker that receives the results checks for credit itself. The other workers must be notified.
+        // The results have freed credits, so wake the workers that are waiting for credit. A single worker needs no
+        // wake-up, because it checks for credit when it receives the results.
         if answered > 0 && workers.count() > 1 && self.link.was_starved() {
             workers.send_all(|| Message::CreditsChanged).await;
         }

@@ -217,9 +217,9 @@ fn check(
 
 /// Keeps the registered state type of a type whose state is versioned.
 ///
-/// A new state version may change the encoding, for example from JSON to a message. Its hosts read both, and the
-/// content type identifies which one a state has. The type stays registered with its first state type, so that hosts of
-/// the previous version are still accepted.
+/// A new state version may change the encoding, for example from JSON to a message. Hosts of the new version read both
+/// encodings, and tell them apart by the state's content type. The type stays registered with its first state type, so
+/// that hosts of the previous version are still accepted.
 fn keep_state_type(view: &ClusterView, system: &str, definition: &mut TypeDefinition) {
     if let Some(known) = view.type_of(system, &definition.name) {
         definition.state_type.clone_from(&known.definition.state_type);

@@ -1,5 +1,5 @@
-//! Tracks the schemas of the connected hosts. The newest of them becomes a type's current schema, so that a rollback
-//! also restores names and HTTP rules.
+//! Tracks the schemas of the connected hosts. A type's current schema is the newest one that a connected host uses.
+//! Rolling the hosts back therefore also restores the earlier schema's names and HTTP rules.
 //!
 //! Nodes may see different hosts. Only the owner of a type's first shard chooses the schema, so that nodes do not undo
 //! each other's choice.
@@ -61,7 +61,9 @@ impl ConnectedHosts {
         found
     }
 
-    /// Decides whether a host's schema is a known one that must become the current schema again.
+    /// Decides whether a registration makes an earlier schema current again, as after a rollback. Returns `Promoted` if
+    /// the schema is in the type's history and no connected host uses a later one from that history. Only the owner of
+    /// the type's first shard promotes schemas.
     pub(super) fn occasion(
         &self,
         view: &ClusterView,
@@ -90,8 +92,8 @@ impl ConnectedHosts {
         }
         let evolution = view.evolutions.get(&of.id).cloned().unwrap_or_default();
         let history = &evolution.history;
-        // Hosts that registered during a node upgrade are not in the history yet. If the history is full, a missing
-        // schema is assumed to be an old one that was dropped.
+        // A schema can be missing from the history for two reasons. Normally it is new, and its host registered during
+        // a node upgrade. If the history is full, assume instead that it is old and was dropped.
         let has_capacity = history.schemas.len() < limits::SCHEMAS_MAX;
         let mut schemas = self.schemas(of.id, history).into_iter();
         let newest =
@@ -116,8 +118,8 @@ impl Hosts {
             for of in &view.types {
                 let Some(schema) = connected.schema_to_promote(&view, of) else { continue };
                 now.insert(of.id);
-                // Act only on the second check in a row, because a newer host may be moving from another node to this
-                // one.
+                // Change the schema only if the previous check also found a change to be due. A host with a newer
+                // schema may be missing only briefly, while it reconnects from another node to this one.
                 if before.contains(&of.id) {
                     let same_set = (&of.system, schema.set.as_ptr().addr());
                     due.entry(same_set).or_default().push(Arc::clone(schema));

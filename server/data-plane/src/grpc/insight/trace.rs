@@ -34,8 +34,7 @@ const DROPPED_EVERY: Duration = Duration::from_secs(1);
 type Turns = BoxStream<'static, TraceTurnsResponse>;
 
 impl StatsCollector {
-    /// Starts a trace of this node's actors. Every worker has the trace before any call that is made after this
-    /// returns.
+    /// Starts a trace of this node's actors. The trace covers every call that is made after this method returns.
     pub(in crate::grpc) async fn trace_here(
         &self,
         asked: TraceTurnsRequest,

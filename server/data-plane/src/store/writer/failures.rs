@@ -12,7 +12,7 @@ use crate::metrics;
 const RETRY_MS: (u64, u64) = (10, 500);
 /// The number of consecutive failures after which new calls wait for the store instead of running.
 pub(super) const FAILURES_UNTIL_DOWN: u32 = 3;
-/// The duration after which a commit without a response also makes new calls wait.
+/// If a commit gets no response for this long, the store counts as down and new calls wait.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) const UNCONFIRMED: &str = "the database has not confirmed a commit";
@@ -43,8 +43,8 @@ impl<'a> Failures<'a> {
         self.pause = (self.pause * 2).min(RETRY_MS.1);
     }
 
-    /// Waits for a commit, and marks the store as down if that takes too long. A commit whose response was lost neither
-    /// fails nor completes while the store looks up its status.
+    /// Waits for a commit, and marks the store as down if that takes too long. Counting failures is not enough: if the
+    /// database's response is lost, the commit stays pending while the store looks up its status.
     pub(super) async fn watch<T>(&mut self, mut commit: impl Future<Output = T> + Unpin) -> T {
         if let Ok(answer) = tokio::time::timeout(UNRESPONSIVE_AFTER, &mut commit).await {
             return answer;

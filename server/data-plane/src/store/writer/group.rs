@@ -23,8 +23,8 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Returns true if a job can join the transaction. A second commit of an actor can only if it directly follows the
-    /// first and comes from the same activation.
+    /// Returns true if a job can join the transaction. If the transaction already has a commit of the same actor, the
+    /// new commit must directly follow it and come from the same activation.
     pub(super) fn fits(
         &self,
         worker: usize,

@@ -12,8 +12,8 @@ pub(super) struct Part {
 
 /// Splits a batch into two parts that must be committed in order. Returns `None` if the batch has a single item.
 ///
-/// Accepted calls come first. Otherwise a call that completes in the same batch would be inserted after its deletion,
-/// and would run again.
+/// Inbox insertions come first, because one batch can both insert a call's inbox row and delete it. If the deletion
+/// were committed first, the row would remain and the call would run again.
 pub(super) fn halve(batch: &CommitBatch) -> Option<[Part; 2]> {
     let count = batch.len();
     if count < 2 {

@@ -42,8 +42,8 @@ fn check_draining(routed: &RoutedCall) -> Result<(), CallError> {
     }
 }
 
-/// Checks the `actor_id` field of the argument. The argument of a pipe, a forward or a channel message was not addressed to
-/// this actor, so it may name another actor.
+/// Checks that the argument's `actor_id` field matches the called actor. Pipes, forwards and channel messages are
+/// exempt, because their argument was not written for this particular actor.
 fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
     let call = &routed.call;
     if call.hops.is_some() || matches!(call.reply_to, ReplyTo::Scan(_)) {
@@ -52,7 +52,8 @@ fn check_key_field(routed: &RoutedCall) -> Result<(), CallError> {
     crate::key_field::check(&routed.actor_type, &call.action, &call.argument, &routed.key)
 }
 
-/// Keeps an action internal during a deploy, when the gateway may still use the registration of an older host.
+/// Rejects a client's call to an action that any connected host declares internal. The gateway's check is not enough
+/// during a deploy, because it may use an older host's definition in which the action is public.
 fn check_public(shards: &Shards, routed: &RoutedCall) -> Result<(), CallError> {
     let (view, call) = (&routed.actor_type.view, &routed.call);
     let Some(actor_type) = shards.actor_type(view.id) else { return Ok(()) };

@@ -99,9 +99,10 @@ impl ShardBacklog {
         Some(page)
     }
 
-    /// Completes a page read: removes the rows that the page covers, and returns the rows in `found` that were in the
-    /// backlog. The other rows in `found` are already in memory. A backlog row that is missing from `found` has already
-    /// completed.
+    /// Completes a page read, and removes the page's range from the backlog. `found` holds the rows that the store
+    /// returned. Returns those that were in the backlog; the others are already in memory.
+    ///
+    /// If a backlog row in the range is missing from `found`, its call has already completed.
     pub(super) fn take(&mut self, limit: usize, found: Vec<InboxRow>) -> Vec<InboxRow> {
         let Some(until) = self.reading.take() else { return Vec::new() };
         let last = found.last().filter(|_| found.len() >= limit).map(|row| row.sequence);

@@ -1,4 +1,4 @@
-//! Chooses the host session that receives a run.
+//! Chooses the host session that receives a run: consecutive turns of one actor that are sent in one frame.
 
 use std::sync::Arc;
 
@@ -40,17 +40,21 @@ pub(super) enum ReserveError {
     NoHost,
     /// No session that could run the action has credit.
     Full,
-    /// No session of the actor's assigned version has credit. Other sessions do, so other actors may still be
-    /// dispatched.
+    /// The hosts of the version that the rollout assigns to this actor have no credit. Hosts of other versions do, so
+    /// other actors may still be dispatched.
     VersionFull,
 }
 
-/// Reserves credits on the session that supports the action and has the fewest turns in flight. These preferences apply
-/// first, in order, each only if a session satisfies it:
+/// Chooses a session and reserves credits on it.
+///
+/// The candidates are the sessions that support the action. The following filters narrow them down, in order. A filter
+/// is skipped if no candidate would pass it.
 ///
 /// 1. The host supports the version of the actor's state.
 /// 2. The session is not the one to avoid.
 /// 3. The host has the version that the rollout assigns to the actor.
+///
+/// The remaining session with the fewest turns in flight is chosen.
 ///
 /// `is_overdue` returns true if the call has waited too long for the assigned version. The call may then use another
 /// version, unless the actor is pinned.

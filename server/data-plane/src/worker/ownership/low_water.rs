@@ -1,4 +1,7 @@
 //! Raises the low-water marks of claimed shards, so that the store can delete expired outcomes.
+//!
+//! A shard's *low-water mark* is a time. Calls that were created before it are rejected as too old, so their outcomes
+//! are no longer needed for deduplication.
 
 use callboard_statestore::ShardClaim;
 use callboard_types::{Durability, Tick};
@@ -9,14 +12,16 @@ use crate::{
     worker::{actor_type::ClaimState, context::Context},
 };
 
-/// How far a mark may lag behind the outcome window, in milliseconds. Raising the marks costs one transaction per type.
+/// How far a low-water mark may fall behind its target before it is raised, in milliseconds. Marks are not raised
+/// continuously, because each raise costs one transaction per type.
 const LAG_MAX_MS: i64 = 30_000;
 /// The interval between checks, in milliseconds. Each check visits every shard of every type.
 const CHECK_INTERVAL_MS: u64 = 1_000;
 
 #[derive(Debug)]
 pub(super) struct LowWater {
-    /// A mark never falls, so a clock that jumps forward must not be able to raise it beyond every future call.
+    /// A clock that limits forward jumps. A low-water mark can never be lowered, so a mark that was set far in the
+    /// future would make the shard reject every new call.
     clock: SteadyClock,
     next_check: Tick,
 }
@@ -26,7 +31,7 @@ impl LowWater {
         Self { clock: SteadyClock::new(now), next_check: now }
     }
 
-    /// Raises the marks that lag too far behind.
+    /// Raises the low-water marks that are more than [`LAG_MAX_MS`] behind.
     pub(super) fn raise(&mut self, cx: &mut Context) {
         if cx.round.now < self.next_check {
             return;

@@ -1,7 +1,8 @@
-//! Releases shards that are moving to another node, and reports to the control plane until the cluster view reacts.
+//! Releases shards that are moving to another node. Each release is reported to the control plane repeatedly, until the
+//! cluster view reflects it.
 //!
-//! A moving shard starts no turn. Its waiting calls are redirected at once. Running turns get a short time to finish, and
-//! commits and snapshots get a longer one. When no activation is left, the shard is reported as released.
+//! A moving shard starts no turn. Its waiting calls are redirected at once. Running turns get a short time to finish,
+//! and commits and snapshots get a longer one. When no activation is left, the shard is reported as released.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -88,10 +89,11 @@ impl Moves {
         true
     }
 
-    /// Keeps a shard whose move was cancelled. It is claimed again, because its accepted calls were dropped from memory.
+    /// Resumes serving a shard whose move was cancelled. The shard is claimed again, which reloads the accepted calls
+    /// that were dropped from memory.
     ///
-    /// A release is final: that epoch is not served again. The control plane raises the epoch when it receives the report,
-    /// whichever node gets the shard.
+    /// A shard that has already been released is not resumed in the same epoch. The control plane raises the epoch when
+    /// it receives the release, even if the shard stays on this node.
     pub(super) fn cancel(&mut self, executor: &mut Executor, shard: TypeShard, slots: &[Slot]) {
         if self.released.contains_key(&shard) {
             return;

@@ -17,9 +17,9 @@ use crate::{
 pub(super) struct Traces {
     live: Vec<Arc<LiveTrace>>,
     sampler: Option<Sampler>,
-    /// The captures of the turn that is completing.
+    /// The trace records of the turn that is completing, one per recipient.
     current: Vec<Capture>,
-    /// Captures that are waiting for a commit, each with the turn number that the commit must reach.
+    /// Trace records that are held until their turn has committed, each with that turn's number.
     uncommitted: HashMap<Slot, Vec<(u64, Capture)>>,
     uncommitted_bytes: usize,
 }
@@ -36,7 +36,8 @@ struct Capture {
 enum Recipient {
     /// A live trace that has accepted the turn.
     Live(Arc<LiveTrace>),
-    /// A live trace that wants the turn only if the commit pushes it over the duration threshold.
+    /// A live trace with a minimum duration that the turn has not reached yet. The turn is sent only if it reaches the
+    /// minimum once its commit time is added.
     LiveIfSlow(Arc<LiveTrace>),
     Exporter {
         ids: SpanIds,
