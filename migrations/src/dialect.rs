@@ -11,7 +11,7 @@ const MYSQL_NAME_BYTES: u32 = 768;
 pub(crate) struct Dialect(pub(crate) DbBackend);
 
 impl Dialect {
-    /// Returns true for a database server that several nodes write to. Such schemas omit the features that assume a
+    /// Returns true for a database server that several nodes write to. Its schema omits the features that assume a
     /// single writer.
     pub(crate) fn is_shared(self) -> bool {
         self.0 != DbBackend::Sqlite
@@ -25,14 +25,15 @@ impl Dialect {
     pub(crate) fn table(self, name: impl IntoIden) -> TableCreateStatement {
         let mut table = Table::create().table(name.into_iden()).if_not_exists().take();
         if self.is_mysql() {
-            // Transactions and long keys are required, regardless of the server's defaults.
+            // Set these explicitly, whatever the server's defaults: transactions need InnoDB, and long keys need
+            // DYNAMIC.
             table.engine("InnoDB").extra("ROW_FORMAT=DYNAMIC");
         }
         table
     }
 
-    /// Adds a generated column with a blob's size, on databases that would otherwise read the whole blob to compute its
-    /// length.
+    /// Adds a generated column that stores a blob's size, but only on databases that would otherwise read the whole
+    /// blob to compute its length.
     pub(crate) fn with_size(
         self,
         mut table: TableCreateStatement,
@@ -49,7 +50,7 @@ impl Dialect {
     /// Defines a column for a name or key: text that is compared byte by byte.
     pub(crate) fn name(self, column: impl IntoIden) -> ColumnDef {
         if self.is_mysql() {
-            // Even MySQL's binary text collations treat "a" and "a " as equal.
+            // Use VARBINARY, because even MySQL's binary text collations treat "a" and "a " as equal.
             return ColumnDef::new(column).var_binary(MYSQL_NAME_BYTES).not_null().take();
         }
         let collation = match self.is_shared() {

@@ -102,7 +102,7 @@ pub async fn is_current<'a>(
     Ok(schema >= SCHEMA_VERSION)
 }
 
-/// Returns the name of another application's table that has the same name as a Callboard table, if there is one. The
+/// Looks for a table of another application that has the same name as a Callboard table, and returns its name. The
 /// migrations would mistake such a table for their own.
 ///
 /// # Errors
@@ -110,7 +110,8 @@ pub async fn is_current<'a>(
 pub async fn conflicting_table<'a>(
     db: impl IntoSchemaManagerConnection<'a>,
 ) -> Result<Option<&'static str>, DbErr> {
-    /// Table names that are common in applications, each with a column that identifies Callboard's table.
+    /// Callboard's table names that other applications commonly use too. Each is paired with a column that shows that
+    /// the table is Callboard's.
     const COMMON: [(&str, &str); 6] = [
         ("actors", "spilled_until"),
         ("inbox", "call"),

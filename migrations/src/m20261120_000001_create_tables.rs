@@ -139,8 +139,8 @@ impl Dialect {
 
     fn spill(self, slot: usize) -> TableCreateStatement {
         let mut table = self.table(Alias::new(spill_table(slot)));
-        // MySQL and SQLite store rows in primary key order, so an increasing id makes inserts append. PostgreSQL
-        // appends anyway.
+        // MySQL and SQLite store rows in primary key order, so they get an increasing id that puts new rows at the end.
+        // PostgreSQL appends new rows anyway, and needs no id.
         if self.is_mysql() {
             table
                 .col(number(Spill::Id).auto_increment().primary_key())
@@ -163,15 +163,16 @@ impl Dialect {
     fn store_meta(self) -> TableCreateStatement {
         let mut value = ColumnDef::new(StoreMeta::Value).text().not_null().take();
         if self.is_mysql() {
-            // The driver would not read the column as text if the database's default collation is binary.
+            // Set a text collation. If the database's default is binary, the driver would not read the column as text.
             value.extra("COLLATE utf8mb4_general_ci");
         }
         self.table(StoreMeta::Table).col(self.name(StoreMeta::Name).primary_key()).col(value).take()
     }
 }
 
-/// Defines a partial index that finds rows that an upsert inserted instead of updating. The index is always empty
-/// outside a transaction, so the check is cheap.
+/// Defines a partial index of "stray" actor rows: rows that an upsert inserted although it expected to update an
+/// existing row. A commit checks for such rows and never keeps them, so the index is normally empty and the check is
+/// cheap.
 fn stray_rows() -> IndexCreateStatement {
     Index::create()
         .name("actors_stray")

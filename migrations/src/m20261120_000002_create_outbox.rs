@@ -49,7 +49,8 @@ impl MigrationTrait for Migration {
         }
         for index in indexes(dialect) {
             match manager.create_index(index).await {
-                // MySQL supports neither IF NOT EXISTS for indexes nor transactional DDL.
+                // An interrupted migration may already have created the index, because MySQL has no transactional DDL.
+                // MySQL has no IF NOT EXISTS for indexes either, so ignore the error.
                 Err(error) if dialect.is_mysql() && error.to_string().contains(INDEX_EXISTS) => {}
                 made => made?,
             }
@@ -173,8 +174,8 @@ fn indexes(dialect: Dialect) -> [IndexCreateStatement; 6] {
         .col(Outbox::DueAt)
         .col(Outbox::Sequence)
         .take();
-    // Nearly all rows are due immediately and are read by primary key. A partial index, where supported, spares them
-    // the cost of a second index.
+    // Index only the delayed rows, if the database supports partial indexes. Nearly all rows are due immediately and
+    // are read by primary key, so they do not need a second index entry.
     if !dialect.is_mysql() {
         due.and_where(Expr::col(Outbox::DueAt).gt(0));
     }

@@ -4,8 +4,8 @@
 
 use sea_orm_migration::{prelude::DeriveIden, sea_orm};
 
-/// The number of spill tables, `spill_000` to `spill_127`. Many small tables keep pauses short, because commits wait
-/// while one table is emptied.
+/// The number of spill tables (`spill_000` to `spill_127`), which hold the older outcomes that were moved out of actor
+/// rows. Commits wait while a table is emptied, so many small tables keep those pauses short.
 pub const SPILL_TABLES: usize = 128;
 
 /// One row per actor.
@@ -23,8 +23,9 @@ pub enum Actors {
     Shard,
     /// The number of committed turns.
     Revision,
-    /// Always 0 in a committed row. An upsert passes its expected revision in this column, for the comparison in its
-    /// conflict clause. A row with any other value was therefore inserted when it should have been updated.
+    /// Always 0 in a committed row. An upsert uses this column to pass the expected revision to its conflict clause,
+    /// which compares the value but does not store it. A non-zero value therefore shows that the upsert inserted a row
+    /// where it expected to update one.
     PrevRevision,
     /// The time of the last write, in Unix milliseconds.
     UpdatedAt,
@@ -40,9 +41,10 @@ pub enum Actors {
     Outcomes,
     /// The encoded state; null if there is none.
     State,
-    /// The revision at which the actor was deleted, plus one; 0 if it was never deleted. The actor is deleted only
-    /// while this equals `revision + 1`. Any later turn therefore recreates it without writing this column, even in a
-    /// release that lacks the column.
+    /// The deletion marker: the revision at which the actor was deleted, plus one, or 0 if it was never deleted.
+    ///
+    /// The actor counts as deleted only while this equals `revision + 1`. A later turn increments the revision, and so
+    /// recreates the actor without writing this column. This works even in a release that does not know the column.
     Deleted,
 }
 
@@ -151,7 +153,8 @@ pub enum History {
     State,
 }
 
-/// The columns of each spill table, which holds packs of older outcomes. [`spill_table`] returns the table's name.
+/// The columns of each spill table. A row is a *pack*: a group of one actor's older outcomes that were moved out of the
+/// actor's row. [`spill_table`] returns the table's name.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum Spill {
     /// An increasing id, so that packs are appended.
@@ -161,9 +164,9 @@ pub enum Spill {
     /// 1 if the pack spans a long time range, which makes lookups search it differently; see `ring.rs` in the SQL
     /// store.
     Wide,
-    /// Latest creation time in the pack, Unix milliseconds.
+    /// The creation time of the pack's newest call, in Unix milliseconds.
     UntilMs,
-    /// Earliest creation time in the pack, Unix milliseconds.
+    /// The creation time of the pack's oldest call, in Unix milliseconds.
     FromMs,
     /// The actor's system.
     System,
@@ -175,7 +178,7 @@ pub enum Spill {
     Data,
 }
 
-/// The upper bound of the creation times in each spill table.
+/// One row per spill table, with an upper bound on the creation times of the calls in that table.
 #[derive(Clone, Copy, Debug, DeriveIden)]
 pub enum SpillSlot {
     /// `spill_slot`
@@ -222,8 +225,8 @@ pub enum ShardFence {
     Node,
     /// The low-water mark, in Unix milliseconds. Outcomes of calls created before it may have been deleted.
     LowWater,
-    /// A counter that exists only in MariaDB and MySQL. It is incremented when a lock must take effect on other
-    /// servers, because replication carries writes but not locks.
+    /// A counter that exists only in MariaDB and MySQL. Replication carries writes but not locks, so a transaction
+    /// increments this counter when its lock on the row must also take effect on other servers.
     Writes,
 }
 

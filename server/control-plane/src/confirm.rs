@@ -1,8 +1,10 @@
 //! Confirms lease renewals on the leader, after a quorum has confirmed its leadership.
 //!
-//! A quorum round must start after a renewal arrives, so renewals that arrive during a round wait for the next one,
-//! which serves them all. Nothing here touches the disk. A standalone node is its own quorum, so its rounds cost
-//! nothing.
+//! In a quorum round, the leader asks a majority of the voters whether it is still the leader. A round can confirm only
+//! the renewals that arrived before it started. Renewals that arrive during a round therefore wait for the next round,
+//! which confirms them all together.
+//!
+//! Nothing here touches the disk. A standalone node is its own quorum, so its rounds cost nothing.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,7 +30,7 @@ use crate::{
 /// The capacity of the queue of renewals that wait for a round. Renewals beyond it are dropped, and their nodes send
 /// new ones.
 const QUEUE: usize = 1_024;
-/// The time that a leader reports while the cluster time is unknown.
+/// The placeholder that a leader sends instead of the cluster time while that time is unknown.
 const UNKNOWN: i64 = -1;
 
 /// Accepts renewals on the leader. On other nodes it replies without a confirmation. Cheap to clone.
@@ -292,16 +294,17 @@ impl QuorumRounds {
             return answer;
         };
         if member.incarnation() != renewal.request.incarnation {
-            // A node renews only after its own start is applied, so a different incarnation here must be newer.
+            // A node sends renewals only after its own `NodeStarted` command has been applied. If the state has a
+            // different incarnation, that incarnation must have started later than the sender.
             answer.superseded = true;
             return answer;
         }
         let down = member.state() == NodeState::Down;
         self.registry.record_renewal(renewal, down);
-        // A proposal of an earlier leader may have marked the node as down since the renewal arrived.
+        // Check `down` too: an earlier leader's proposal may have marked the node as down since the renewal arrived.
         answer.confirmed = renewal.result == RenewalResult::Accepted && !down;
-        // Require everything applied so far, not just the round's read index, so that the node sees every later
-        // decision about it.
+        // Before the node uses this lease, it must apply every entry that the leader has applied. The round's read
+        // index would not be enough, because later entries may also affect the node.
         answer.applied_at_least = state.applied_index();
         let time = self.registry.time(&voters, &self.proposer.clock);
         (answer.time_us, answer.time_error_us) =

@@ -35,9 +35,9 @@ pub enum Error {
     },
     /// The node's identity exists, but its Raft log is missing.
     #[error(
-        "{} is missing, although the node has been a member of its cluster; without it, the node could \
-             contradict its earlier Raft votes and acknowledgements. Restore the whole data directory, or start \
-             as a new node with an empty one",
+        "{} is missing, but this node has already joined a cluster. The node cannot start without the file: \
+         it might contradict its earlier Raft votes and acknowledgements. Restore the whole data directory, or start \
+         as a new node with an empty one",
         path.display()
     )]
     LogMissing {

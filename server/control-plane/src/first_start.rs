@@ -1,4 +1,6 @@
-//! Makes a node with an empty data directory a member: it founds a cluster, alone or with others, or joins one.
+//! Handles the first start of a node, when its data directory is empty. The node either joins an existing cluster or
+//! founds a new one, alone or with other nodes. It finds other nodes by sending a greeting (a `Greet` request) to each
+//! seed address.
 //!
 //! The node retries indefinitely, because the other nodes may start later. The result is saved before Raft starts, and
 //! every step is idempotent, so an interrupted start can be repeated.
@@ -22,9 +24,9 @@ use crate::{
 const GREET_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a member may take to admit a node. Its proposal may have to wait for an election.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(12);
-/// First pause between two rounds, in milliseconds.
+/// The initial pause between attempts to join or found a cluster, in milliseconds.
 const PAUSE_MIN: u64 = 50;
-/// Longest pause between two rounds, in milliseconds.
+/// The longest pause between attempts to join or found a cluster, in milliseconds.
 const PAUSE_MAX: u64 = 2_000;
 
 /// A node that has no identity yet.
@@ -40,7 +42,7 @@ struct SeedReply {
 }
 
 impl JoiningNode<'_> {
-    /// Determines the node's identity. There is no timeout.
+    /// Founds or joins a cluster, and returns this node's identity in it. There is no timeout.
     pub(crate) async fn resolve_identity(&self) -> Result<Identity, Error> {
         match &self.options.first_start {
             FirstStart::Bootstrap => Ok(Identity::founder()),
@@ -145,14 +147,15 @@ impl JoiningNode<'_> {
         Ok(None)
     }
 
-    /// Returns true if this node should found the cluster: enough nodes replied, and its data directory has the
-    /// smallest id.
+    /// Returns true if this node should found the cluster. That requires at least `count` nodes, including this one.
+    /// Among them, the node with the smallest data directory id is the founder.
     fn is_founder(&self, seen: &[SeedReply], count: usize) -> bool {
         let own = self.peer_context.data_dir_id();
         seen.len() + 1 >= count && seen.iter().all(|seen| own < seen.answer.folder_id.as_str())
     }
 
-    /// Collects promises from enough nodes not to found another cluster. Returns false if too few promise in time.
+    /// Asks the other nodes to promise that they will not found another cluster. Returns false if too few of them
+    /// promise in time.
     async fn collect_promises(&self, seeds: &Seeds, count: usize, began: Tick) -> bool {
         if !self.peer_context.promise(self.peer_context.data_dir_id(), Tick::now()) {
             return false;

@@ -88,13 +88,16 @@ impl Handle {
     /// Atomically registers the types of a host that is connected to this node. `descriptor_set` is empty if the types
     /// have none.
     ///
-    /// The node also becomes eligible for the types' shards. Afterwards, call [`Handle::set_hosted`] to report whether
-    /// a host is connected; otherwise the node loses its eligibility after the grace period. An unchanged registration
-    /// proposes nothing. Returns a view version that contains the types and that this node has applied.
+    /// This node also becomes eligible to own shards of these types. To keep it eligible beyond the grace period,
+    /// report the connected host with [`Handle::set_hosted`] afterwards.
+    ///
+    /// Returns the version of a view that contains the types. This node has already applied that version. If the
+    /// registration changes nothing, no command is proposed.
     ///
     /// # Errors
-    /// An invalid definition, `IncompatibleType` or `UnknownSystem`. The retryable `StoreUnavailable` if the command
-    /// was not committed in time, or if a type has settings that an older member does not support.
+    /// Fails if a definition is invalid, or with `IncompatibleType` or `UnknownSystem`. Fails with `StoreUnavailable`,
+    /// which can be retried, if the command was not committed in time or if an older member does not support a type's
+    /// settings.
     pub async fn register_types(
         &self,
         system: &str,
@@ -114,9 +117,11 @@ impl Handle {
         self.propose_if_needed(command).await
     }
 
-    /// Removes the JSON schemas if any member is too old to store them, which is safe because they only describe the
-    /// actions. Internal actions are kept, so that such a cluster rejects the registration. Returns true if any
+    /// Removes the JSON schemas from the annotations if any member is too old to store annotations. Returns true if any
     /// annotations remain.
+    ///
+    /// Dropping the schemas is safe, because they only describe the actions. The list of internal actions restricts
+    /// access, so it is never dropped. A cluster with an old member rejects such a registration instead.
     fn retain_supported_annotations(&self, types: &mut [TypeDefinition]) -> bool {
         if !self.proposer.replicated.read().machine.admits_version(ANNOTATIONS_VERSION) {
             for TypeDefinition { annotations, .. } in &mut *types {
@@ -146,16 +151,19 @@ impl Handle {
 
     /// Reports whether the types, as (system, type), have a host on this node.
     ///
-    /// Changes are committed asynchronously, in batches. A first host is proposed immediately. The loss of the last
-    /// host takes effect after the grace period, and only if another node has a host. A report for an unregistered type
-    /// is kept until the type is registered.
+    /// Changes are committed asynchronously, in batches:
+    ///
+    /// * When a type gets its first host on this node, the change is proposed immediately.
+    /// * When a type loses its last host on this node, the change takes effect after the grace period, and only if
+    ///   another node has a host.
+    /// * A report for an unregistered type is kept until the type is registered.
     #[expect(clippy::unused_async, reason = "callers must not rely on it being immediate")]
     pub async fn set_hosted(&self, types: Vec<(Arc<str>, Arc<str>)>, hosted: bool) {
         self.hosted.set(types, hosted);
     }
 
-    /// Reports that the last hosts of the types, as (system, type), have left this node permanently. If another node
-    /// has a host, this node loses its eligibility without the grace period.
+    /// Reports that the types, given as (system, type), have permanently lost their last host on this node. If another
+    /// node has a host, this node stops being eligible for their shards immediately, without a grace period.
     pub fn hosts_left(&self, types: Vec<(Arc<str>, Arc<str>)>) {
         self.hosted.leave(types);
     }
@@ -166,8 +174,8 @@ impl Handle {
         self.reports.released(shards);
     }
 
-    /// Reports that the store has higher epochs than those assigned to this node, so that the cluster raises its epochs
-    /// above them. Never waits.
+    /// Reports shards whose epoch in the store is higher than the epoch that this node was assigned. The cluster then
+    /// raises each shard's epoch above the stored one. Never waits.
     pub fn epoch_too_low(&self, stored: Vec<(ShardId, Epoch)>) {
         self.reports.too_low(stored);
     }
@@ -192,8 +200,8 @@ impl Handle {
         metrics.borrow_watched().current_leader == Some(self.node.0)
     }
 
-    /// Proposes the command unless the local state shows that it would succeed without changing anything. Only the
-    /// leader rejects commands, because its state may be newer.
+    /// Proposes the command, unless a dry run on the local state succeeds without changing anything. A command that
+    /// fails the dry run is still proposed, because the leader's state may be newer.
     async fn propose_if_needed(&self, command: Command) -> Result<u64, CallError> {
         {
             let state = self.proposer.replicated.read();

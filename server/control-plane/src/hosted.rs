@@ -1,5 +1,7 @@
-//! Keeps this node's committed eligibility for each type in sync with its connected hosts. One task compares the two
-//! and proposes the differences.
+//! Keeps the cluster metadata in sync with the hosts that are connected to this node.
+//!
+//! The metadata lists the nodes that are *eligible* for each type: they have a host of the type, so they should own its
+//! shards. One task compares these lists with the connected hosts, and proposes the differences.
 //!
 //! The node becomes eligible for a type as soon as the type's first host connects. After the last host disconnects, the
 //! node stays eligible for a grace period, because hosts restart. There is no grace period if the host announced that
@@ -126,8 +128,8 @@ impl EligibilityReconciler {
         let state = self.proposer.replicated.read();
         if !state.machine.member(self.node).is_some_and(|member| member.state() != NodeState::Down)
         {
-            // This node is not a member yet, or is marked as down, which cleared its eligibility. A view change wakes
-            // the task when the node is up again.
+            // There is nothing to propose: this node is not a member yet, or is marked as down. Marking a node as down
+            // clears its eligibility. A view change wakes this task when the node is up again.
             missing_since.clear();
             return (Vec::new(), None);
         }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 
-/// The format version of the data directory's files. Increment it when older versions must not use them.
+/// The format version of the data directory's files. Increment it when older releases must not open those files.
 pub(crate) const FORMAT: u32 = 1;
 const FILE: &str = "identity.json";
 const DATA_DIR_ID_FILE: &str = "folder-id";

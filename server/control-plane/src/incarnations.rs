@@ -1,8 +1,10 @@
 //! Records the incarnations that were started from this data directory, in order to detect old copies of the directory.
 //!
-//! An incarnation is written to disk before it is proposed, so the directory lists every incarnation that the cluster
-//! may have committed from it. If the node's committed incarnation is not in the list, another process started it after
-//! this directory was copied. A process that runs on such a copy must not act as the node.
+//! An incarnation is one run of the node's process. Each process writes its incarnation to disk before proposing it to
+//! the cluster, so the list includes every committed incarnation that ran on this directory.
+//!
+//! If the cluster has committed an incarnation that is not in the list, that incarnation ran on another copy of the
+//! directory. This copy is then out of date, and this process must not act as the node.
 
 use std::{
     fs, io,
@@ -19,8 +21,9 @@ use crate::{
 };
 
 const FILE: &str = "lives.json";
-/// The maximum number of recorded incarnations. The latest committed incarnation is always kept. The others belong to
-/// processes that exited before their start was committed, or are needed for peers whose state lags.
+/// The maximum number of recorded incarnations. The latest committed incarnation is always kept. Older entries are
+/// needed because a lagging peer may still report them. Newer entries come from processes that exited before their
+/// start was committed.
 const INCARNATIONS_MAX: usize = 256;
 
 /// This process's incarnation and the earlier incarnations recorded in the data directory. Cheap to clone.
@@ -44,8 +47,9 @@ struct Record {
 }
 
 impl Incarnations {
-    /// Generates this process's incarnation and reads the earlier ones. A new data directory gets a record immediately.
-    /// A directory from an older version gets one when its next incarnation is committed.
+    /// Generates this process's incarnation, and reads the earlier ones from the record file. In a new data directory,
+    /// the file is created immediately. In a directory from an older version, the file is created only when the next
+    /// incarnation is committed.
     ///
     /// # Errors
     /// The file cannot be read or created, or a newer version wrote it.
@@ -71,7 +75,7 @@ impl Incarnations {
         self.0.own
     }
 
-    /// Returns false if the incarnation must have been started from another data directory. Returns true for 0, which
+    /// Returns true if the incarnation may have been started from this data directory. Also returns true for 0, which
     /// means that the node has never started.
     pub(crate) fn may_contain(&self, incarnation: u64) -> bool {
         let recorded = self.0.recorded.lock();
@@ -125,8 +129,8 @@ impl Incarnations {
     }
 }
 
-/// Returns the list with the incarnations in `last` moved or appended to its end. The oldest entries beyond the limit
-/// are dropped.
+/// Returns `lives` followed by `last`. An incarnation that is in both lists appears only at the end. If the result
+/// exceeds the limit, the oldest entries are dropped.
 fn followed_by(lives: &[u64], last: &[u64]) -> Vec<u64> {
     let mut all: Vec<u64> =
         lives.iter().filter(|incarnation| !last.contains(incarnation)).copied().collect();

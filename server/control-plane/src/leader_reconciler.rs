@@ -41,8 +41,8 @@ use voters::{Change, DesiredNode, Group};
 const INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between checks while the leader is idle, and on other nodes.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
-/// The gap between two checks above which the leader assumes that its own process was stalled. It then restarts its
-/// failure detection.
+/// If two consecutive checks are further apart than this, the leader assumes that its own process was stalled, and
+/// restarts its failure detection.
 const STALL_MICROS: u64 = 1_000_000;
 /// The maximum number of shards that move at the same time. Each move redirects the shard's calls and reloads its
 /// actors.
@@ -53,8 +53,10 @@ const PLAN_PAUSE_MILLIS: u64 = 20;
 const PROMOTION_LAG_MAX: u64 = 100;
 /// The time that a voter may be down before a running learner replaces it. It is longer than a restart takes.
 const VOTER_DOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The time that a node may be down before a new node at the same address, with an empty data directory, counts as its
-/// successor. A node that only moved has announced its new address by then, even if its old address was reused at once.
+/// How long a node must be down before a new node at the same address is treated as its replacement.
+///
+/// The old node may only have moved, and its address may have been reused immediately. This timeout gives it time to
+/// announce its new address.
 const SUCCESSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause before a task slot is used again after a failed task.
 const FAILURE_PAUSE_MILLIS: u64 = 500;
@@ -251,9 +253,12 @@ impl LeaderReconciler {
         self.placement.start("placement", work);
     }
 
-    /// Returns the most urgent command that the leader must propose on its own. In order of priority, it marks
-    /// unresponsive nodes as down, marks recovered nodes as up, raises the cluster version, or removes a node that has
-    /// been down for too long.
+    /// Returns the most urgent maintenance command, if any is needed. In order of priority, the leader:
+    ///
+    /// * marks unresponsive nodes as down;
+    /// * marks recovered nodes as up;
+    /// * raises the cluster version;
+    /// * removes a node that has been down for too long.
     fn next_command(&self, now: Tick) -> Option<Command> {
         let nodes = self.roll.expired(now);
         if !nodes.is_empty() {
@@ -274,8 +279,8 @@ impl LeaderReconciler {
         if known > machine.cluster_version() {
             tracing::info!(
                 version = known,
-                "raising the cluster version, which every node supports; earlier releases can no longer \
-                     start on these data directories"
+                "raising the cluster version now that every node supports it; earlier releases can no longer start on \
+                 this cluster's data directories"
             );
             return Some(Command::SetClusterVersion(SetClusterVersion { version: known }));
         }
@@ -299,8 +304,8 @@ impl LeaderReconciler {
             let nodes = membership.nodes().map(|(node, at)| (*node, at.addr.clone()));
             let group =
                 Group { addresses: nodes.collect(), voters: membership.voter_ids().collect() };
-            // This leader has no change in progress, so a joint configuration was left by an interrupted change. Only
-            // the leader can complete it.
+            // Raft uses a joint configuration (old and new voters) during a membership change. This leader has no
+            // change in progress, so an earlier change was interrupted. Complete it, which only the leader can do.
             if let [_, .., voters] = membership.get_joint_config().as_slice() {
                 return Some(Change::Elect(voters.clone()));
             }
@@ -325,7 +330,7 @@ impl LeaderReconciler {
                 let caught_up =
                     matched.get(&node.0).is_some_and(|at| at + PROMOTION_LAG_MAX >= last);
                 let ready = member.state() == NodeState::Up && caught_up;
-                // The leader is never absent, even if the committed state marks it as down.
+                // The leader never replaces itself as a voter, even if the committed state marks it as down.
                 let absent =
                     node.0 != own && self.absences.is_down_for(node, VOTER_DOWN_TIMEOUT, now);
                 (node.0, DesiredNode { address, ready, absent })

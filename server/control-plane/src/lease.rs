@@ -6,15 +6,21 @@
 //!
 //! The same messages carry the cluster [`time`].
 //!
-//! Two nodes never serve the same shard, for this reason. A renewal is sent at `s` and received later, at `r`. The
-//! holder serves until `s + lease − margin` by its own clock, and the leader waits until `r + lease + margin` by its
-//! own. Because `s` is before `r`, the clocks' origins do not matter. Their rates may differ as long as twice the
-//! margin covers the drift: 10 % each with a `lease` of 2 s and a `margin` of 200 ms.
+//! The timings guarantee that two nodes never serve the same shard. Suppose that a node sends a renewal at time `s`,
+//! and the leader receives it at time `r`:
 //!
-//! A new leader has no record of the renewals that its predecessor confirmed, but all of them were sent before a
-//! majority voted for the new leader. It therefore waits as if every node had renewed at the election. Finally, a node
-//! serves only after it has applied everything that was committed when the leader confirmed the renewal, so it cannot
-//! miss the loss of its shards.
+//! * The node serves until `s + lease − margin`, by the node's clock.
+//! * The leader reassigns the node's shards no earlier than `r + lease + margin`, by the leader's clock.
+//!
+//! Because `s` is before `r`, the node stops first, even if the clocks show different times. The clocks may also run at
+//! different rates, as long as twice the margin covers the drift. With a `lease` of 2 s and a `margin` of 200 ms, each
+//! clock may drift by 10 %.
+//!
+//! A new leader does not know which renewals its predecessor confirmed. All of them were sent before a majority voted
+//! for the new leader, so the new leader can safely treat every node as if it had renewed at the election.
+//!
+//! Before a node uses a confirmed renewal, it applies every log entry that was committed at the time of the
+//! confirmation. If its shards have been reassigned, the node therefore finds out before it serves again.
 
 pub mod holder;
 pub mod time;
@@ -60,9 +66,9 @@ pub enum TimingsError {
     ZeroRenewal,
     /// Leases would expire at every change of leader.
     #[error(
-        "the lease ({lease:?}) minus the margin ({margin:?}) and the renewal interval \
-         ({renewal:?}) must be more than twice the longest election timeout ({election_max:?}): \
-         otherwise every change of leader stops all nodes. Lengthen the lease, or shorten the others"
+        "the lease is too short, so every change of leader would stop all nodes: lease ({lease:?}) - margin \
+         ({margin:?}) - renewal interval ({renewal:?}) must be more than twice the longest election timeout \
+         ({election_max:?}). Lengthen the lease, or shorten one of the other three settings"
     )]
     LeaseTooShort {
         /// The lease duration.

@@ -26,8 +26,7 @@ pub use member::Member;
 use member::Members;
 use schedules::{ChangeResult, Schedules};
 
-/// The command versions that this version of callboard can apply, from lowest to highest: see
-/// [`Command::needs_version`].
+/// The lowest and highest command version that this release can apply. See [`Command::needs_version`].
 pub const COMMAND_VERSIONS: (u32, u32) = (1, 12);
 
 /// The maximum number of nodes. Every node keeps all of them in memory, with a connection to each.
@@ -53,7 +52,8 @@ pub struct Applied {
     pub changed: bool,
     /// `Ok`, or the reason why the command was rejected.
     pub outcome: Result<(), CallError>,
-    /// The result of each change in a schedule command. Views do not contain schedules.
+    /// The result of each change in a schedule command. The proposer cannot read these from the cluster view, because
+    /// views do not contain schedules.
     pub results: Vec<ChangeResult>,
 }
 
@@ -82,7 +82,7 @@ pub struct Machine {
 /// One registered type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct TypeRecord {
-    /// The type as it appears in views, which share it until it changes.
+    /// The type as it appears in cluster views. All views share this value until the type changes.
     view: Arc<TypeView>,
     /// The nodes to which a host of the type is connected.
     eligible: BTreeSet<NodeId>,
@@ -153,8 +153,8 @@ impl Machine {
         self.cluster_version
     }
 
-    /// Returns true if the cluster's version allows proposing the command. Only proposing checks this: a committed
-    /// command is always applied. A standalone node allows every command.
+    /// Returns true if the cluster version is high enough for this command. The check is made only before proposing; a
+    /// committed command is always applied. A standalone node allows every command.
     #[must_use]
     pub fn admits(&self, command: &Command) -> bool {
         self.admits_version(command.needs_version())
@@ -216,7 +216,8 @@ impl Machine {
         &self.schedules
     }
 
-    /// Rewinds the schedules in a copy that becomes a backup; see [`Schedules::rewind`].
+    /// Resets the schedules to their state in `earlier`. Used on a copy of the metadata that is about to become a
+    /// backup; see [`Schedules::rewind`].
     pub(crate) fn rewind_schedules(&mut self, earlier: &Self) {
         self.schedules.rewind(&earlier.schedules);
     }

@@ -42,8 +42,9 @@ pub struct Options {
     /// How long a node stays eligible for a type after its last host of that type disconnects. This gives hosts time to
     /// restart.
     pub host_grace: Duration,
-    /// The minimum number of log entries between two snapshots. While the entries are smaller in total than a snapshot,
-    /// up to a hundred times as many may accumulate. A restart replays them.
+    /// The minimum number of log entries between two snapshots. The next snapshot is postponed while the new entries
+    /// have fewer bytes than the last snapshot, up to 100 times this number of entries. A restart replays these
+    /// entries.
     pub snapshot_entries: u64,
     /// How long a node may be down before it is removed permanently. With `None`, the node stays until an operator
     /// removes it.

@@ -16,9 +16,10 @@ use crate::{
     propose::Proposer,
 };
 
-/// How long a promise to a founding node is valid.
+/// How long a node keeps its promise to support one founder of a new cluster, in milliseconds.
 pub(crate) const PROMISE_MILLIS: u64 = 10_000;
-/// How long a founder may take from its first greeting to saving its identity. Much shorter than a promise.
+/// How long a founder may take from its first greeting to saving its identity, in milliseconds. This is much shorter
+/// than `PROMISE_MILLIS`, so that the promises it collected are still valid when it finishes.
 pub(crate) const FOUNDING_MILLIS: u64 = 3_000;
 const _: () = assert!(FOUNDING_MILLIS * 2 < PROMISE_MILLIS);
 
@@ -36,7 +37,8 @@ struct Inner {
     member: OnceLock<PeerHandlers>,
 }
 
-/// A promise not to found a cluster or support another founder until it expires.
+/// This node's promise to a node that wants to found a cluster. Until the promise expires, this node neither founds
+/// another cluster nor supports another founder.
 #[derive(Debug)]
 struct Promise {
     founder: String,
@@ -124,7 +126,8 @@ impl PeerContext {
         answer.sender_life = sender.map_or(0, |member| member.incarnation());
         let is_whole = request.last_log_index >= answer.acknowledged;
         if is_whole && request.node_id != identity.node_id {
-            // Record the claim while the state is locked, so that the next applied entry sees it and checks it again.
+            // Record the sender's address while the state is still locked. No log entry can be applied in between, so
+            // the next applied entry is certain to check this claim again.
             let (address, since) = (request.peer_address.clone(), answer.sender_life);
             let claim = AddressClaim { address, incarnations: request.lives.clone(), since };
             self.0.peers.record_claim(request.node_id, claim);

@@ -107,7 +107,8 @@ impl Peers {
         self.0.identity.get()
     }
 
-    /// Records an announced address, if the process can be the successor of the node's committed incarnation.
+    /// Records the address that a process announced for `node`. The claim is ignored unless that process can be the
+    /// node's next incarnation.
     pub(crate) fn record_claim(&self, node: u64, claim: AddressClaim) {
         if !claim.is_ahead_of(claim.since) {
             return;
@@ -285,8 +286,10 @@ impl Peers {
 // === impl AddressClaim ===
 
 impl AddressClaim {
-    /// Returns true if the process can be the successor of the node's committed incarnation, `incarnation`. A process
-    /// without a record cannot be checked, so its claim is accepted until a newer incarnation is committed.
+    /// Returns true if the process can be the node's next incarnation after `incarnation`, which is the committed one.
+    /// The process shows this by listing `incarnation` among the earlier incarnations of its data directory.
+    ///
+    /// A process without such a list cannot be checked. Its claim is accepted until a newer incarnation is committed.
     fn is_ahead_of(&self, incarnation: u64) -> bool {
         match self.incarnations.split_last() {
             None => incarnation == self.since,

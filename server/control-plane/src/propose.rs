@@ -24,7 +24,8 @@ use crate::{
 /// The timeout for a proposal, including elections. It allows for twice the longest election timeout and for a slow
 /// disk.
 pub(crate) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The timeout for a quorum to confirm the leader. A node that is still the leader needs less time.
+/// The timeout for a quorum to confirm this node's leadership. If the node is still the leader, the confirmation
+/// normally arrives sooner.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause before a proposal is retried with the current leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -113,9 +114,10 @@ impl Proposer {
         self.raft.metrics().borrow_watched().current_term
     }
 
-    /// Confirms with a quorum that this node is still the leader. Only responses that arrive after this call count.
-    /// Returns a log index that is committed and applied on this node, and that covers every entry an earlier leader
-    /// could have confirmed.
+    /// Confirms with a quorum that this node is still the leader. Responses from before this call do not count.
+    ///
+    /// Returns a log index that is committed and has been applied on this node. No earlier leader can have confirmed an
+    /// entry beyond that index.
     #[boxed]
     pub(crate) async fn read_index(&self) -> Option<u64> {
         let asked = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
@@ -174,8 +176,8 @@ impl Proposer {
         let attempt = tokio::time::timeout(PROPOSAL_TIMEOUT, applied);
         attempt.await.unwrap_or_else(|_| {
             let text = format!(
-                "the control plane has no leader that a majority of nodes follows; {} timed out after {} s \
-                     and can be retried",
+                "the command {} timed out after {} s, because the control plane has no leader that can reach a \
+                 majority of the nodes; it is safe to try again",
                 command.name(),
                 PROPOSAL_TIMEOUT.as_secs()
             );
@@ -221,9 +223,11 @@ impl Proposer {
         }
     }
 
-    /// Proposes a command that is valid only during the given `leadership` of this node, and waits until it is applied
-    /// locally. A leader bases its decisions on reports that it received as leader. They become invalid once another
-    /// node leads, even if this node is elected again later.
+    /// Proposes a command only if this node has been the leader continuously since `leadership` began. Waits until the
+    /// command is applied locally.
+    ///
+    /// Use this for decisions that are based on reports to the leader, such as lease renewals. Those reports are out of
+    /// date once another node has been the leader, even if this node is elected again later.
     ///
     /// # Errors
     /// The state machine's error if it rejects the command, or [`ErrorKind::NotOwner`] if that leadership has ended.
@@ -285,9 +289,8 @@ impl Proposer {
         let older = members.filter(|(_, member)| *member.commands().end() < version);
         let older: Vec<String> = older.map(|(id, _)| id.to_string()).collect();
         let text = format!(
-            "the cluster uses commands of version {}, but {what} needs version {version}: a node that runs \
-                 an older version of callboard is a member ({}). Nothing was done; try again when every node runs \
-                 the newer version",
+            "the cluster uses command version {}, but {what} needs version {version}. These nodes run an older \
+             version of callboard: [{}]. Nothing was done; try again when every node runs the newer version",
             state.machine.cluster_version(),
             older.join(", "),
         );
@@ -303,17 +306,17 @@ impl Proposer {
             self.check_admitted(command).map_err(AttemptError::Refused)?;
             let state = self.replicated.read();
             if matches!(command, Command::ChangeSchedules(batch) if batch.changes.is_empty()) {
-                // The sender of an empty batch waits until it has caught up with the leader's schedules. The reply
-                // needs a result, because replies without results omit the schedules version.
+                // An empty batch asks for the leader's schedules version, so that the sender can catch up to it. Add a
+                // dummy result, because the encoding of a reply without results omits that version.
                 return Ok(Reply {
                     results: vec![Ok(None)],
                     schedules_version: state.schedules_version,
                     ..Reply::new(state.version, Ok(()))
                 });
             }
-            // Reply to a no-op command without writing it to the log. Hosts register again after every reconnect, and
-            // rejected hosts retry; neither may grow the log. Other commands skip this dry run, because they almost
-            // always change something and a dry run copies one pointer per actor type.
+            // Use a dry run to keep commands that change nothing out of the log. Otherwise the log would grow whenever
+            // a host reconnects or retries a rejected registration. Only commands that are often repeated get a dry
+            // run: the others almost always change something, and a dry run copies one pointer per actor type.
             if may_be_repeated(command) && !state.machine.cluster_id().is_empty() {
                 let tried = state.dry_run(command.clone());
                 if !tried.changed {

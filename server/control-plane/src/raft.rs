@@ -34,9 +34,9 @@ pub(crate) fn config(options: &Options) -> Result<Arc<Config>, Error> {
     let config = Config {
         cluster_name: "control".into(),
         heartbeat_interval: millis(options.heartbeat),
-        // A follower first waits for the leader's lease to expire, which takes openraft's maximum election timeout. It
-        // then waits for a random time between the minimum and the maximum. Halving both keeps the total within the
-        // configured range.
+        // Halve both timeouts, because openraft waits twice before an election. A follower first waits for the maximum
+        // timeout (openraft's leader lease), and then for a random time between the minimum and the maximum. Halving
+        // keeps the total within the configured range.
         election_timeout_min: millis(options.election.0) / 2,
         election_timeout_max: millis(options.election.1) / 2,
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
@@ -49,8 +49,8 @@ pub(crate) fn config(options: &Options) -> Result<Arc<Config>, Error> {
         enable_leader_restore: Some(false),
         // A node that rejoins after a partition must not displace a healthy leader.
         enable_pre_vote: Some(true),
-        // A follower that lost acknowledged entries is rejected when it starts. If that check misses one, the follower
-        // must not crash the leader.
+        // Do not crash the leader if a follower has lost entries that it acknowledged. Such a follower is normally
+        // rejected when it starts, but that check can miss it.
         allow_log_reversion: Some(true),
         api_channel_size: Some(CHANNEL_SIZE),
         notification_channel_size: Some(CHANNEL_SIZE),

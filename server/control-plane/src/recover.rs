@@ -68,8 +68,9 @@ impl MetadataSnapshot {
         self.0.schedules_version == earlier.0.schedules_version
     }
 
-    /// Makes this copy consistent with a snapshot of the state store taken at any time since `earlier`. Schedules
-    /// created since then are kept, and occurrences that fired since then become due again.
+    /// Resets the schedules in this copy to their state in `earlier`: occurrences that have fired since then become due
+    /// again, and schedules created since then are kept. The copy is then consistent with any snapshot of the state
+    /// store that was taken between the two copies.
     pub fn rewind_schedules(&mut self, earlier: &Self) {
         self.0.machine.rewind_schedules(&earlier.0.machine);
     }
@@ -129,8 +130,8 @@ pub(crate) fn prepare(
                 "recovery without a backup needs the cluster id, which is recorded in the state store".into(),
             ));
         }
-        // Actor types return when hosts register them again. Epochs are raised when the state store rejects the first
-        // claims.
+        // Without a backup, start with empty metadata. Hosts will register their actor types again, and each shard's
+        // epoch is raised when the state store rejects the first attempt to claim it.
         return Ok(Identity::recovered(cluster_id.clone(), 1, true));
     };
     let (backup, machine, version) = read(backup)?;
@@ -178,7 +179,7 @@ fn rebuild(
     let raised = epochs.iter().filter_map(|(shard, above)| {
         let mut types = machine.types();
         let found = types.find(|it| it.system == shard.system && it.name == shard.actor_type)?;
-        // Pass the epoch after the stored one. Otherwise a shard that is at the stored epoch would not be raised.
+        // Pass the stored epoch plus one, because `RaiseEpochs` skips a shard whose epoch equals `above`.
         Some(EpochRaise { type_id: found.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));

@@ -27,11 +27,12 @@ use crate::{
     schedules::time_zones,
 };
 
-/// The maximum number of renewals in flight. At up to four per second, they span more than one lease period.
+/// The maximum number of renewals in flight. At four renewals per second, sending this many takes longer than a lease
+/// lasts.
 const IN_FLIGHT_MAX: usize = 16;
-/// The offset between the system clock and the cluster time above which a warning is logged, in milliseconds.
+/// A warning is logged if the system clock differs from the cluster time by more than this many milliseconds.
 const CLOCK_OFFSET_WARN_MS: i64 = 1_000;
-/// The pause between renewal attempts while a node that is its own quorum starts up.
+/// The pause between renewal attempts at startup, on a node that is the cluster's only voter.
 const STARTUP_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
 
 /// Renews the lease of one incarnation of this node.
@@ -83,8 +84,8 @@ impl Renewals {
         }
     }
 
-    /// Renews until the lease is valid. A node that is its own quorum calls this at startup and is ready when it
-    /// returns.
+    /// Renews until the lease is valid. A node that is the cluster's only voter calls this as the last step before it
+    /// is ready.
     pub(crate) async fn renew_until_valid(&mut self) -> Result<(), Fatal> {
         loop {
             let result = self.send().await;
@@ -107,7 +108,7 @@ impl Renewals {
             tokio::select! {
                 _ = ticks.tick() => {
                     if in_flight.len() >= IN_FLIGHT_MAX {
-                        // These renewals are waiting for a leader that no longer responds.
+                        // Give up on the renewals in flight: the leader that they were sent to no longer responds.
                         in_flight.clear();
                         self.trips.record_failure();
                     }
@@ -115,7 +116,7 @@ impl Renewals {
                 }
                 Some(result) = in_flight.next(), if !in_flight.is_empty() => {
                     match self.on_result(&result) {
-                        // Renew again at once, to report the round-trip time that was just measured to the leader.
+                        // Renew again at once, so that the leader learns the round-trip time that was just measured.
                         Ok(true) => ticks.reset_immediately(),
                         Ok(false) => {}
                         Err(fatal) => {
@@ -254,8 +255,8 @@ impl Renewals {
 
     /// Passes the applied log index and this node's membership status to the lease holder.
     fn on_applied(&mut self) {
-        // Read the index from the Raft metrics, not from the state. The metrics advance only after the view is
-        // published.
+        // Read the applied index from the Raft metrics, which advance only after the view is published. The index in
+        // the state advances earlier, so it could extend the lease while the view is out of date.
         let index = {
             let metrics = self.proposer.raft.metrics();
             let applied = metrics.borrow_watched().last_applied;
@@ -276,8 +277,8 @@ impl Renewals {
     fn grant(&self, grant: Grant) {
         match grant {
             Grant::Unchanged => {}
-            // The current view is recent enough for this grant, because the view is published before the applied index
-            // advances.
+            // The current view already includes the log index that this grant waited for, because the view is published
+            // before the applied index advances.
             Grant::Extend(end) => {
                 let version = self.proposer.publisher.current().version;
                 self.lease.grant(end, Tick::now(), version);

@@ -83,7 +83,7 @@ impl PendingReports {
         self.released.retain(|shard, epoch| {
             find(view, shard).is_some_and(|(_, owner)| owner.node == node && owner.epoch == *epoch)
         });
-        // If another node owns the shard by now, that node normally wrote the stored epoch, so the report is obsolete.
+        // Drop the report if the shard has moved to another node. The higher stored epoch is then normally that node's.
         self.too_low.retain(|shard, stored| {
             find(view, shard).is_some_and(|(_, owner)| owner.node == node && owner.epoch <= *stored)
         });
@@ -100,8 +100,8 @@ impl PendingReports {
             .iter()
             .filter_map(|(shard, stored)| {
                 let (type_id, owner) = find(view, shard)?;
-                // The command raises only epochs below `above`. If another owner stored this node's current epoch,
-                // `above` must exceed it.
+                // The stored epoch can equal this node's epoch if another owner wrote it. Add one in that case, because
+                // the command raises only epochs that are lower than `above`.
                 let above = if owner.epoch == *stored { stored.next() } else { *stored };
                 Some(EpochRaise { type_id, shard: shard.number, above })
             })

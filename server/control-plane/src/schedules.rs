@@ -95,9 +95,9 @@ impl Schedules {
         &self.dispatched
     }
 
-    /// Creates a schedule, and its system if necessary. Repeating an identical schedule or a non-empty request id
-    /// changes nothing. Returns `None` if an earlier attempt created the schedule and it has since fired or been
-    /// deleted.
+    /// Creates a schedule, and its system if necessary. Nothing changes if an identical schedule exists, or if the
+    /// non-empty request id has been used before. Returns `None` if an earlier attempt created the schedule and it has
+    /// since fired or been deleted.
     ///
     /// # Errors
     /// A validation error if the spec is invalid, `ScheduleConflict` if a different schedule has this name,
@@ -162,8 +162,8 @@ impl Schedules {
         replace: bool,
     ) -> ChangeResult {
         let request = self.request_hash(request_id)?;
-        // A change with a request id is committed even if it is a no-op, so that a retry is recognised after the
-        // schedule has been removed.
+        // If an identical schedule exists, skip the commit, unless the request has an id. The id must be recorded, so
+        // that a retry is still recognised after the schedule has been removed.
         if request.is_none()
             && !replace
             && let Some(known) = self.get(system, name).filter(|known| known.spec() == spec)
@@ -188,8 +188,8 @@ impl Schedules {
         let Err(refusal) = first else {
             return made;
         };
-        // A retry may arrive after the scheduled time has passed, and only the state machine can recognise a retry. If
-        // it was not a retry, return the more specific local error.
+        // The spec has no future due time. It was proposed anyway, because it may be a late retry, which only the state
+        // machine can recognise. If it was rejected, return the local error, which is more specific.
         made.map_err(|error| if error.kind == ErrorKind::InvalidArgument { refusal } else { error })
     }
 
@@ -229,12 +229,12 @@ impl Schedules {
             max_firings: None,
         };
         check::once(&spec)?;
-        // Request ids are unique per actor.
+        // Include the actor in the name, because a request id is unique only within one actor.
         let named = [actor_type.as_bytes(), &[0], key.as_bytes(), &[0], request_id.as_bytes()];
         let name = format!("call-{:032x}", xxh3_128(&named.concat()));
         let own = (DELAYED_CALL_ID_ENTRY.to_owned(), request_id.to_owned());
-        // A schedule created by an earlier version has no request id in its metadata. Omit it then, so that the specs
-        // match.
+        // Add the request id to the metadata, unless an earlier version already stored this call without it. A retry
+        // must produce the same spec as the stored one.
         let known = self.get(system, &name).map(|known| known.spec());
         if known.as_ref().is_none_or(|known| known.metadata.contains(&own)) {
             spec.metadata.push(own);
@@ -322,7 +322,7 @@ impl Schedules {
         check::name(name)?;
         check::spec(&spec)?;
         let spec = self.downgrade_spec(self.prefer_stored_spec(system, name, spec))?;
-        // Every update restarts a delay from the current time, even if the spec is unchanged.
+        // If the schedule fires after a delay, every update restarts that delay, even if the spec is unchanged.
         let counts = matches!(spec.when, When::After(_)) && self.cluster_supports(RENEWAL_VERSION);
         let known = self.get(system, name).filter(|known| !counts && known.spec() == spec);
         if let Some(known) = known {
@@ -335,8 +335,10 @@ impl Schedules {
         self.change(change).await?.ok_or_else(|| removed_error(name))
     }
 
-    /// Returns true if an identical delay schedule with this name is already due. The caller must then replace it: the
-    /// existing schedule is removed when its firing completes, and the new request would be lost with it.
+    /// Returns true if this name belongs to an identical schedule that fires after a delay, and that is already due.
+    ///
+    /// The caller must then replace the schedule instead of treating the request as a duplicate. The existing schedule
+    /// is about to fire and be removed, so the new request would otherwise never fire.
     fn is_same_delay_due(&self, system: &str, name: &str, spec: &Spec) -> Result<bool, CallError> {
         let now = self.proposer.now()?;
         let known = self.get(system, name);
@@ -345,8 +347,8 @@ impl Schedules {
         Ok(same && matches!(spec.when, When::After(_)) && self.cluster_supports(SETTING_VERSION))
     }
 
-    /// Returns the stored spec if it is equivalent to `spec`, and `spec` otherwise. An earlier version stored the same
-    /// request with a different default catch-up window.
+    /// Returns the stored spec if it is equivalent to `spec`, and `spec` otherwise. Equivalent specs can differ in the
+    /// formatting of a JSON argument, or in the default catch-up window if an earlier version stored the spec.
     fn prefer_stored_spec(&self, system: &str, name: &str, spec: Spec) -> Spec {
         let Some(known) = self.get(system, name).map(|known| known.spec()) else { return spec };
         let spec = spec.with_equal_argument_of(&known);
@@ -547,7 +549,7 @@ fn named(system: &str, name: &str) -> ScheduleName {
 /// Returns the error for a schedule that was removed after a change was applied but before the result was read.
 fn removed_error(name: &str) -> CallError {
     let text = format!(
-        "the schedule \"{}\" was changed, but it has since fired or been deleted",
+        "the change was applied, but the schedule \"{}\" has since fired or been deleted",
         name.escape_debug()
     );
     CallError::new(ErrorKind::UnknownSchedule, text)

@@ -50,8 +50,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for background tasks to stop.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A control plane that has opened its files but is not running yet. Its gRPC services can already be served. They
-/// report the node's identity, which nodes exchange when they form a cluster together.
+/// A control plane that has opened its files but is not running yet. Its gRPC services can already be served, because
+/// nodes must exchange their identities before they can form a cluster together.
 pub struct OpenedControlPlane {
     options: Options,
     directory: PathBuf,
@@ -94,10 +94,13 @@ impl OpenedControlPlane {
 
     /// Starts the control plane on the current runtime.
     ///
-    /// If the node is its cluster's only voter, it is ready when this returns: its cluster view includes every
-    /// committed entry, and its lease is valid. Other nodes catch up in the background, which the view's watch channel
-    /// shows. A node that has no cluster yet waits indefinitely for one, and its services must be served in the
-    /// meantime.
+    /// What happens next depends on the node:
+    ///
+    /// * The cluster's only voter is ready when this returns. Its cluster view includes every committed entry, and its
+    ///   lease is valid.
+    /// * Any other member catches up in the background. Watch the cluster view to follow its progress.
+    /// * A node that has no cluster yet waits indefinitely for one. The caller must serve the node's gRPC services in
+    ///   the meantime.
     ///
     /// # Errors
     /// The cluster rejects the node, or the log or snapshot is damaged; see [`Error`]. No task is left running after an

@@ -25,11 +25,12 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(100);
 /// The interval between greetings after a peer has replied, until the start is committed.
 const GREET_INTERVAL: Duration = Duration::from_secs(1);
-/// The node concludes that it was removed after this many consecutive rounds in which a leader does not list it.
+/// If a leader does not list this node as a member in this many consecutive rounds of greetings, the node concludes
+/// that it was removed.
 const UNKNOWN_MAX: u32 = 3;
 /// How long a node may take to reply to a greeting.
 const GREET_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long an index that this node just acknowledged may take to appear in its log.
+/// How long to wait for an entry that this node has just acknowledged to appear in its own log.
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Advice for a node that runs on an old copy of its data directory.
@@ -84,8 +85,8 @@ impl Startup {
                     match self.proposer.propose(&self.command(previous_incarnation)).await {
                         Ok(_) => return self.incarnations.on_committed(previous_incarnation).await,
                         Err(error) if is_final(&error) => return Err(Fatal(error.message)),
-                        // The local state may lag the leader's and will catch up. Unreachable peers are logged
-                        // separately.
+                        // Retry without logging. Either the local state lags behind the leader's and will catch up, or
+                        // a peer is unreachable, which is logged elsewhere.
                         Err(error) if error.kind == ErrorKind::PeerRefused => {}
                         Err(error) if log_limiter.is_due(&error.message, Tick::now()) => {
                             tracing::info!(%error, "failed to commit this node's start; retrying");
@@ -98,15 +99,15 @@ impl Startup {
         }
     }
 
-    /// Keeps greeting the other nodes, because this node's leader may be out of date, and the actual leader may have an
-    /// old address for this node.
+    /// Keeps exchanging addresses with the other nodes. This node may not know the current leader, and that leader may
+    /// have an old address for this node.
     async fn keep_greeting(&self, first: GreetingRound) -> Result<Infallible, Fatal> {
         let (mut replied, mut unknown) = (first.replied, 0);
         loop {
             tokio::time::sleep(if replied { GREET_INTERVAL } else { PAUSE }).await;
             let round = self.greet_peers().await?;
             replied |= round.replied;
-            // A leader can lag only briefly after its election.
+            // Require several rounds in a row, because a newly elected leader's member list can briefly be out of date.
             unknown = if round.unknown { unknown + 1 } else { 0 };
             if unknown >= UNKNOWN_MAX {
                 return Err(self.removed_error());
@@ -118,7 +119,8 @@ impl Startup {
         NodeId(*self.proposer.raft.node_id())
     }
 
-    /// Returns the previous incarnation, once this node is a member in its own copy of the state.
+    /// Returns this node's previous incarnation according to the local state, or `None` if that state does not list the
+    /// node as a member yet.
     fn known_incarnation(&self) -> Option<u64> {
         self.incarnation_of(self.node())
     }
@@ -225,7 +227,8 @@ impl Startup {
         Ok(())
     }
 
-    /// Waits briefly for the log to reach the index, which this node may have acknowledged after it sent the greeting.
+    /// Waits briefly for the local log to reach `index`, and returns true if it does. This node may have received and
+    /// acknowledged more entries since it sent its greeting.
     async fn reaches(&self, index: u64) -> bool {
         let log = self.proposer.raft.wait(Some(LOG_TIMEOUT));
         log.log_index_at_least(Some(index), "the acknowledged index").await.is_ok()
@@ -246,7 +249,8 @@ impl Startup {
         ))
     }
 
-    /// Returns the possible addresses of other nodes, and the view version if this node is a member in its own view.
+    /// Returns the addresses at which other nodes may be reachable, and the local view version. The version is `None`
+    /// if the local view does not list this node as a member.
     fn addresses(&self) -> (BTreeSet<String>, Option<u64>) {
         let mut addresses: BTreeSet<String> =
             self.options.seeds().map(|seeds| seeds.current()).into_iter().flatten().collect();

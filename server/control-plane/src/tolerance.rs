@@ -1,5 +1,5 @@
-//! Computes how many voters a cluster can lose before it stops, and the advice for an operator if it can lose none.
-//! Pure.
+//! Computes how many voters a cluster can lose before it stops. If it can lose none, also produces advice for the
+//! operator. This module performs no I/O.
 
 use callboard_types::{NodeState, NodeView};
 

@@ -104,7 +104,8 @@ impl Publisher {
     }
 }
 
-/// The first command version whose nodes fingerprint the outgoing calls of a turn by their action names only.
+/// From this command version on, nodes fingerprint a turn's outgoing calls by their action names only. Older nodes
+/// include the arguments.
 const ACTION_FINGERPRINT_VERSION: u32 = 6;
 
 /// Builds the view of a state. The leader and term are copied from the previous view.

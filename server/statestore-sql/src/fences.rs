@@ -1,4 +1,5 @@
-//! An in-memory copy of fence rows, and the logic for claiming shards.
+//! An in-memory copy of fence rows, and the logic for claiming shards. A fence row holds a shard's current epoch. A new
+//! owner claims the shard by writing its epoch there, after which the commits of earlier owners fail.
 //!
 //! With SQLite, only the process that has locked the data directory writes fence rows, so its copy is always current.
 //! With a shared database, a copy is valid only during the transaction that locked the rows.
@@ -12,7 +13,8 @@ use callboard_types::{ActorId, Epoch, Millis, NodeId, ShardId};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fence {
     pub(crate) epoch: Epoch,
-    /// The shard's owner. It helps operators, and guards against an epoch that was assigned twice.
+    /// The shard's owner. It is stored for operators to inspect, and to detect two nodes that were given the same
+    /// epoch.
     pub(crate) node: NodeId,
     pub(crate) low_water: Millis,
 }
@@ -46,7 +48,8 @@ impl Fences {
         (claims.iter().map(one).collect(), changes)
     }
 
-    /// Returns the rows to write to raise the low-water marks of held shards to at least `to`.
+    /// Returns the changed rows that raise the shards' low-water marks to at least `to`. Shards whose claim no longer
+    /// holds are skipped.
     pub(crate) fn raise(&self, claims: &[ShardClaim], to: Millis) -> Changes {
         let mut changes = Changes::new();
         for claim in claims {

@@ -115,7 +115,7 @@ impl SqlStore {
         shared::start(options, address, dialect).await
     }
 
-    /// Binds the store to this node's cluster. The first node to call this records the cluster id in the store.
+    /// Records this node's cluster id in the store. If the store already has a cluster id, checks that the two match.
     ///
     /// # Errors
     /// Returns [`Error::Refused`] if the store holds another cluster's data, or the error of the failed write.

@@ -20,8 +20,8 @@ use crate::shared::{
 const POOL_SETTINGS: &str =
     "SET autocommit = ON, sql_mode = STRICT_ALL_TABLES, default_storage_engine = InnoDB";
 
-/// Turns off the time limits of a session, or sets them to a day where they cannot be turned off. Only MariaDB runs the
-/// first comment, and only MySQL runs the second.
+/// Turns off the time limits of a session. Limits that cannot be turned off are set to one day. The statement has two
+/// executable SQL comments: only MariaDB runs the first, and only MySQL runs the second.
 const NO_TIME_LIMITS: &str = "SET net_read_timeout = 86400, net_write_timeout = 86400, wait_timeout = 86400 \
     /*M! , max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, \
     idle_write_transaction_timeout = 0 */ /*!80000 , max_execution_time = 0 */";

@@ -19,8 +19,8 @@ use crate::shared::{
 /// The size of each connection's prepared statement cache. Some statements in `sql.rs` exist once per spill table.
 const STATEMENTS: usize = 256;
 
-/// A statement that turns off the time limits, for the transaction if `$local` and otherwise for the session. It selects
-/// from `pg_settings` because older servers do not have all of these.
+/// Builds a statement that turns off the time limits. It applies to the transaction if `$local` is true, and otherwise
+/// to the session. Selecting from `pg_settings` skips the settings that an older server does not have.
 macro_rules! no_time_limits {
     ($local:literal) => {
         concat!(
@@ -32,7 +32,8 @@ macro_rules! no_time_limits {
     };
 }
 
-/// Turns off the time limits for the current transaction. Behind a pooler in transaction mode, no setting may last longer.
+/// Turns off the time limits for the current transaction only. Behind a pooler in transaction mode, a session-level
+/// setting would affect other clients.
 pub(crate) const NO_TIME_LIMITS_IN_TRANSACTION: &str = no_time_limits!(true);
 const NO_TIME_LIMITS_IN_SESSION: &str = no_time_limits!(false);
 
@@ -78,7 +79,8 @@ impl Dialect for Postgres {
 /// loses prepared statements.
 fn adjusted(mut options: PgConnectOptions, url: &str, modes: Modes) -> PgConnectOptions {
     if !url.contains("&sslrootcert=") {
-        // The URL already includes PGSSLROOTCERT where it applies. The driver would read its value `system` as a file name.
+        // Clear the CA file that the driver took from PGSSLROOTCERT, because the driver would treat the value `system`
+        // as a file name. Whenever the variable applies, its value has already been added to the URL.
         options = options.ssl_root_cert_from_pem(Vec::new());
     }
     let name = options.get_application_name().unwrap_or("callboard").to_owned();

@@ -1,13 +1,15 @@
-//! Decides which spill table an outcome pack goes to, which tables a lookup searches, and when a table can be emptied.
+//! Manages the spill tables, which store the older outcomes that were moved out of actor rows. Each row is a *pack*: a
+//! group of one actor's outcomes. This module decides which table a pack goes to, which tables a lookup searches, and
+//! when a table can be emptied.
 //!
-//! The spill tables form a ring over time. Each table covers one period, and a pack goes to the table whose period
-//! contains the creation time of its newest call. Emptying a whole table is much cheaper than deleting rows, so a table
-//! is emptied as soon as every shard's low-water mark has passed everything in it.
+//! The tables form a ring over time, in which each table covers one period. A pack *ends* at the creation time of its
+//! newest call, and goes to the table for that time. Emptying a whole table is much cheaper than deleting rows, so a
+//! table is emptied once all of its packs are older than every shard's low-water mark.
 //!
 //! Correctness does not depend on emptying tables in time. Each table has an upper bound: the end of the latest period
-//! that was written to it since it was last empty. If the ring wraps around to a table that still holds older packs,
-//! the new packs are added and the bound rises. The old packs are then kept longer than needed, which only costs space.
-//! For the same reason, the period length may change when the store is reopened.
+//! for which it holds packs. If the ring wraps around to a table that still holds older packs, the new packs are added
+//! and the bound rises. The old packs are then kept longer than needed, which only costs space. For the same reason,
+//! the period length may change when the store is reopened.
 
 use std::{
     sync::atomic::{AtomicI64, Ordering},
@@ -17,9 +19,11 @@ use std::{
 use callboard_migrations::tables::SPILL_TABLES;
 use callboard_types::Millis;
 
-/// A pack that spans more time than this is "wide". Busy actors produce narrow packs, which a lookup finds with a short
-/// range scan. A lookup scans all of an actor's later wide packs, but an actor can produce only a few of those per
-/// second.
+/// A pack whose calls span more than this many milliseconds is "wide". Any other pack is "narrow".
+///
+/// A narrow pack ends soon after each of its calls, so a lookup finds it with a short range scan. Busy actors produce
+/// narrow packs. A wide pack can end at any later time, so a lookup must scan all of the actor's later wide packs. An
+/// actor can produce only a few wide packs per second.
 const NARROW_MS: i64 = 250;
 
 /// The maximum number of periods between the newest pack and a low-water mark. Beyond that, periods are made longer.
@@ -35,8 +39,8 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// Creates an empty ring for an outcome window. Eighty periods cover the window. The remaining tables leave slack
-    /// for callers whose clocks are ahead, and for delays in expiry.
+    /// Creates an empty ring. `window` is how long outcomes are kept, and is divided into 80 periods with one table
+    /// each. The remaining tables leave slack for callers whose clocks are ahead, and for delays in expiry.
     pub(crate) fn new(window: Duration) -> Self {
         let width = i64::try_from(window.as_millis() / 80).unwrap_or(i64::MAX);
         Self {
@@ -58,8 +62,8 @@ impl Ring {
     /// Lengthens the periods if `low_water` lags too far behind the newest pack. Call this before raising a low-water
     /// mark.
     ///
-    /// Some types keep outcomes longer than others. If the ring wrapped around within that time, no table could ever be
-    /// emptied.
+    /// Some types keep their outcomes for longer than others. If the ring wrapped around before those outcomes expired,
+    /// every table would always hold unexpired packs, and none could be emptied.
     pub(crate) fn adapt_width(&self, low_water: Millis) {
         let lag = self.newest.load(Ordering::Relaxed).saturating_sub(low_water.0);
         if lag > self.width.load(Ordering::Relaxed).saturating_mul(WIDEN_FROM) {

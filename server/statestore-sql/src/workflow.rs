@@ -63,8 +63,8 @@ impl<'a> HistoryChanges<'a> {
     }
 }
 
-/// Returns the actors whose deletion mark must be set (true) or cleared (false). Clearing is needed only without a new
-/// revision, because a new revision invalidates the mark.
+/// Returns the actors whose `deleted` column must be set (true) or cleared (false). The column is valid for one
+/// revision only, so it has to be cleared only if the commit does not change the revision.
 pub(crate) fn tombstones<'a>(actors: &[&'a ActorCommit]) -> Vec<(&'a ActorId, bool)> {
     let without_turn = |item: &&&ActorCommit| item.record.revision == item.previous;
     let changed = actors.iter().filter(|item| item.record.deleted || without_turn(item));

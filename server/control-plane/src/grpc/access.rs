@@ -38,7 +38,7 @@ impl AccessControl {
         Self { handle }
     }
 
-    /// Commits a change. It applies on this node when this returns, so that a new key works immediately.
+    /// Commits a change and waits until this node has applied it, so that a new key works immediately.
     async fn change(&self, change: AccessChange) -> Result<(), CallError> {
         self.handle.change_access(vec![change]).await
     }
@@ -90,7 +90,8 @@ impl AccessControl {
     }
 
     async fn remove(&self, auth: &AuthContext, rule: Option<pb::Rule>) -> Result<(), CallError> {
-        // A rule stored by an earlier release can be removed with the same text that created it.
+        // Earlier releases stored braces in a rule as literal text, not as placeholders. Try both interpretations, so
+        // that an old rule can be removed with the same text that created it.
         let literal = convert::parsed(rule.clone().map(|rule| pb::Rule { literal: true, ..rule }))?;
         let is_stored = |rule: &Rule| self.current_access().rules().any(|known| **known == *rule);
         let rule = match convert::parsed(rule) {
@@ -114,7 +115,7 @@ impl AccessControl {
         if is_there(&self.current_access()) {
             return Ok(());
         }
-        // It may have just been created through another node.
+        // The key or rule may have just been created through another node, so catch up and look again.
         self.handle.catch_up_on_access().await?;
         if is_there(&self.current_access()) {
             return Ok(());
@@ -143,7 +144,7 @@ impl AccessControl {
     }
 }
 
-/// Parses the rules of a new key, which may apply only to that key.
+/// Parses the rules of a new API key. The rules must not name any principal other than that key.
 fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     if rules.len() > limits::API_KEY_RULES_MAX {
         let text = format!(

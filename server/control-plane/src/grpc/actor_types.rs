@@ -31,10 +31,11 @@ pub struct Activity {
     pub active: u64,
 }
 
-/// Returns the activity of (system, type). The node injects it, because the planes do not depend on each other.
+/// A callback that returns the [`Activity`] of a type, given its system and name. The node injects the callback,
+/// because the control plane cannot depend on the data plane.
 pub type ActivityOf = dyn Fn(&str, &str) -> Activity + Send + Sync;
 
-/// Removes (system, type) if it has no stored data. The node injects it.
+/// A callback that removes a type, given its system and name, if the type has no stored data. The node injects it.
 pub type Remove = dyn Fn(String, String) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
 
 /// The service that describes and removes registered actor types.
@@ -68,7 +69,7 @@ impl ActorTypes {
         auth: &AuthContext,
         system: &str,
     ) -> Result<ListActorTypesResponse, CallError> {
-        // Only callers that may view a system learn that it does not exist.
+        // Report an unknown system only to callers with permission to view it. Others must not learn whether it exists.
         let sees = || auth.sees(&Target::system(system));
         if !system.is_empty() && !view.has_system(system) && sees() {
             return Err(unknown_system(system));

@@ -75,7 +75,7 @@ impl Cluster {
 /// The state of one `WatchClusterStatus` stream.
 struct Watcher {
     cluster: Cluster,
-    /// The last view sent, and the number of views published up to it.
+    /// The last view that was sent, and the number of views that this node had published at that point.
     before: Option<(Arc<ClusterView>, u64)>,
 }
 

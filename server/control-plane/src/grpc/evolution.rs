@@ -26,7 +26,8 @@ use crate::{
     },
 };
 
-/// A callback that prunes the type (system, type). The node injects it, because only the data plane tracks hosts.
+/// A callback that prunes the schema of a type, given its system and name. The node injects the callback, because only
+/// the data plane tracks hosts.
 pub type Prune = dyn Fn(String, String) -> BoxFuture<'static, Result<(), CallError>> + Send + Sync;
 
 /// The service that manages compatibility policies and rollouts.

@@ -70,7 +70,7 @@ pub(super) fn check<'a>(
 ) -> Result<(NodeId, &'a PeerHandlers), Status> {
     let refuse = |kind, text: String| Err(to_status(&CallError::new(kind, text)));
     let Some(envelope) = envelope else {
-        return refuse(ErrorKind::InvalidArgument, "the envelope is missing".into());
+        return refuse(ErrorKind::InvalidArgument, "the peer request has no envelope".into());
     };
     if u32::from(FORMAT) != envelope.format {
         let text = format!("this node uses peer format {FORMAT}, not {}", envelope.format);
@@ -81,8 +81,8 @@ pub(super) fn check<'a>(
         return refuse(ErrorKind::ShuttingDown, "this node has no identity yet".into());
     };
     if envelope.cluster_id != own.cluster_id || envelope.group != own.group {
-        let text = "this node belongs to another cluster, or the control plane was recovered; check the peer addresses, \
-             or empty the sender's data directory and join it again";
+        let text = "this node belongs to another cluster, or the control plane was recovered and one of the two nodes \
+            predates that. Check the peer addresses, or empty the sender's data directory and let it join again";
         return refuse(ErrorKind::PeerRefused, text.into());
     }
     if envelope.to_node != own.node_id {
@@ -142,9 +142,9 @@ impl RaftService for PeerService {
             codec::decode(&first.header).map_err(|_| malformed("the snapshot's header"))?;
         Self::check_term(member, &vote)?;
         if length > SNAPSHOT_BYTES_MAX {
-            return Err(malformed("a snapshot over the limit"));
+            return Err(malformed("a snapshot that exceeds the size limit"));
         }
-        // Allocate for the bytes that arrive, not for the announced length.
+        // Grow the buffer as chunks arrive. The announced length is not trusted for an allocation.
         let mut bytes = first.chunk.to_vec();
         while let Some(piece) = pieces.message().await? {
             bytes.extend_from_slice(&piece.chunk);

@@ -14,7 +14,8 @@ use tonic::{Request, Response, Status};
 use super::current;
 use crate::Handle;
 
-/// Returns the usage of the systems that have a quota, excluding schedules. Missing systems have not been measured yet.
+/// A callback that returns the resource usage of each system that has a quota. The usage does not include the number of
+/// schedules. A system is missing from the result if it has not been measured yet.
 pub type Usage = Arc<dyn Fn() -> BoxFuture<'static, HashMap<Arc<str>, Amounts>> + Send + Sync>;
 
 /// The service that manages quotas.
@@ -37,8 +38,8 @@ impl Quotas {
         Self { control, usage }
     }
 
-    /// Checks that the caller may change quotas. A role for one system is not enough, because its quota protects the
-    /// other systems.
+    /// Checks that the caller may change quotas. A role that is limited to one system is not enough, because a system's
+    /// quota exists to protect the other systems.
     fn admit(&self, auth: &AuthContext, system: &str) -> Result<(), CallError> {
         check_name("system", system)?;
         auth.check_cluster(&format!("quota of {system}"))

@@ -79,8 +79,8 @@ impl Schedules {
         let mut found = self.all().get(own, name);
         if found.is_none() && !auth.sees(&Target::system(own)) {
             auth.check_within(own)?;
-            // The schedule may have just been created through another node, with a target that the caller may not
-            // access.
+            // Catch up with the leader before concluding that there is nothing to authorize. The schedule may have just
+            // been created through another node, with a target that the caller may not access.
             self.all().catch_up().await?;
             found = self.all().get(own, name);
         }

@@ -12,8 +12,9 @@ impl Handle {
     /// Atomically applies changes to API keys and rules. On return, this node's view contains them.
     ///
     /// # Errors
-    /// A change is rejected, or [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if the command was
-    /// not committed in time or an older member does not support access control.
+    /// Fails if any of the changes is rejected. Fails with
+    /// [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if the command was not committed in time, or
+    /// if an older member does not support access control.
     pub async fn change_access(&self, changes: Vec<AccessChange>) -> Result<(), CallError> {
         let command = Command::ChangeAccess(ChangeAccess { changes });
         self.proposer.check_admitted(&command)?;

@@ -119,7 +119,7 @@ impl Handle {
     async fn is_reachable(&self, node: NodeId) -> bool {
         let view = self.proposer.publisher.current();
         let Some(known) = view.node_of(node) else { return false };
-        // Every member responds to this request immediately, including members that run older releases.
+        // Use the lease query as a ping, because every member responds to it immediately, even on older releases.
         let peers = &self.proposer.peers;
         let asked = peers.list_leases(node.0, &known.peer_address, false, PROBE_TIMEOUT);
         node == self.node || asked.await.is_ok()
@@ -138,7 +138,8 @@ impl Handle {
     /// the type and that this node has no host of it.
     ///
     /// # Errors
-    /// Another node may have a host of the type, or [`ErrorKind::StoreUnavailable`]; see [`Handle::register_types`].
+    /// Fails if another node may still have a host of the type. Can also fail with [`ErrorKind::StoreUnavailable`]; see
+    /// [`Handle::register_types`].
     pub async fn remove_type(&self, system: &str, name: &str) -> Result<(), CallError> {
         let (system, name) = (system.to_owned(), name.to_owned());
         let command = Command::RemoveType(RemoveType { system, name, node: self.node });
@@ -149,8 +150,8 @@ impl Handle {
     /// Removes a node permanently. A node that is not down is drained first, for at most `timeout`.
     ///
     /// # Errors
-    /// The node could not be drained in time, it is the last node, or [`ErrorKind::StoreUnavailable`]. The node may
-    /// then still be a member, and may still be draining.
+    /// Fails if the node could not be drained in time or is the last node. Can also fail with
+    /// [`ErrorKind::StoreUnavailable`]. After an error, the node may still be a member, and may still be draining.
     #[boxed]
     pub async fn remove_node(&self, node: NodeId, timeout: Duration) -> Result<(), CallError> {
         let view = self.proposer.publisher.current();
@@ -194,8 +195,8 @@ impl Handle {
         })
     }
 
-    /// Plans, all at once, the moves that balance each type's shards across the nodes that have a host of it. The
-    /// leader also does this automatically, a few shards at a time. Returns the number of moving shards.
+    /// Balances each type's shards across the nodes that have a host of the type, and returns the number of moving
+    /// shards. This starts all moves at once, whereas the leader's automatic balancing moves a few shards at a time.
     ///
     /// # Errors
     /// [`ErrorKind::StoreUnavailable`]; see [`Handle::register_types`].
@@ -250,8 +251,8 @@ impl Handle {
             .ok_or_else(|| unavailable("the control plane currently has no leader; try again"))?;
         let is_wanted =
             |leader: NodeId| if to == NodeId::ZERO { leader.0 != first } else { leader == to };
-        // Raft sends a transfer once, and the leader stops its heartbeats even if that message is lost. Another voter can
-        // win the election that follows, so the request is retried with each new leader.
+        // Retry the request with each new leader. Raft sends the transfer message only once, and the old leader stops
+        // its heartbeats even if that message is lost. A voter other than the target can then win the election.
         let requests = async {
             let mut view = self.view();
             for attempt in 0..TRANSFER_ATTEMPTS {

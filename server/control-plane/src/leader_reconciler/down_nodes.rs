@@ -32,9 +32,10 @@ impl DownNodes {
         self.0.keys().copied().find(|node| self.is_down_for(*node, timeout, now))
     }
 
-    /// Returns a node that has been down for at least `timeout`, and its successor: a running node that joined later
-    /// and has the same peer address. Never returns a voter, because a voter can be removed only after another node has
-    /// taken its vote.
+    /// Finds a node that has been replaced, and returns it with its successor. The node must have been down for at
+    /// least `timeout`. Its successor is a running node that joined later and has the same peer address.
+    ///
+    /// Voters are skipped, because a voter can be removed only after another node has become a voter in its place.
     pub(super) fn find_replaced(
         &self,
         nodes: &[NodeView],

@@ -7,12 +7,12 @@
 //! 3. Replace absent voters with learners that have caught up.
 //! 4. Promote more learners, keeping the number of voters odd.
 //!
-//! An absent voter without a replacement stays a voter. It may return, and removing it would not make the quorum
-//! smaller.
+//! A voter is absent if it has been down for a long time. If no learner can replace it, it stays a voter: it may
+//! return, and removing it would not make the quorum smaller.
 //!
-//! A voter's votes and acknowledgements are lost with its data directory, so a node that returns with an empty one is a
-//! new node. It gets a new id and starts as a learner. A single change then moves the vote from the old id to the new
-//! one.
+//! A voter that loses its data directory also loses its record of votes and acknowledgements. It must therefore return
+//! as a new node, which gets a new id and starts as a learner. One membership change then replaces the old id with the
+//! new id among the voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ pub(crate) struct DesiredNode {
     pub(crate) address: String,
     /// True if the node can become a voter: it is up, is not draining, and has nearly the whole log.
     pub(crate) ready: bool,
-    /// True if the node has been down for so long that another node should take its vote.
+    /// True if the node has been down for so long that another node should replace it as a voter.
     pub(crate) absent: bool,
 }
 
@@ -61,8 +61,8 @@ pub(crate) fn next(
 ) -> Option<Change> {
     let gone: BTreeSet<u64> =
         group.addresses.keys().filter(|node| !wanted.contains_key(node)).copied().collect();
-    // If no node of the group is a cluster member, the members have not been committed yet. Remove no node in that
-    // case.
+    // If every node of the Raft group seems to have left, the list of cluster members has not been committed yet.
+    // Remove no node in that case.
     if !gone.is_empty() && gone.len() < group.addresses.len() {
         let voters: BTreeSet<u64> = gone.intersection(&group.voters).copied().collect();
         if voters.is_empty() {

@@ -4,7 +4,8 @@ use callboard_types::Tick;
 
 use super::Timings;
 
-/// The maximum number of renewals awaiting a reply. At four per second, they span more than a lease.
+/// The maximum number of renewals awaiting a reply. At four renewals per second, sending this many takes longer than a
+/// lease lasts.
 const IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of confirmations that wait for the state machine to catch up.
 const PENDING_MAX: usize = 16;
@@ -73,14 +74,15 @@ impl Holder {
         number
     }
 
-    /// Handles the leader's confirmation of a renewal, with the log index that the node must apply first. Ignores
-    /// renewals that are not in flight.
+    /// Handles the leader's confirmation of a renewal. The lease is extended only once the node has applied the log up
+    /// to `applied_at_least`. Renewals that are not in flight are ignored.
     pub fn on_confirmed(&mut self, renewal: u64, applied_at_least: u64) -> Grant {
         let Some(at) = self.in_flight.iter().position(|(number, _)| *number == renewal) else {
             return Grant::Unchanged;
         };
         let (_, sent) = self.in_flight.remove(at);
-        // Drop this confirmation if a pending one is at least as recent and needs no higher index.
+        // This confirmation is redundant if a pending one extends the lease at least as far, and does not wait for a
+        // higher log index.
         if self.pending.iter().any(|(later, index)| *later >= sent && *index <= applied_at_least) {
             return Grant::Unchanged;
         }
@@ -108,7 +110,7 @@ impl Holder {
         }
     }
 
-    /// Grants the latest confirmed renewal whose log index has been applied.
+    /// Extends the lease, using the latest confirmed renewal whose required log index has been applied.
     fn grant_latest(&mut self) -> Grant {
         if self.status == MemberStatus::Inactive {
             return Grant::Unchanged;

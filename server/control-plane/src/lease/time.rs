@@ -7,22 +7,25 @@
 //! * [`Follower`] runs on each node. It records the offset of the leader's reply from the node's monotonic clock on
 //!   arrival.
 //!
-//! Both sides treat a timestamp as if it had been taken on arrival, so message delay can only make the estimate lag.
-//! The result is never ahead of the majority of the voters' clocks, and lags by at most the delay of the fastest recent
-//! message in each direction. As in Cristian's algorithm, the round-trip time bounds that error.
+//! Both sides treat a received timestamp as if it had been taken on arrival. It is really a little older, so network
+//! delay can put the estimate behind, but never ahead of the majority of the voters' clocks. The estimate is behind by
+//! at most the delay of the fastest recent renewal plus that of the fastest recent reply. As in Cristian's algorithm,
+//! the round-trip time bounds this error.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use callboard_types::{NodeId, Tick};
 
-/// The number of recent messages from which the fastest is chosen. At four renewals per second they span four seconds.
+/// The number of recent clock samples to keep. The sample with the shortest network delay is used. At four renewals per
+/// second, the samples span four seconds.
 const SAMPLES: usize = 16;
-/// The number of recent round trips from which the fastest is chosen. The leader must still have each of these renewals
-/// among its [`SAMPLES`]. With the default timings it does, because the other renewals in flight were all sent within
-/// one lease.
+/// The number of recent round trips to keep. The node reports the fastest of them to the leader as an error bound.
+///
+/// That bound is valid only if the measured renewal is still among the leader's [`SAMPLES`]. With the default timings
+/// this holds: the only newer samples are the renewals in flight, which were all sent within one lease.
 const TRIPS: usize = 4;
-/// The longest usable round trip, in microseconds. With slower round trips, more renewals would be in flight than the
-/// leader keeps samples of.
+/// The longest usable round trip, in microseconds. With slower round trips, the number of renewals in flight would
+/// exceed the number of samples that the leader keeps.
 const TRIP_US_MAX: u64 = 1_000_000;
 /// The delay assumed for a renewal whose round-trip time is unknown, in microseconds. It equals the default lease,
 /// because no sender waits longer.
@@ -148,8 +151,8 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Records the time in a reply from the leader, unless it is 0 or negative. Returns the current offset of Unix time
-    /// from the monotonic clock, in microseconds.
+    /// Records the time from a reply of the leader, ignoring a time that is 0 or negative. Returns the offset to add to
+    /// the monotonic clock to get Unix time, in microseconds.
     pub fn record_reply(
         &mut self,
         time: TimeEstimate,
@@ -175,8 +178,8 @@ pub struct RoundTrips {
 }
 
 impl RoundTrips {
-    /// Records a reply from `leader` that took `took_us` microseconds. Returns true if it is the only sample so far, in
-    /// which case the next renewal is the first that can report a round-trip time.
+    /// Records that a reply from `leader` took `took_us` microseconds. Returns true if this is the only sample so far,
+    /// which means that the node now has a round-trip time to report in its next renewal.
     pub fn record_reply(&mut self, leader: u64, took_us: u64) -> bool {
         if leader != std::mem::replace(&mut self.leader, leader) || took_us > TRIP_US_MAX {
             self.samples.clear();

@@ -13,13 +13,14 @@ use super::Timings;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum RenewalResult {
-    /// The renewal may be confirmed once a majority has confirmed, after its arrival, that this node is the leader. The
-    /// confirmation must carry at least the commit index of that moment.
+    /// The renewal may be confirmed, but first a majority must confirm that this node is still the leader. That quorum
+    /// round must start after the renewal arrived. The confirmation must carry a log index that is at least the commit
+    /// index at the time of the round.
     Accepted,
-    /// The node is being declared down, and a confirmation might arrive too late to be revoked. Its renewals are
-    /// accepted again after that change is committed.
+    /// The leader has already decided to mark the node as down. The renewal must not be confirmed, or the node could
+    /// keep serving after its shards are reassigned. Its renewals are accepted again after the decision is committed.
     TooLate,
-    /// The node is down, unknown or in another incarnation, or this node is not the leader.
+    /// The sender is down or unknown, its incarnation is not the tracked one, or this node is not the leader.
     Untracked,
 }
 
@@ -59,8 +60,9 @@ impl LeaseTracker {
         self.tracked.clear();
     }
 
-    /// Handles a pause of the leader's process, during which renewals may have gone unread. Every node gets a full
-    /// lease, except nodes already declared down, because that change may commit at any moment.
+    /// Handles a pause of the leader's process, during which renewals may have gone unread. Every node's lease is
+    /// restarted. Nodes that were already declared down are excluded, because the command that marks them as down may
+    /// commit at any moment.
     pub fn on_pause(&mut self, now: Tick) {
         for tracked in self.tracked.values_mut().filter(|tracked| !tracked.declared_down) {
             tracked.renewed_at = tracked.renewed_at.max(now);

@@ -1,8 +1,9 @@
 //! Defines the commands of the replicated state machine, one per file, and dispatches them.
 //!
-//! Commands are stored in Raft logs and sent between nodes of adjacent versions, so a variant is never reordered or
-//! changed. A new meaning needs a new variant at the end, or a new format for the whole encoding (see `raft::codec`). A
-//! variant that appears in no log leaves a placeholder, so that its index is never reused: see [`Retired`].
+//! Commands are stored in Raft logs and sent between nodes of adjacent versions, so never reorder or change a variant.
+//! To change what a command does, add a variant at the end, or introduce a new format for the whole encoding (see
+//! `raft::codec`). A variant can be removed only if no log contains it. Leave a [`Retired`] placeholder, so that its
+//! index is never reused.
 //!
 //! The validation rules of a command are part of its meaning, because nodes that validate a command differently end up
 //! in different states. Changing a limit therefore also needs a new variant.

@@ -14,7 +14,7 @@ pub struct Member {
     pub(super) peer_address: Arc<str>,
     pub(super) data_dir_id: Arc<str>,
     pub(super) incarnation: u64,
-    /// False from when the node joins or its lease expires until it reports that it has started or is up again.
+    /// False after the node joins, and after its lease expires. `NodeStarted` and `NodeUp` set it to true.
     pub(super) up: bool,
     /// True from when a drain is requested until the node restarts or the drain is cancelled.
     pub(super) draining: bool,

@@ -1,4 +1,5 @@
-//! Deterministically assigns shards whose owner cannot run them to the node with the fewest shards.
+//! Reassigns the shards whose owner cannot run them. Each goes to the node with the fewest shards. The result is
+//! deterministic.
 
 use std::collections::{BTreeMap, BTreeSet};
 

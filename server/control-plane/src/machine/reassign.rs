@@ -91,8 +91,12 @@ impl ShardEditor<'_> {
         load
     }
 
-    /// Returns the most preferred group of live nodes. Nodes with a host of the type come first. Within each group,
-    /// nodes that are not draining come first.
+    /// Returns the nodes that may receive a shard. The result is the first of these groups that is not empty:
+    ///
+    /// * live nodes that have a host of the type and are not draining;
+    /// * live nodes that have a host of the type;
+    /// * live nodes that are not draining;
+    /// * all live nodes.
     fn candidates(&self) -> Vec<NodeId> {
         let hosted = || self.eligible.iter().copied();
         let all = || self.members.keys().copied();
@@ -154,7 +158,7 @@ impl TypeRecord {
 // === impl Machine ===
 
 impl Machine {
-    /// Reassigns the shards of all types that have no live owner. Returns true if anything changed.
+    /// Reassigns every shard that has no live owner, across all types. Returns true if anything changed.
     pub(super) fn reassign_all_orphans(&mut self) -> bool {
         let mut changed = false;
         for record in self.systems.values_mut().flat_map(BTreeMap::values_mut) {

@@ -1,5 +1,8 @@
 //! The replicated state of all schedules: their specs, due times and results.
 //!
+//! A schedule's *spec* defines the call to make and when to make it. Each time at which the schedule is due is an
+//! *occurrence*, and making the call for an occurrence is a *firing*.
+//!
 //! The state machine never reads a clock. The proposer of a change computes all times with its own clock and time zone
 //! data. The state machine stores those times and compares occurrence numbers, so that each firing completes exactly
 //! once. All maps are persistent (clones share structure), so a snapshot of a million schedules does not block other
@@ -197,8 +200,9 @@ impl Schedules {
         results.collect()
     }
 
-    /// Restores the schedules in `earlier`, except where the name now belongs to another schedule or to another
-    /// generation.
+    /// Resets each schedule to its state in `earlier`, and restores the schedules that have been removed since. A
+    /// schedule is skipped if it has been updated since (it has a new generation), or if another schedule has taken its
+    /// name.
     pub(super) fn rewind(&mut self, earlier: &Self) {
         for old in earlier.by_number.values() {
             let now = self.get(&old.system, &old.name).cloned();
@@ -240,7 +244,8 @@ impl Schedules {
         }
     }
 
-    /// Undoes the size accounting and the due-time indexing of [`put`](Self::put). The name stays indexed.
+    /// Reverses part of [`put`](Self::put): removes the schedule from the due-time index and from the total size. The
+    /// schedule stays in the name index.
     fn unindex(&mut self, schedule: &Schedule) {
         for one in schedule.pending() {
             self.due.remove(&(one.due, schedule.number));

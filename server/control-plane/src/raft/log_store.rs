@@ -36,7 +36,8 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
-/// The context that encrypted entries are bound to. It omits the log index, because each entry contains its own index.
+/// The encryption context of all log entries. It need not include the log index, because each entry contains its own
+/// index.
 const ENTRY: &str = "entry";
 
 /// The capacity of the write queue. When the queue is full, openraft has to wait.

@@ -1,8 +1,11 @@
 //! The encoding of control-plane snapshots.
 //!
 //! A snapshot is a list of tagged sections. To store something new, append a variant to [`Section`]; the format number
-//! stays the same. Empty sections are omitted. An older node can therefore read the snapshots of a newer one until a new
-//! command is used, which the cluster version prevents while that node is a member. An unknown section is an error.
+//! stays the same.
+//!
+//! An unknown section is an error, but older nodes can still read the snapshots of newer nodes, because empty sections
+//! are omitted. A new section stays empty until a new command is used, and the cluster does not allow new commands
+//! while an older node is a member.
 
 mod legacy;
 
@@ -45,7 +48,8 @@ enum Section {
     Annotations(Vec<(u32, Annotations)>),
 }
 
-/// Encodes a snapshot, with a checksum. While a node of an earlier release may be a member, this uses that release's format.
+/// Encodes a snapshot, with a checksum. If the cluster may still have a node of an earlier release, the snapshot uses
+/// that release's format.
 pub(super) fn encode(state: StoredState) -> Vec<u8> {
     legacy::encode(&state).unwrap_or_else(|| {
         let sections = into_sections(state.machine);

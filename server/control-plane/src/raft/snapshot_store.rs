@@ -56,16 +56,18 @@ impl SnapshotStore {
         self.database.closed()
     }
 
-    /// Replaces the stored snapshot, whatever its position in the log. Recovery needs that, because it starts a new log.
+    /// Replaces the stored snapshot, even with one that has a lower log index. Recovery needs this, because it starts a
+    /// new log.
     pub(crate) fn save(&self, meta: &SnapshotMeta, bytes: &[u8]) -> io::Result<()> {
         let transaction = self.database.begin_write().map_err(io::Error::other)?;
         self.put(transaction, meta, bytes).map_err(io::Error::other)
     }
 
-    /// Replaces the stored snapshot unless that is further along the log. Returns whether it was replaced.
+    /// Replaces the stored snapshot, unless the stored one covers more of the log. Returns true if it was replaced.
     ///
-    /// openraft builds snapshots concurrently with installing the leader's, and purges the log up to the installed one. An
-    /// older snapshot that is saved last would leave a gap before the log, and the node could not restart.
+    /// openraft can install a snapshot from the leader while it is still building an older local snapshot. It then
+    /// purges the log up to the installed snapshot. If the older snapshot overwrote the installed one, the entries
+    /// between the two would be lost, and the node could not restart.
     pub(crate) fn save_unless_stale(&self, meta: &SnapshotMeta, bytes: &[u8]) -> io::Result<bool> {
         let transaction = self.database.begin_write().map_err(io::Error::other)?;
         if stored_log_id(&transaction)? > meta.last_log_id {
@@ -107,8 +109,8 @@ impl SnapshotStore {
         for row in chunks.iter().map_err(io::Error::other)? {
             let (number, chunk) = row.map_err(io::Error::other)?;
             let (number, chunk) = (number.value(), chunk.value());
-            // Only the first chunk shows whether the snapshot is encrypted. Later plaintext chunks can start with any
-            // bytes.
+            // Decide from the first chunk whether the snapshot is encrypted. A later plaintext chunk can start with any
+            // bytes, so it could look encrypted by chance.
             if number == 0 {
                 is_sealed = self.cipher.is_sealed(chunk);
             }

@@ -74,7 +74,7 @@ impl State {
         }
     }
 
-    /// Encodes the state in the oldest format that can represent it, and appends a checksum.
+    /// Encodes the state as a snapshot, with a checksum. `snapshot_format::encode` chooses the format.
     pub(crate) fn sealed(&self) -> Vec<u8> {
         let (version, schedules_version) = (self.version, self.schedules_version);
         let machine = (&self.machine).into();

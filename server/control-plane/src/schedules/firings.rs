@@ -24,9 +24,10 @@ pub struct Firings<'a> {
 }
 
 impl Firings<'_> {
-    /// Returns up to `limit` occurrences after the cursor `after` that are due by `until`, in order. Includes
-    /// occurrences whose targets other nodes own. Omits occurrences that are too late to fire; these are counted as
-    /// missed.
+    /// Returns up to `limit` occurrences that are due by `until`, in order, starting after the cursor `after`.
+    ///
+    /// The result is not limited to actors that this node owns. Occurrences that are too late to fire are omitted, and
+    /// count as missed.
     #[must_use]
     pub fn due(&self, after: DueCursor, until: Millis, limit: usize) -> Vec<Occurrence> {
         let (mut found, mut after) = (Vec::new(), after);

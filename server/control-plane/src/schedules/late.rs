@@ -1,9 +1,9 @@
 //! Finds occurrences that were not fired in time, counts them as missed, and advances their schedules.
 //!
-//! A call can run for longer than the catch-up window, so only the node responsible for firing an occurrence can
-//! determine whether it was missed. Each node therefore checks the occurrences whose targets it owns, and the leader
-//! checks those whose targets have no owner. An occurrence that was dispatched in time is never late, however long its
-//! call takes.
+//! An occurrence is late if it was not dispatched within its schedule's catch-up window. Once dispatched, it is never
+//! late, however long its call runs. Only the node that fires an occurrence knows whether it has been dispatched. Each
+//! node therefore checks the schedules whose target actor it owns. The leader checks the schedules whose target has no
+//! owner.
 //!
 //! The leader also corrects stored due times that have become wrong. After the clock is set back, times computed
 //! earlier lie too far in the future. After time zone rules change, times computed with the old rules may be wrong.
@@ -188,8 +188,8 @@ impl LateScanner {
         }
     }
 
-    /// Checks one page of schedules, numbered above `above`, against the current time zone rules, and appends
-    /// corrections to `changes`. Returns the number to continue from, or `None` at the end.
+    /// Checks one page of schedules against the current time zone rules, and appends corrections to `changes`. The page
+    /// starts after the schedule number `above`. Returns the number to continue from, or `None` at the end.
     fn check_zone_rules(
         &self,
         above: u64,

@@ -1,14 +1,18 @@
-//! Decides when the leader scans for due times that lie too far ahead because the clock was set back. Pure.
+//! Decides when the leader scans the schedules after the clock was set back. A scan corrects the due times that now lie
+//! too far in the future. This module performs no I/O.
 //!
-//! One scan is not enough. A firing that ended just before the clock changed can commit after the scan. It then stores a
-//! due time by the old clock, and the scan's correction no longer applies. A correction can also fail to commit.
+//! The scan is repeated, for two reasons:
+//!
+//! * A firing that ended just before the clock changed can commit after the scan. It stores a new due time that was
+//!   computed with the old clock, and the scan's correction does not cover that time.
+//! * A correction can fail to commit.
 
 use callboard_types::{Millis, Tick};
 
 use crate::propose::PROPOSAL_TIMEOUT;
 
-/// How long scans continue after the clock was set back, in milliseconds. A change can queue behind another batch, so this
-/// covers two proposals.
+/// How long scans are repeated after the clock was set back, in milliseconds. It is twice the proposal timeout, because
+/// a change may wait for one batch to commit before its own batch is proposed.
 const SCAN_PERIOD_MS: u64 = 2 * 1_000 * PROPOSAL_TIMEOUT.as_secs();
 
 /// The state of one node's scans.
@@ -28,7 +32,7 @@ impl SetBackScans {
             self.repeating = Some((tick, tick));
         }
         if let Some((since, _)) = self.repeating.filter(|(_, next)| *next <= tick) {
-            // The pauses double, because a scan reads every schedule.
+            // Double the pause after each scan, because a scan reads every schedule.
             let elapsed = tick.millis_after(since);
             self.repeating = (elapsed < SCAN_PERIOD_MS).then(|| (since, tick.plus_millis(elapsed)));
             self.clean = false;
@@ -38,7 +42,8 @@ impl SetBackScans {
         leads && !self.clean
     }
 
-    /// Records a scan. The scan after one with corrections checks that they were applied.
+    /// Records the result of a scan. If the scan produced corrections, another scan follows to check that they were
+    /// applied.
     pub(super) fn scanned(&mut self, corrections: usize) {
         self.clean = corrections == 0;
     }

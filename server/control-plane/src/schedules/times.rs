@@ -94,8 +94,8 @@ impl Times {
         let spec = schedule.spec();
         let mut times =
             Self::of(schedule.system(), schedule.name(), &spec, schedule.since()).ok()?;
-        // The first time was computed shortly before the schedule was committed. Align the rule with the stored time,
-        // or that occurrence would fire twice.
+        // Align the rule with the stored due time. The first due time was computed shortly before `since`, so a rule
+        // based on `since` gives slightly later times, and the same occurrence would fire twice.
         match (&mut times.rule, schedule.next()) {
             (Rule::Once(time) | Rule::Every { base: time, .. }, Some(next)) => *time = next.nominal,
             (Rule::Months(months), Some(next)) if spec.starts_at.is_none() => {
@@ -157,9 +157,11 @@ impl Times {
 
     /// Advances past an occurrence that was not fired in time, and counts it as missed.
     ///
-    /// Occurrences older than the spec's catch-up window are missed too. Of the overdue occurrences within the window,
-    /// only the latest fires, or all of them with [`Overlap::Allow`]. If the window is [`UNTIL_NEXT`], the latest
-    /// overdue occurrence fires as long as the next one is not due yet.
+    /// Later occurrences may be overdue too:
+    ///
+    /// * Those that are older than the spec's catch-up window also count as missed.
+    /// * Of those within the window, only the latest fires. With [`Overlap::Allow`], all of them fire.
+    /// * If the window is [`UNTIL_NEXT`], the latest overdue occurrence fires as long as the next one is not due yet.
     pub(crate) fn after_miss(&self, spec: &Spec, nominal: Millis, now: Millis) -> Step {
         let (passed, latest, next) = self.skip_due(nominal, now.plus(-spec.window()).plus(-1));
         let missed = passed + 1;
@@ -186,8 +188,8 @@ impl Times {
         Step { next, missed: passed + 1 }
     }
 
-    /// Returns an earlier time to replace `nominal` after the clock was set back. Returns `None` unless the wait for
-    /// `nominal` would exceed twice the usual interval.
+    /// Returns an earlier time to replace `nominal` after the clock was set back. The time is corrected only if
+    /// `nominal` is more than twice the schedule's usual interval away; otherwise the result is `None`.
     fn corrected_after_set_back(
         &self,
         spec: &Spec,
@@ -280,8 +282,8 @@ pub(crate) fn was_set_back(schedule: &Schedule, now: Millis) -> bool {
 /// Returns a schedule's corrected next occurrence after the clock was set back to `now`, or `None` if no correction is
 /// needed.
 pub(crate) fn after_set_back(schedule: &Schedule, now: Millis) -> Option<NextTime> {
-    // Skip paused schedules. An earlier time would precede the start of the pause, so it would fire. They are corrected
-    // on resume.
+    // Skip paused schedules; they are corrected when they resume. A corrected time would lie before the start of the
+    // pause, and an occurrence that was due before the pause still fires.
     let pending =
         schedule.next().filter(|next| next.due() > now && schedule.paused_at().is_none())?;
     let (spec, times) = Times::of_schedule(schedule)?;
@@ -291,7 +293,8 @@ pub(crate) fn after_set_back(schedule: &Schedule, now: Millis) -> Option<NextTim
 /// Returns a schedule's corrected next occurrence if its time zone's rules changed after that occurrence was computed,
 /// or `None` if no correction is needed.
 pub(crate) fn after_new_rules(schedule: &Schedule, now: Millis) -> Option<NextTime> {
-    // A time before the last change or firing is a correction for a clock that was set back. It must not be changed.
+    // Skip a due time that is earlier than the schedule's last change or firing. Such a time comes from a correction
+    // after the clock was set back, and must be kept.
     let pending =
         schedule.next().filter(|next| next.nominal > now.max(schedule.last_activity()))?;
     let (_, times) = Times::of_schedule(schedule)?;
@@ -303,8 +306,8 @@ pub(crate) fn after_new_rules(schedule: &Schedule, now: Millis) -> Option<NextTi
     (next != pending.nominal).then(|| times.with_jitter(next))
 }
 
-/// Advances a schedule past its completed occurrence `number`. Returns no next occurrence if `number` is not the
-/// pending scheduled occurrence, as with a manual trigger.
+/// Advances a schedule after its occurrence `number` has completed. If `number` is not the pending regular occurrence
+/// (for example, it was triggered manually), the result has no next occurrence.
 pub(crate) fn after_end(schedule: &Arc<Schedule>, number: u64, now: Millis) -> Step {
     let none = Step { next: None, missed: 0 };
     let own = schedule.next().filter(|next| next.number == number);
@@ -315,7 +318,8 @@ pub(crate) fn after_end(schedule: &Arc<Schedule>, number: u64, now: Millis) -> S
         return none;
     }
     let step = times.after_end(spec.overlap, own.nominal, now);
-    // If the clock was set back during a long call, the leader's correction scans may already have finished.
+    // If the clock was set back during the call, correct the next time here. After a long call, the leader's correction
+    // scans may already have finished.
     let ahead = step.next.filter(|_| own.nominal > now.plus(SET_BACK_MS));
     let earlier = ahead.and_then(|next| times.corrected_after_set_back(&spec, next.nominal, now));
     Step { next: earlier.map(|next| times.with_jitter(next)).or(step.next), ..step }

@@ -1,7 +1,7 @@
 //! Restores a dump into an empty store, with one transaction per chunk.
 //!
-//! Until the restore finishes, the store is bound to a placeholder cluster, so that no node of any release serves from
-//! it.
+//! Until the restore finishes, the store has a placeholder cluster id. Every release rejects the store of another
+//! cluster, so no node can use the partly restored data.
 
 use async_recursion::async_recursion as boxed;
 use callboard_migrations::tables::{SpillSlot, StoreMeta};
@@ -127,7 +127,7 @@ impl Loader {
 }
 
 impl SqlStore {
-    /// Binds a store that a [`Loader`] has filled to its real cluster.
+    /// Replaces the placeholder cluster id with the real one, after a [`Loader`] has filled the store.
     ///
     /// # Errors
     /// Returns the database's error.

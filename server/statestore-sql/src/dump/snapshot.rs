@@ -148,8 +148,8 @@ impl Snapshot {
     #[boxed]
     pub async fn send(mut self, to: mpsc::Sender<Vec<u8>>) -> Result<(), Error> {
         if self.backend == DbBackend::Postgres {
-            // TRUNCATE empties a table even for older snapshots. Reading each spill table takes a lock that prevents
-            // this.
+            // Read from every spill table now, which takes a lock that blocks TRUNCATE. In PostgreSQL, a concurrent
+            // TRUNCATE would remove the rows from this snapshot too.
             let touch = |table: Table| format!("SELECT 1 FROM {} WHERE 1 = 0", table.name);
             let all: Vec<String> = tables::spills().map(touch).collect();
             self.connection.execute(&all.join(" UNION ALL ")).await?;

@@ -75,8 +75,8 @@ pub(super) fn migration_error(error: &sqlx::Error) -> Error {
         Some((1044 | 1142, text)) => Error::Refused(format!(
             "the user may not change the schema: {text}. Grant it CREATE, ALTER and INDEX on the database"
         )),
-        // The schema lock applies to only one member of a Galera cluster, so nodes can race. Migrations are safe to
-        // retry.
+        // Two nodes can migrate at the same time if they use different members of a Galera cluster, because the schema
+        // lock is local to one member. The node that fails can safely retry.
         Some((1050 | 1060..=1062, text)) => {
             Error::Unavailable(format!("another node is migrating the schema: {text}"))
         }

@@ -54,7 +54,7 @@ impl MySqlSession {
         for piece in template::chunks(parameters) {
             let text = template::fill(text, parameters, &piece, self.is_mariadb);
             if text.len() + 1 >= self.packet_bytes {
-                let why = format!("a row takes {} bytes, more than max_allowed_packet", text.len());
+                let why = format!("a row of {} bytes exceeds max_allowed_packet", text.len());
                 return Err(Error::Rejected(why).into());
             }
             rows.extend(script(&mut self.connection, text).await?);
@@ -69,15 +69,15 @@ impl Session for MySqlSession {
         self.primary
     }
 
-    /// Confirms with a read, because a Galera member that has lost its cluster rejects reads.
+    /// Runs a read to check the server. A Galera member that has lost contact with its cluster rejects reads.
     async fn confirm(&mut self) -> Result<(), Failure> {
         self.run(CLUSTER, &Parameters::default()).await.map(drop)
     }
 
     async fn lock_schema(&mut self) -> Result<(), Failure> {
-        // The lock is held by an idle transaction for as long as the migration takes.
+        // Turn off the time limits, because the transaction that holds the lock stays idle for the whole migration.
         script(&mut self.connection, NO_TIME_LIMITS.into()).await?;
-        // Galera has no named locks.
+        // Use an uncommitted row as the lock, because Galera has no named locks.
         let text = format!(
             "SET innodb_lock_wait_timeout = 120, lock_wait_timeout = 120; {SCHEMA_LOCK_TABLE} ENGINE = InnoDB; \
              BEGIN; INSERT INTO schema_lock VALUES (1) ON DUPLICATE KEY UPDATE id = id"
@@ -100,8 +100,8 @@ impl Session for MySqlSession {
         script(&mut self.connection, self.begin.clone()).await.map(drop)
     }
 
-    /// Treats every error as an unknown outcome. A Galera member that loses its cluster fails a COMMIT that the other
-    /// members may have applied.
+    /// Treats every error as an unknown outcome. A Galera member that loses contact with its cluster reports an error
+    /// for COMMIT, although the other members may have applied the transaction.
     async fn commit(&mut self) -> Result<(), CommitError> {
         script(&mut self.connection, COMMIT.into()).await.map(drop).map_err(CommitError::Unknown)
     }

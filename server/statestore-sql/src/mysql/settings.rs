@@ -13,8 +13,8 @@ use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Tar
 const MARIADB_MIN: [u32; 3] = [10, 6, 0];
 /// The first MySQL release with `VALUES ROW`.
 const MYSQL_MIN: [u32; 3] = [8, 0, 19];
-/// The minimum `max_allowed_packet`, which is the lower of the two servers' defaults. It fits the largest state and its
-/// outcomes in hexadecimal.
+/// The minimum `max_allowed_packet`: the lower of MariaDB's and MySQL's defaults. It is enough for the largest state
+/// and its outcomes, encoded in hexadecimal.
 const PACKET_BYTES_MIN: usize = 16 * 1024 * 1024;
 
 const FACTS: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname', 'port', 'server_id', 'read_only', \

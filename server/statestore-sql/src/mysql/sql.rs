@@ -68,8 +68,8 @@ const FENCES_SHARED: &str = "\
 SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 \
 AND r.type = w.c2 AND r.shard = w.c3 LOCK IN SHARE MODE";
 
-/// Locks fence rows by updating them. A plain lock is local to one server, but an update is certified by the other
-/// members of a Galera cluster, and a semisynchronous primary waits for it to replicate.
+/// Locks fence rows by updating them, because a plain lock is local to one server. An update reaches the other servers:
+/// Galera checks it for conflicts on every member, and a semisynchronous primary waits for it to replicate.
 const FENCES_EXCLUSIVE: &str = "\
 UPDATE @rows STRAIGHT_JOIN shard_fence r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
 SET r.writes = r.writes + 1; SELECT w.n, r.epoch, r.node, r.low_water FROM @rows STRAIGHT_JOIN shard_fence r FORCE INDEX \
@@ -109,7 +109,8 @@ const DELETE_OUTBOX: &str = "\
 DELETE r FROM @rows STRAIGHT_JOIN outbox r FORCE INDEX (PRIMARY) ON r.system = w.c1 AND r.type = w.c2 AND r.shard = w.c3 \
 AND r.sequence = w.c4";
 
-/// Reads a page of outbox rows. The page is cut using the stored sizes, so only the blobs on the page are read.
+/// Reads a page of outbox rows. The byte limit is applied to the stored size column, so blobs beyond the page are not
+/// read.
 const DELIVERIES: &str = "\
 SELECT r.key, r.sequence, r.due_at, r.item FROM (SELECT due_at, sequence, sum(size) OVER (ORDER BY due_at, sequence) - \
 size AS earlier FROM (SELECT r.due_at, r.sequence, r.item_bytes AS size FROM outbox r FORCE INDEX (outbox_due) WHERE \
@@ -206,8 +207,8 @@ fn spilled(table: &str) -> String {
     )
 }
 
-/// Returns a statement that deletes expired packs. TRUNCATE would commit the transaction, and block every member of a
-/// Galera cluster.
+/// Returns a statement that deletes expired rows from a spill table. It avoids TRUNCATE, which would commit the
+/// transaction and block every member of a Galera cluster.
 fn empty(table: &str) -> String {
     format!("DELETE FROM {table} WHERE until_ms < $1 ORDER BY id LIMIT $2; SELECT ROW_COUNT()")
 }

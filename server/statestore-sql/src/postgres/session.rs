@@ -24,13 +24,15 @@ const COMMIT: &str = "SET LOCAL statement_timeout = 0; COMMIT";
 
 /// Takes a row lock, to confirm that earlier commits have been replicated.
 ///
-/// The lock is written to the WAL, so its COMMIT waits until the synchronous standby has it and all earlier records. On
-/// a primary that has been replaced, that wait never ends. The lock is exclusive so that at most one session is stuck
-/// in it, because the server does not notice when a waiting client disconnects.
+/// The row lock is written to the WAL. Its COMMIT therefore waits until the synchronous standby has received that
+/// record and all earlier ones.
+///
+/// On a primary that has been replaced, the wait never ends, and the server does not notice when the client
+/// disconnects. The lock is exclusive so that at most one session can get stuck in this way.
 const REPLICATION_PROBE: &str = "SELECT 1 FROM store_meta WHERE name = 'schema_version' FOR UPDATE";
 
-/// Returns SQL that starts a transaction with relaxed timeouts. It can wait while another node migrates, and stay idle
-/// while this node does.
+/// Returns SQL that starts the transaction for the schema lock. Its timeouts are relaxed, because it waits for the lock
+/// while another node migrates, and is idle while this node migrates.
 fn begin_for_migration() -> String {
     format!("BEGIN; {NO_TIME_LIMITS_IN_TRANSACTION}; SET LOCAL lock_timeout = '120s'")
 }
@@ -157,7 +159,7 @@ impl Session for PgSession {
         if self.in_transaction || !self.pooled {
             return self.query(text, parameters).await;
         }
-        // Behind a pooler, the session and its settings last only for one transaction, so wrap the statement in one.
+        // Wrap the statement in a transaction, because behind a pooler the session's settings last only that long.
         let alone = async {
             script(&mut self.connection, &self.begin).await?;
             let rows = self.query(text, parameters).await?;

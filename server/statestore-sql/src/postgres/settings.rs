@@ -136,8 +136,8 @@ fn check(facts: &ServerSettings, storage_syncs: bool) -> Result<(), ConnectError
 
 /// Rejects a pooler in transaction mode that the URL does not declare.
 ///
-/// An idle pooler reuses the same server session each time, so session settings appear to work. But it also gives that
-/// session to a second connection, which this check detects.
+/// Reading the settings back does not reveal such a pooler: when it is idle, it reuses one server session, so the
+/// settings appear to persist. This check opens a second connection instead, and fails if both get the same session.
 async fn check_own_session(
     first: &mut PgConnection,
     options: &PgConnectOptions,
@@ -154,8 +154,8 @@ async fn check_own_session(
         return Ok(());
     }
     Err(ConnectError::Refused(
-        "a pooler in transaction mode shares sessions between connections, and would drop the time limits that the node \
-         relies on. Add pool_mode=transaction to store.url, or use session mode"
+        "the connection goes through a pooler in transaction mode, which would drop the session time limits that the \
+         node relies on. Add pool_mode=transaction to store.url, or switch the pooler to session mode"
             .into(),
     ))
 }

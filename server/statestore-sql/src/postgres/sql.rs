@@ -80,8 +80,9 @@ SELECT w.n, f.epoch, f.node, f.low_water FROM unnest($1::text[], $2::text[], $3:
 n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR UPDATE \
 OF f";
 
-/// Locks fence rows by updating them, for SERIALIZABLE. After waiting for a plain lock, a transaction would continue
-/// with its old snapshot and miss the lock holder's writes. An update causes a serialization conflict instead.
+/// Locks fence rows by updating them. This is needed at the SERIALIZABLE isolation level: a transaction that waited for
+/// a plain lock would continue with its old snapshot, and miss the lock holder's writes. An update causes a
+/// serialization conflict instead.
 const FENCES_WRITTEN: &str = "\
 UPDATE shard_fence AS f SET epoch = f.epoch FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, \
 h, n) WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h RETURNING w.n, f.epoch, f.node, f.low_water";
@@ -227,8 +228,8 @@ fn spill(table: &str) -> String {
 }
 
 fn spilled(table: &str) -> String {
-    // Narrow packs are found with a short index range. All of the actor's later wide packs are scanned, but there are
-    // few.
+    // Search the two kinds of pack separately (see `ring.rs`). Narrow packs need only a short index range. For wide
+    // packs, scan all that end at or after the call's creation time; an actor has few of them.
     let part = |range: &str| {
         format!(
             "SELECT w.n, s.data FROM w JOIN {table} s ON s.key_hash = w.hash AND {range} AND s.from_ms <= w.latest \

@@ -170,8 +170,8 @@ struct Parts<'a> {
 type QueryParameters = BTreeMap<String, String>;
 
 impl<'a> Parts<'a> {
-    /// Splits a URL. A password may contain any character, so the login ends at the first `@` that is followed by a
-    /// valid remainder.
+    /// Splits a URL. The password may itself contain `@` or any other character. The login therefore ends at the first
+    /// `@` that is followed by valid hosts, a valid database name and valid parameters.
     fn of(url: &'a str) -> Option<Self> {
         let (scheme, rest) = trim_quotes(url).split_once("://")?;
         let cuts = rest.match_indices('@').map(|(at, _)| (&rest[..at], &rest[at + 1..]));
@@ -197,7 +197,8 @@ impl<'a> Parts<'a> {
 
     /// Returns the query parameters, with their names normalised to libpq's.
     fn parameters(&self) -> QueryParameters {
-        // JDBC and SQLAlchemy, which have their own schemes, read `+` as a space. libpq and MySQL's clients do not.
+        // JDBC and SQLAlchemy read `+` as a space, but libpq and MySQL's clients do not. The scheme shows which kind of
+        // URL this is: JDBC's contains `:`, and SQLAlchemy's contains `+`.
         let is_form_encoded = self.scheme.contains([':', '+']);
         let pairs = self.query.split('&').filter(|pair| !pair.is_empty());
         let read = |pair: &str| {
@@ -305,7 +306,8 @@ fn for_driver(
         FILES.contains(&name) || known.contains(&name.split('[').next().unwrap_or_default())
     };
     for (name, value) in parameters.extract_if(.., |name, _| !is_known(name)) {
-        // Other clients have many ways to request TLS. Ignoring one of them must not result in a plain text connection.
+        // Reject an unknown parameter that seems to request TLS, if ignoring it could leave the connection unencrypted.
+        // Other clients have many such parameters.
         let is_about_tls =
             ["ssl", "tls", "channel_binding", "gssencmode"].iter().any(|word| name.contains(word))
                 || value.contains("sslmode");
@@ -323,7 +325,7 @@ fn for_driver(
             "pgbouncer" => ": a pooler in transaction mode needs pool_mode=transaction",
             _ => "",
         };
-        // A parameter without a value may be the part of a password that follows an `&`.
+        // Do not log the name of a parameter that has no value. It may be the rest of a password that contains `&`.
         let name = if value.is_empty() { "redacted" } else { &name };
         tracing::warn!(name, "ignoring an unknown parameter of store.url{advice}");
     }

@@ -24,7 +24,8 @@ use crate::{
 
 mod workflow;
 
-/// The maximum number of attempts at a batch whose spill table is emptied between extending it and writing to it.
+/// The maximum number of attempts to write a batch. An attempt fails if a spill table is emptied after its upper bound
+/// was raised, but before the batch writes to it.
 const SPILL_ATTEMPTS: usize = 3;
 
 /// Packs for one spill table, with their actors.
@@ -219,9 +220,11 @@ impl PartitionWriter {
         self.link.rows(Statement::InsertPacks(slot), parameters).await.map(|_| ())
     }
 
-    /// Raises the upper bounds of the spill tables that a batch writes to, because readers search a table only up to
-    /// its bound. This runs in a separate transaction before the batch, once per table and period. A bound that is too
-    /// high is harmless.
+    /// Raises the upper bounds of the spill tables that a batch will write to. Readers skip a table if the call that
+    /// they are looking for is newer than its bound.
+    ///
+    /// This runs in a separate transaction before the batch, once per table and period. If the batch then fails, the
+    /// bound is too high, which is harmless.
     async fn extend_spill_tables(&mut self, batch: &CommitBatch) -> Result<(), Failure> {
         let mut ends: BTreeMap<usize, i64> = BTreeMap::new();
         for pack in batch.actors.iter().flat_map(|item| &item.spill) {

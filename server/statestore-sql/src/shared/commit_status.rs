@@ -5,9 +5,11 @@
 //! node has written their rows since. The rows then show whether the batch was applied, since it is applied entirely or
 //! not at all.
 //!
-//! The result is valid only once the lookup itself has committed. After a restart, a server can show rows that its
-//! synchronous standby does not have yet, and COMMIT waits for the standby. In a cluster that certifies transactions,
-//! such as Galera, a conflict between the lookup and the old transaction is detected only at COMMIT.
+//! The result can be trusted only after the lookup's own transaction has committed, for two reasons:
+//!
+//! * After a restart, a server can show rows that its synchronous standby does not have yet. COMMIT waits for the
+//!   standby.
+//! * Clusters such as Galera detect a conflict between the lookup and the old transaction only at COMMIT.
 
 use std::{cmp::Ordering, collections::BTreeSet, time::Duration};
 
@@ -25,8 +27,8 @@ use super::{
 };
 use crate::{columns::Columns, counter::signed, fences::shard_of};
 
-/// How long to keep trying to determine the status, which is longer than any failover. After that, the batch's actors
-/// are reloaded from their rows, and an actor with snapshot durability loses its unsaved changes.
+/// How long to keep trying to determine the status. This is longer than any failover takes. After the timeout, the
+/// batch's actors are reloaded from their rows, and an actor with snapshot durability loses its unsaved changes.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(600);
 /// The initial and the maximum delay between lookup attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
@@ -58,7 +60,7 @@ impl PartitionWriter {
                 }
                 Err(failure) if Instant::now() >= until || self.health.is_closing() => {
                     return Err(Error::OutcomeUnknown(format!(
-                        "{why}; looking up its status failed too: {failure}"
+                        "{why}; looking up the commit's status also failed: {failure}"
                     ))
                     .into());
                 }
@@ -72,7 +74,7 @@ impl PartitionWriter {
             CommitStatus::Committed => Ok(results),
             CommitStatus::RolledBack => Err(why.into_retryable()),
             CommitStatus::Unknowable => {
-                Err(Error::OutcomeUnknown(format!("{why}; its shards have moved to another owner"))
+                Err(Error::OutcomeUnknown(format!("{why}; the commit's shards have a new owner"))
                     .into())
             }
         }
@@ -91,8 +93,8 @@ impl PartitionWriter {
         let written = |result: &CommitResult| *result == CommitResult::Committed;
         let mut actors: Vec<_> = batch.actors.iter().zip(of_actors).collect();
         actors.retain(|(_, result)| written(result));
-        // One changed row of a shard that this node still owns proves the status of the whole transaction. Rows with an
-        // unchanged revision prove nothing; a commit that only deletes inbox rows leaves the revision as it was.
+        // The transaction is atomic, so it is enough to check one actor in a shard that this node still owns. Only an
+        // actor that got a new revision will do. A commit that only deletes inbox rows leaves the revision unchanged.
         actors.retain(|(item, _)| item.record.revision > item.previous);
         let is_ours =
             |item: &ActorCommit| fences.holds(&shard_of(&item.id, item.shard), item.epoch);
@@ -101,13 +103,14 @@ impl PartitionWriter {
             let ids: [&ActorId; 1] = [&item.id];
             let stored = self.revisions(&ids).await?.first().copied().unwrap_or(Revision::ZERO);
             return Ok(match stored.cmp(&item.record.revision) {
-                // Revisions never decrease, even across owners.
+                // Revisions never decrease, even across owners, so a lower revision means that the write was not
+                // applied.
                 Ordering::Less => CommitStatus::RolledBack,
                 Ordering::Equal if is_ours(item) => CommitStatus::Committed,
                 _ => CommitStatus::Unknowable,
             });
         }
-        // A turn that did not change the revision may still have written an outbox row.
+        // No actor got a new revision. Look for an outbox row instead, which such a commit may still have written.
         let sender = batch
             .actors
             .iter()
@@ -129,8 +132,9 @@ impl PartitionWriter {
                 let is_accepted = self.has_row(sql::INBOX_ROW, &item.id, place, &item.call).await?;
                 Ok(if is_accepted { CommitStatus::Committed } else { CommitStatus::RolledBack })
             }
-            // The batch changed no row that can be checked. Deleting inbox rows, completing deliveries and applying
-            // broadcast steps are all idempotent, so the batch can be retried. The retry also detects a lost shard.
+            // The batch changed no row that can be checked, so report a rollback, which makes the caller retry. That is
+            // safe, because deleting inbox rows, completing deliveries and applying broadcast steps are idempotent. The
+            // retry also detects whether this node has lost the shard.
             None if batch.inbox.is_empty() && only_clears(batch, of_actors) => {
                 Ok(CommitStatus::RolledBack)
             }

@@ -32,7 +32,8 @@ pub(crate) trait Dialect: Debug + Send + Sync {
     fn classify_migration_error(&self, error: &sqlx::Error) -> Error;
 }
 
-/// One database connection. A caller that stops waiting for a response must drop the session.
+/// One database connection. After cancelling one of these methods, the caller must drop the session, because the
+/// response could still arrive.
 #[async_trait]
 pub(crate) trait Session: Debug + Send {
     /// Returns an id that changes when the primary changes. All members of a multi-primary database return the same id.
@@ -89,12 +90,14 @@ pub(crate) struct Target {
     pub(crate) is_first: bool,
 }
 
-/// Errors of rustls, and how to fix each. libpq accepts the first two kinds of certificate, so operators do not expect them.
+/// Pairs of a rustls error name and advice on how to fix the error. The first two errors surprise operators, because
+/// libpq accepts those certificates.
 const CERTIFICATE_ADVICE: [(&str, &str); 3] = [
     (
         "UnsupportedCertVersion",
-        ". The server's certificate, or that of sslcert, has X.509 version 1, and the node needs version 3. Sign it again with \
-         an extension: add -extfile FILE to `openssl x509 -req`, where FILE has the line subjectAltName=DNS:HOST",
+        ". The server's certificate or the client certificate (sslcert) has X.509 version 1, but the node needs \
+         version 3. Sign it again with an extension: add -extfile FILE to `openssl x509 -req`, where FILE has the \
+         line subjectAltName=DNS:HOST",
     ),
     (
         "CaUsedAsEndEntity",
@@ -103,8 +106,8 @@ const CERTIFICATE_ADVICE: [(&str, &str); 3] = [
     ),
     (
         "UnknownIssuer",
-        ". No trusted CA signed the server's certificate. Name its CA in sslrootcert; for a public CA, install the system's \
-         CA certificates (the package ca-certificates)",
+        ". No trusted CA signed the server's certificate. Set sslrootcert to the CA's certificate file. For a public \
+         CA, install the system's CA certificates (the package ca-certificates)",
     ),
 ];
 
@@ -129,7 +132,7 @@ impl ConnectError {
             // rustls reports a failed handshake as `InvalidData`.
             sqlx::Error::Io(why) if why.kind() == ErrorKind::InvalidData => Self::tls(
                 &why.to_string(),
-                ". Check sslrootcert, sslcert, and that the host is named as in its certificate",
+                ". Check sslrootcert and sslcert, and that the host name matches the certificate",
             ),
             sqlx::Error::Io(why) => Self::Unavailable(why.to_string()),
             sqlx::Error::Configuration(why) => Self::Refused(why.to_string()),
@@ -161,11 +164,11 @@ impl From<Failure> for ConnectError {
     }
 }
 
-/// The way in which a statement failed.
+/// How a statement failed.
 ///
-/// The classification shows whether anything was changed, whether the connection is still usable, and whether the node
-/// still owns the rows that it writes. Only lost ownership stops a node, and the contents of a request can never cause
-/// that.
+/// A failure tells the caller whether anything was changed, whether the connection is still usable, and whether the
+/// node still owns the rows that it writes. The node stops only if it has lost that ownership. Bad data in a request
+/// can never stop it.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// The server rejected the statement. The connection is still usable.

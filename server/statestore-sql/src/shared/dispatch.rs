@@ -1,10 +1,13 @@
 //! Assigns write requests to writers. Each shard's requests run in arrival order, and requests for different write
 //! partitions run concurrently.
 //!
-//! Every shard belongs to one write partition. A request reserves the partitions of all its shards, and runs on the
-//! connection of the first one. It waits while an earlier request holds or is waiting for any of them. Commits of one
-//! shard therefore never block each other inside the database. A caller that splits its batches by partition
-//! (`StateStore::write_partition`) gets one concurrent transaction per partition.
+//! Every shard belongs to one write partition, and each partition has one connection. A request reserves the partitions
+//! of all its shards, and runs on the first partition's connection. The request waits as long as an earlier request
+//! holds, or is waiting for, any of those partitions. Commits of one shard therefore never block each other inside the
+//! database.
+//!
+//! A caller that splits its batches by partition (`StateStore::write_partition`) gets one concurrent transaction per
+//! partition.
 
 use std::{collections::VecDeque, sync::Arc};
 

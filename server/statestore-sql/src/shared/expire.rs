@@ -1,7 +1,9 @@
-//! Deletes expired spilled outcomes, one table at a time, and the ids of broadcasts that can no longer be redelivered.
+//! Deletes expired data: spilled outcomes (one table at a time), and the ids of broadcasts that can no longer be
+//! redelivered.
 //!
-//! A table's row in `spill_slot` is locked first. Commits that insert packs hold the same row, so expiry skips a table
-//! that is in use, and commits do not write to a table that is being emptied.
+//! Before emptying a spill table, expiry locks the table's row in `spill_slot`. Commits that write to the table lock
+//! the same row. Expiry therefore skips a table that is in use, and commits do not write to a table that is being
+//! emptied.
 
 use callboard_statestore::Error;
 use callboard_types::limits::DELIVERED_WINDOW_MS;

@@ -42,7 +42,8 @@ impl PartitionWriter {
             fences.0.extend(lock(&mut self.link, Statement::FencesExclusive, &absent).await?.0);
         }
         let (mut answers, mut changes) = fences.claim(claims);
-        // Fencing fails if two nodes hold the same epoch. The control plane responds by assigning a higher one.
+        // Reject a claim if another node already holds the same epoch, because the fence could not tell their commits
+        // apart. The control plane then assigns a higher epoch.
         for (claim, answer) in claims.iter().zip(&mut answers) {
             let stored = fences.0.get(&claim.shard).copied();
             if let Some(Fence { epoch, node, .. }) = stored

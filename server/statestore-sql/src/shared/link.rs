@@ -78,7 +78,8 @@ impl Link {
             let answer = timeout(self.server.response_timeout(), self.session()?.begin()).await;
             match self.check_result(answer) {
                 Err(Failure::Lost(_)) if used => {}
-                // No statement of the request has run yet, so the request is not the cause.
+                // Report the store as unavailable instead of rejecting the request, since none of its statements has
+                // run.
                 Err(Failure::Server(Error::Rejected(why))) => {
                     return Err(Error::Unavailable(why).into());
                 }

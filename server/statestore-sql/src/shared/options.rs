@@ -10,7 +10,7 @@ use super::address::Family;
 /// The default number of write connections. Concurrent writers share the database's log flushes, and four saturate a
 /// typical disk.
 const WRITERS: usize = 4;
-/// The dispatcher tracks writers in a 64-bit set.
+/// The maximum number of write connections. The dispatcher tracks them in a 64-bit set.
 const WRITERS_MAX: usize = 64;
 /// The default number of read connections. With two, a long listing does not delay activations.
 const READERS: usize = 2;

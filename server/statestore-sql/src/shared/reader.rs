@@ -206,7 +206,7 @@ fn lookup<'a>(queries: impl Iterator<Item = &'a (ActorId, Millis)>) -> Parameter
     let (mut hashes, mut created, mut ends, mut latest) = (vec![], vec![], vec![], vec![]);
     let (mut systems, mut types, mut keys) = (vec![], vec![], vec![]);
     for (id, at) in queries {
-        // Zero means that the time is unknown.
+        // A creation time of zero means "unknown", so all of the actor's packs must match.
         let is_known = at.0 != 0;
         hashes.push(key_hash(&id.key).cast_signed());
         created.push(at.0);

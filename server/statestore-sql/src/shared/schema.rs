@@ -46,7 +46,7 @@ impl Server {
             if !self.address.modes.pooled {
                 return migrate(pool).await;
             }
-            // Behind a pooler, a statement outside a transaction may be parsed in one session and run in another.
+            // Use a transaction. Without one, a pooler could parse a statement in one session and run it in another.
             let transaction = pool.begin().await?;
             transaction.execute_unprepared(NO_TIME_LIMITS_IN_TRANSACTION).await?;
             migrate(&transaction).await?;
@@ -58,8 +58,9 @@ impl Server {
     fn refused(&self, refusal: MigrateError) -> Error {
         match refusal {
             MigrateError::Newer { schema, minimum } => Error::Refused(format!(
-                "{} was written by a newer release (schema {schema}, needs at least {minimum}; this release \
-                     supports {SCHEMA_VERSION}). Start that release, or restore a backup made before the upgrade",
+                "{} was written by a newer release. It has schema version {schema} and needs a release that supports \
+                 at least version {minimum}, but this release supports {SCHEMA_VERSION}. Start the newer release, or \
+                 restore a backup made before the upgrade",
                 self.address
             )),
             MigrateError::Database(
@@ -69,7 +70,8 @@ impl Server {
             MigrateError::Database(error @ (DbErr::ConnectionAcquire(_) | DbErr::Conn(_))) => {
                 Error::Unavailable(error.to_string())
             }
-            // For example, sea-orm's migration table lists another application's migrations.
+            // Any other error suggests a conflict with another application, such as its entries in sea-orm's migration
+            // table.
             MigrateError::Database(error) => {
                 Error::Refused(format!("{}: {error}. {OWN_DATABASE}", self.address))
             }

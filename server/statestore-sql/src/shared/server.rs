@@ -29,7 +29,7 @@ const OPENING_WAIT: Duration = Duration::from_secs(15);
 /// The minimum connect timeout for reconnecting, even with a short lease. Logging in takes a dozen round trips.
 const CONNECT_WAIT_MIN: Duration = Duration::from_secs(2);
 
-/// The phase of a store in which a connection is made.
+/// The stage of the store's lifecycle at which a connection is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// The first connection, when the schema may not exist yet.
@@ -178,7 +178,7 @@ impl Server {
             Err(first @ ConnectError::Tls(_)) if self.address.may_be_plain() => {
                 match self.dialect.connect(&plain).await {
                     Err(ConnectError::Tls(_)) => Err(first),
-                    // A server that requires TLS rejects this attempt, so the real cause is the first error.
+                    // Report both errors. If the server requires TLS, the TLS error is the real cause.
                     Err(ConnectError::Refused(why)) => Err(ConnectError::Refused(format!(
                         "{why}. That attempt was in plain text, because the one with TLS failed: {}",
                         first.why()
@@ -223,7 +223,8 @@ impl Server {
         match *latest {
             Some(used) if used.system == found.system && used.number > found.number => {
                 Err(ConnectError::Unavailable(format!(
-                    "it is a former primary (timeline {}, and this node has used {}); make it a standby",
+                    "it is a former primary: it is on timeline {}, but this node has already used timeline {}; make \
+                     it a standby",
                     found.number, used.number
                 )))
             }
@@ -244,7 +245,7 @@ impl Server {
         let text = format!("{}: {}", self.address, reasons.join("; "));
         let lasts = |(_, unusable): &(usize, ConnectError)| match unusable {
             ConnectError::Refused(_) | ConnectError::Tls(_) => true,
-            // With several hosts, a standby may be about to be promoted.
+            // With several hosts, the error may be temporary, because a standby may be about to be promoted.
             ConnectError::Standby(_) => is_alone,
             ConnectError::Unavailable(_) => false,
         };

@@ -11,8 +11,8 @@ use Statement::Standard;
 pub(crate) enum Statement {
     /// A statement that has the same text in every database.
     Standard(&'static str),
-    /// Locks fence rows against claims until the transaction ends. Columns: system, type, shard. Returns row number,
-    /// epoch, node, low-water mark.
+    /// Takes shared locks on fence rows, so that no node can claim the shards until the transaction ends. Columns:
+    /// system, type, shard. Returns row number, epoch, node, low-water mark.
     FencesShared,
     /// Like `FencesShared`, but the lock is exclusive, and COMMIT waits for the same standbys as a normal commit.
     FencesExclusive,

@@ -1,9 +1,11 @@
 //! Copies committed pages from the write-ahead log into the database, concurrently with commits.
 //!
 //! By default SQLite checkpoints inside a commit once the log has grown, which delays that commit by about ten
-//! milliseconds. Here a second connection runs passive checkpoints, which take no lock that a commit needs. Under
-//! continuous commits they never reach the end of the log, and the log restarts only after it has been copied
-//! completely. So when the log reaches its size limit, the writer copies the small remainder between two commits.
+//! milliseconds. Here a second connection runs passive checkpoints instead, which do not block commits.
+//!
+//! SQLite reuses the log from its start only after all of it has been copied. Under continuous commits, passive
+//! checkpoints never catch up, so the log keeps growing. When it reaches its size limit, the writer therefore copies
+//! the small remainder itself, between two commits.
 
 use std::{
     path::PathBuf,

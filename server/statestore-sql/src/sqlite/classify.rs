@@ -1,7 +1,7 @@
 //! Converts SQLite and driver errors ([`DbErr`]) to store errors ([`Error`]).
 //!
-//! Errors are classified by their effect: whether anything was changed, and whether the file's contents are still
-//! known. Only unknown contents stop a node, and the contents of a request can never cause that.
+//! Errors are classified by their effect: whether anything was changed, and whether the database file is still in a
+//! known state. The node stops only if the file's state is unknown. Bad data in a request can never stop it.
 
 use callboard_statestore::Error;
 use sea_orm::{DbErr, RuntimeErr};

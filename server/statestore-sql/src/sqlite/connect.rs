@@ -25,8 +25,8 @@ use crate::{
 /// How long a connection waits for a lock held by another connection of this process. Only commits and the end of a
 /// checkpoint hold locks, and only briefly.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The size of each connection's prepared statement cache. It exceeds the number of statements that `sql.rs` builds in
-/// one period of the spill ring.
+/// The size of each connection's prepared statement cache. Each spill table has its own statements, so the set in use
+/// changes over time. The cache holds all that `sql.rs` builds during one table's period (see `ring.rs`).
 const STATEMENTS: usize = 512;
 /// The pool size, which covers the writer, the readers and the checkpointer.
 const CONNECTIONS_MAX: u32 = 8;
@@ -50,16 +50,17 @@ pub(crate) async fn open(
         Ok(()) => Ok(pool),
         Err(MigrateError::Database(error)) => Err(classify::db(error)),
         Err(MigrateError::Newer { schema, minimum }) => Err(Error::Refused(format!(
-            "the data directory {} was written by a newer release (schema {schema}, needs at least \
-                 {minimum}; this release supports {SCHEMA_VERSION}). Start that release, or restore a backup made \
-                 before the upgrade",
+            "the data directory {} was written by a newer release. It has schema version {schema} and needs a release \
+             that supports at least version {minimum}, but this release supports {SCHEMA_VERSION}. Start the newer \
+             release, or restore a backup made before the upgrade",
             data_dir.path().display()
         ))),
     }
 }
 
 pub(crate) async fn pool(settings: SqliteConnectOptions) -> Result<DatabaseConnection, Error> {
-    // The URL is a placeholder. The real file name is in `settings`, because it may contain any character.
+    // The URL is a placeholder. The real path is passed in `settings`, because it may contain characters that are
+    // special in a URL.
     let mut connect = ConnectOptions::new("sqlite:store.db");
     connect
         .max_connections(CONNECTIONS_MAX)
@@ -71,8 +72,9 @@ pub(crate) async fn pool(settings: SqliteConnectOptions) -> Result<DatabaseConne
     Database::connect(connect).await.map_err(classify::db)
 }
 
-/// Returns the connection settings for backups and restores. Their rows and statements are large, and the checkpointer
-/// is not notified of their writes.
+/// Returns the connection settings for backups and restores. The row buffer and statement cache are small, because the
+/// rows and statements are large. Automatic checkpoints are on, because the checkpointer task is not notified of these
+/// writes.
 pub(crate) fn for_dumps(data_dir: &DataDir, options: &SqliteOptions) -> SqliteConnectOptions {
     pragmas(SqliteConnectOptions::new().filename(data_dir.database()), options)
         .row_buffer_size(16)
@@ -120,7 +122,8 @@ fn pragmas(base: SqliteConnectOptions, options: &SqliteOptions) -> SqliteConnect
         // effect.
         .pragma("fullfsync", "1")
         .pragma("checkpoint_fullfsync", "1")
-        // Checkpoints run on a separate connection, because they would add ten milliseconds to a commit.
+        // Turn off automatic checkpoints, which would add ten milliseconds to a commit. A separate connection runs
+        // them.
         .pragma("wal_autocheckpoint", "0")
         .pragma("journal_size_limit", options.wal_limit.to_string())
         .pragma("temp_store", "MEMORY");

@@ -68,7 +68,7 @@ impl SqliteOptions {
         for setting in settings.split('&').filter(|setting| !setting.is_empty()) {
             let (name, value) = setting.split_once('=').unwrap_or((setting, ""));
             let number = || {
-                let wrong = |_| Error::Refused(format!("\"{value}\" is not a number for {name}"));
+                let wrong = |_| Error::Refused(format!("{name} must be a number, not \"{value}\""));
                 value.parse::<u32>().map_err(wrong)
             };
             match name {

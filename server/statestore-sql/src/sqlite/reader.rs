@@ -173,8 +173,8 @@ impl Reader {
                 let count = padded(part.len());
                 let mut parameters = Parameters::with_capacity(count * 10);
                 for at in 0..count {
-                    // Repeating a query as padding would duplicate its results, so padding uses a range that matches
-                    // nothing.
+                    // Pad the statement to its size with queries that match nothing. Repeating a real query would
+                    // duplicate its results.
                     let place = part.get(at).copied();
                     let (id, created) = &queries[place.unwrap_or(part[0])];
                     let hash = key_hash(&id.key).cast_signed();

@@ -1,5 +1,5 @@
-//! The SQLite statements. sea-query builds each shape once, and the text is cached so that the driver can reuse its
-//! prepared statement.
+//! The SQLite statements. A [`Shape`] is a statement for a given number of rows. sea-query builds the text of each
+//! shape once, and the text is cached so that the driver can reuse its prepared statement.
 //!
 //! Portable SQL is built with sea-query. SQLite-specific SQL is in [`Shape::Upsert`] and the constants below:
 //! `BEGIN IMMEDIATE`, `changes()`, and several statements in one request, which saves a thread switch per statement.
@@ -88,8 +88,8 @@ impl Statements {
     }
 }
 
-/// Splits `count` rows into statement sizes, so that a batch needs few statements and few distinct sizes occur. Sizes
-/// up to 32 are exact; larger ones are multiples of 32, up to `most`.
+/// Splits `count` rows among statements, and returns the number of rows in each. Every distinct size needs its own
+/// prepared statement, so sizes above 32 are multiples of 32, up to `most`. For example, 100 rows become 96 and 4.
 pub(crate) fn chunks(count: usize, most: usize) -> impl Iterator<Item = usize> {
     let mut left = count;
     std::iter::from_fn(move || {
@@ -109,7 +109,8 @@ pub(crate) fn powers(count: usize, most: usize) -> impl Iterator<Item = usize> {
     })
 }
 
-/// Returns the smallest padded statement size that fits `count` rows, or the largest size if none does.
+/// Rounds `count` up to one of a few fixed statement sizes, or returns the largest size if `count` exceeds it. The
+/// caller fills the extra rows with padding.
 pub(crate) fn padded(count: usize) -> usize {
     const SIZES: [usize; 5] = [1, 8, 32, 128, 256];
     SIZES.into_iter().find(|size| *size >= count).unwrap_or(256)

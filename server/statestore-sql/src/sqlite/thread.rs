@@ -63,8 +63,8 @@ struct Tasks {
 }
 
 impl Tasks {
-    /// Waits for the tasks and closes their connections. The writer's is closed last, because that removes the
-    /// write-ahead log.
+    /// Waits for the tasks and closes their connections. The writer's connection is closed last. Closing the last
+    /// connection removes the write-ahead log.
     async fn finish(self) {
         let mut connections = vec![];
         let writer = self.writer.await;

@@ -69,8 +69,8 @@ async fn open_with(options: SharedOptions) -> Arc<SqlStore> {
     Arc::new(store)
 }
 
-/// Commits with the data plane's retry logic. A failed batch is retried. After an unknown outcome, the shard is claimed
-/// again and the stored revision shows whether the batch was applied. Also returns the number of failures.
+/// Commits with the data plane's retry logic, and also returns the number of failures. A failed batch is retried. After
+/// an unknown outcome, the shard is claimed again, and the stored revision shows whether the batch was applied.
 async fn commit_with_retries(store: &SqlStore, batch: &CommitBatch) -> (Vec<CommitResult>, u32) {
     let mut failures = 0;
     loop {

@@ -102,7 +102,7 @@ pub(super) fn caller(request: &ExplainAccessRequest) -> Result<Caller, CallError
     for group in groups {
         check_field("groups", group, limits::PRINCIPAL_BYTES_MAX)?;
     }
-    // Reject invalid names instead of reporting that access is denied.
+    // Build a dummy rule to validate each name. An invalid name must cause an error, not the answer "access denied".
     for who in groups.iter().chain((name != ROOT).then_some(name)) {
         Rule::literal(Effect::Allow, who, Role::Viewer, [""; 4])?;
     }
@@ -142,7 +142,7 @@ pub(super) fn target<'a>(
     let target = match (system.as_str(), actor_type.as_str(), key.as_str()) {
         ("", ..) => Target::CLUSTER,
         (_, "", _) => Target::system(system),
-        // For a named type, an empty key means its only actor instead.
+        // An empty key means the whole type. For a type of kind `Named`, it means the type's only actor.
         (.., "") if !is_named => Target::of_type(system, actor_type),
         _ => Target::actor(system, actor_type, key),
     };

@@ -11,7 +11,7 @@ fn system_of<'a>(own: &'a str, spec: &'a Spec) -> &'a str {
     if spec.system.is_empty() { own } else { &spec.system }
 }
 
-/// Returns the target that a schedule in the system `own` calls.
+/// Returns the target of a schedule's call. `own` is the system that the schedule belongs to.
 fn target<'a>(own: &'a str, spec: &'a Spec) -> Target<'a> {
     Target::actor(system_of(own, spec), &spec.actor_type, &spec.key).action(&spec.action)
 }
@@ -25,10 +25,11 @@ pub(super) fn check(
 ) -> Result<(), CallError> {
     let target = target(own, spec);
     auth.check(&target)?;
-    // A schedule uses a name and quota in its own system, and may even create that system.
+    // The caller also needs access to the schedule's own system, which can differ from the target's. The schedule takes
+    // a name and quota there, and may even create that system.
     auth.check_within(own)?;
 
-    // Otherwise a schedule would let any caller run an internal action.
+    // Only hosts and operators may schedule an internal action. Otherwise any caller could run it through a schedule.
     let is_internal = view.is_internal(system_of(own, spec), &spec.actor_type, &spec.action);
     let may = |permission| auth.may(permission, &target);
     let manages = auth.needs == Permission::Schedule;
@@ -44,20 +45,22 @@ pub(super) fn check(
     Err(error)
 }
 
-/// Removes the target from a permission error about an existing schedule, which may belong to another user. The audit
-/// log keeps the target.
+/// Removes the schedule's target from a permission error, because the schedule may belong to another user. The audit
+/// log still shows the target.
 pub(super) fn without_target(refusal: CallError, name: &str) -> CallError {
     if refusal.kind != ErrorKind::PermissionDenied {
         return refusal;
     }
     let text = format!(
-        "the caller has no permission for the call that the schedule {name:?} makes; nothing was done"
+        "the schedule {name:?} calls an action for which the caller has no permission; nothing was done"
     );
     CallError::new(ErrorKind::PermissionDenied, text)
 }
 
-/// Builds the schedule for the response to a change. A caller without the view permission gets its times and counters.
-/// The argument and metadata are included only if they equal those in the request (`sent`).
+/// Builds the schedule that is returned in the response to a change.
+///
+/// A caller without the view permission gets a redacted schedule, which still has its times and counters. The argument
+/// and metadata are included only if the caller sent the same values in its request (`sent`).
 pub(super) fn response(
     auth: &AuthContext,
     schedule: &Schedule,
@@ -69,7 +72,8 @@ pub(super) fn response(
         return shown;
     }
     if !auth.sees(&target) {
-        // A retried request returns the schedule that currently has the name, which may belong to another caller.
+        // Return only what the caller sent. If the request is a retry, the name may by now belong to another caller's
+        // schedule.
         return convert::from_request(&shown.system, shown.name, sent.cloned());
     }
     if !shown.last_error.is_empty() {

@@ -12,8 +12,8 @@ use callboard_types::{CallError, ErrorKind, Kind, Millis, TypeDefinition, shard:
 
 use crate::machine::schedules::{Argument, Overlap, Schedule, Spec, When};
 
-/// The longest catch-up window in a response, in milliseconds. 100 years represents "unlimited" and fits every
-/// language's duration type.
+/// The longest catch-up window that a response shows, in milliseconds. An unlimited window is shown as 100 years, which
+/// fits the duration type of every language.
 const WINDOW_SHOWN_MAX_MS: u64 = 100 * 365 * 24 * 3_600_000;
 
 /// Parses a spec. Its key may still be empty: see [`key`].
@@ -119,8 +119,8 @@ pub(super) fn schedule(from: &Schedule) -> pb::Schedule {
     }
 }
 
-/// Builds the proto form of a schedule from its request alone, for when the stored schedule is deleted or must not be
-/// shown.
+/// Builds the proto form of a schedule from the caller's request alone. This is used when the stored schedule has been
+/// deleted, or when the caller may not see it.
 pub(super) fn from_request(system: &str, name: String, spec: Option<Spec>) -> pb::Schedule {
     let (system, spec) = (system.to_owned(), spec.map(spec_to_proto));
     pb::Schedule { system, name, spec, ..pb::Schedule::default() }

@@ -17,8 +17,8 @@ pub struct HostedChanged {
 }
 
 impl HostedChanged {
-    /// Applies the updates. A live node that lost its last host keeps its shards until a planned move takes them.
-    /// Shards without a live owner are reassigned immediately.
+    /// Applies the updates. A live node that lost its last host keeps its shards until the planner moves them. Shards
+    /// without a live owner are reassigned immediately.
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         if machine.member(self.node).is_none() {
             return false;

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::machine::Machine;
 
-/// Marks a node as up after its lease expired while its process kept running. Its shards have been reassigned and its
-/// eligibility was cleared, so the node must report its hosted types again.
+/// Marks a down node as up again. This happens when a node's lease expired although its process kept running. When the
+/// node was marked as down, it lost its shards and its eligibility, so it must report its hosted types again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUp {
     /// The node.

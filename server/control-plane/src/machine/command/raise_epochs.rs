@@ -18,14 +18,16 @@ pub struct EpochRaise {
     pub shard: u32,
     /// The epoch recorded in the store. If the shard's epoch is lower, it is raised above this value.
     ///
-    /// A shard at exactly this epoch is unchanged: its current owner wrote the store's row, and the report came from an
-    /// earlier owner. A caller that rebuilds the control plane and cannot trust its own epochs must therefore pass the
-    /// stored epoch plus one.
+    /// If the shard is at exactly this epoch, nothing changes. That normally means that the current owner wrote the
+    /// store's row, and that an earlier owner reported it.
+    ///
+    /// This assumption does not hold when a lost control plane is rebuilt. In that case, pass the stored epoch plus
+    /// one.
     pub above: Epoch,
 }
 
-/// Raises epochs after the store rejected a takeover because it has a higher epoch. This happens when the control plane
-/// was rebuilt from outdated metadata. Shard owners do not change.
+/// Raises the epochs of shards that their owner could not claim because the store has a higher epoch. This happens when
+/// the control plane was rebuilt from outdated metadata. Shard owners do not change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaiseEpochs {
     /// The shards to raise. A shard whose epoch is already high enough is skipped.

@@ -14,8 +14,8 @@ use crate::machine::{CloneView, Machine, TypeRecord, member::Members};
 pub struct RegisterTypes {
     /// The system of all the types.
     pub system: String,
-    /// The host's node. In the same step it becomes eligible for each type and takes over unowned shards, so that a
-    /// call can immediately follow the first registration.
+    /// The node that the host is connected to. This command also makes the node eligible for each type and assigns it
+    /// the unowned shards, so that a type can be called immediately after its first registration.
     pub node: NodeId,
     /// The types.
     pub types: Vec<TypeDefinition>,

@@ -26,9 +26,9 @@ pub struct Released {
 }
 
 impl Released {
-    /// Assigns each shard to the target of its move if that node still accepts shards, and otherwise to the node with
-    /// the fewest shards, which may be the releasing node. The epoch is always incremented, so a repeated release has
-    /// no effect.
+    /// Assigns each shard to the target of its move. If the target no longer accepts shards, the shard goes to the node
+    /// with the fewest shards, which may be the releasing node. The epoch is always incremented, so a repeated release
+    /// has no effect.
     pub(super) fn run(self, machine: &mut Machine) -> bool {
         let node = self.node;
         let shards = self.shards.into_iter().map(|one| (one.type_id, one.shard, one.epoch));

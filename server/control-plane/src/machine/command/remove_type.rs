@@ -15,8 +15,8 @@ pub struct RemoveType {
     pub system: String,
     /// The name of the type. Removing an unknown type has no effect.
     pub name: String,
-    /// The proposing node, which has no host of the type. Its own eligibility is ignored, because the last node that
-    /// had a host stays eligible indefinitely.
+    /// The proposing node, which has checked that it has no host of the type. The type is removed even if this node is
+    /// still listed as eligible for it, because the last node that had a host stays listed indefinitely.
     pub node: NodeId,
 }
 

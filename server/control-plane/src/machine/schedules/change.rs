@@ -21,9 +21,9 @@ use crate::machine::schedules::SCHEDULES_BYTES_MAX;
 pub(crate) const RENEWAL_VERSION: u32 = 5;
 /// The approximate size of a change or of its error, excluding names and specs, in bytes.
 const CHANGE_BYTES: usize = 512;
-/// The approximate size of the largest schedule, in bytes. The reply to a change contains the whole schedule, whose
-/// size is unknown when the batch is built. A small underestimate is harmless, because a batch uses only a quarter of
-/// the message size limit.
+/// The approximate size of the largest possible schedule, in bytes. The reply to a change contains the whole schedule,
+/// whose size is unknown when the batch is built, so this size is assumed. A small underestimate is harmless, because a
+/// batch uses only a quarter of the message size limit.
 const REPLY_BYTES: usize = 28 * 1024;
 
 /// The result of a change: the schedule after the change, or `None` if it was removed or the proposer does not need it.
@@ -88,8 +88,8 @@ pub struct Create {
     pub first: Option<NextTime>,
     /// True to create the schedule paused.
     pub paused: bool,
-    /// True for a delayed call. Its name is derived from its request id, so that the call runs only once within the
-    /// outcome window.
+    /// True for a delayed call. The schedule's name is then derived from the call's request id, so that a retry within
+    /// the outcome window does not run the call again.
     pub once: bool,
     /// The maximum number of schedules in the system.
     pub limit: u64,

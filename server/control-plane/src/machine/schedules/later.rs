@@ -1,4 +1,5 @@
-//! Deduplicates delayed calls. Each request id runs once, and is bound to one action and argument.
+//! Deduplicates delayed calls. A call runs once per request id, and the id cannot be reused with a different action or
+//! argument.
 //!
 //! A delayed call is a schedule whose name is derived from the request id. After the call has run, only a hash remains.
 //! Its upper half identifies the name, and its lower half identifies the action and argument.
@@ -11,12 +12,13 @@ use super::{
     change::{ChangeResult, Create},
 };
 
-/// The command version from which a completed delayed call is remembered together with its action and argument.
+/// The first command version that remembers the action and argument of a completed delayed call.
 pub(crate) const LATER_VERSION: u32 = 7;
 
 impl Create {
-    /// Creates a delayed call. A retry has no effect, even if its time or metadata differ; actors compare calls in the
-    /// same way. Reusing the request id for a different call is rejected.
+    /// Creates a delayed call. A request with the same id, action and argument is a retry and has no effect, even if
+    /// its time or metadata differ. Actors recognise retries in the same way. Reusing the id for a different call is
+    /// rejected.
     pub(super) fn run_later(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         let asked = hash(&self.system, &self.name, &self.spec);
         let known = all.get(&self.system, &self.name).cloned();

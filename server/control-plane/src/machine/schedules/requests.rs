@@ -58,8 +58,7 @@ impl Idempotent<Create> {
 }
 
 impl Create {
-    /// Replaces the spec of the existing schedule with this name. The schedule is then active or paused as a new one
-    /// would be.
+    /// Replaces the spec of the existing schedule with this name. Also pauses or resumes it, according to `paused`.
     fn replace(self, all: &mut Schedules, now: Millis) -> ChangeResult {
         let Self { system, name, spec, first, paused, .. } = self;
         let of = ScheduleName { system, name };
@@ -89,8 +88,8 @@ fn hash(what: u8, system: &str, name: &str, request: u128) -> u128 {
     xxh3_128(&[&[what], &request[..], system.as_bytes(), &[0], name.as_bytes()].concat())
 }
 
-/// Returns the error for a schedule that would never fire. The proposer still submits such a schedule, to find out
-/// whether the request is a retry.
+/// Returns the error for a schedule that would never fire. The proposer cannot reject such a request by itself: it may
+/// be a late retry of a request that succeeded, and only the state machine can tell.
 pub fn never_fires() -> CallError {
     let text = "the schedule would never fire; nothing was done";
     CallError::new(ErrorKind::InvalidArgument, text)

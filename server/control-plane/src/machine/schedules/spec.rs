@@ -103,7 +103,8 @@ impl Spec {
         if is_newer { CALENDAR_VERSION } else { 3 }
     }
 
-    /// Returns how late an occurrence may always fire, in milliseconds. For [`UNTIL_NEXT`], this is the minimum window.
+    /// Returns the catch-up window: how late an occurrence may fire, in milliseconds. For [`UNTIL_NEXT`], returns the
+    /// minimum window; the actual window may be longer.
     #[must_use]
     pub fn window(&self) -> i64 {
         i64::try_from(self.window_ms()).unwrap_or(i64::MAX)

@@ -177,7 +177,7 @@ fn a_delayed_call_is_removed_after_it_runs_and_deduplicated_for_the_outcome_wind
         "the call has already run"
     );
     assert!(cluster.machine.schedules().is_empty());
-    // One clock that is ahead does not evict the entry. Many newer entries do.
+    // A proposer whose clock is ahead does not evict the dedup entry. It is evicted only once many newer entries exist.
     let later = limits::OUTCOME_WINDOW_MS + 200;
     cluster.change(later, Change::Create(once("other", later))).expect("made");
     cluster.end(later, (2, 1, 1), None, 0);

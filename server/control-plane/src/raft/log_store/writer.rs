@@ -56,7 +56,8 @@ fn write(
     let mut needs_sync = false;
     let mut first_error = None;
     for write in batch {
-        // The committed index only saves work after a restart, so losing its latest value is harmless.
+        // The committed index needs no sync. It only saves work after a restart, so losing its latest value is
+        // harmless.
         if !matches!(write, Write::Committed { .. }) {
             needs_sync = true;
         }

@@ -16,7 +16,8 @@ use crate::{
 
 /// Encodes the state in format 4 or 7, if the cluster version requires it and the format can hold the whole state.
 pub(super) fn encode(state: &StoredState) -> Option<Vec<u8>> {
-    // No `..` here: a new field must be empty for these formats to apply.
+    // No `..` here, so that a new field causes a compile error. The old formats cannot store a new field, so they may
+    // be used only if it is empty.
     let Stored {
         core,
         settings,

@@ -1,7 +1,7 @@
 //! Evaluates cron lines in the local time of a time zone, including daylight saving transitions.
 //!
-//! A local time that is skipped fires at the first instant after the gap. A local time that occurs twice fires only the
-//! first time. There are two exceptions:
+//! When clocks go forward, some local times are skipped. A match in that gap fires at the first instant after the gap.
+//! When clocks go back, some local times occur twice. Such a match fires only the first time. There are two exceptions:
 //!
 //! - A line that matches hour after hour, such as `*/15 * * * *`, does not fire an extra time for the gap, and keeps
 //!   firing during the repeated hour.
@@ -65,7 +65,7 @@ pub(super) fn next_match(line: &Line, zone: &Zone, after: Millis) -> Option<Mill
     let wall = zone.local_time(after.naive_utc());
     let found = match zone.instants(wall) {
         MappedLocalTime::Ambiguous(first, second) if first == after => {
-            // The clock is about to be set back. Matches before that change come first.
+            // `after` is in the first of two repeated hours. Search the rest of that hour before its repetition.
             let (found, at) = find_match(line, zone, wall, after, Pass::First)?;
             match zone.instants(at) {
                 MappedLocalTime::Ambiguous(..) => (found, at),
@@ -126,7 +126,8 @@ fn matches(line: &Line, wall: NaiveDateTime) -> bool {
 /// Returns the first instant after the gap that skips the local time `wall`, and the length of that gap.
 pub(super) fn end_of_gap(zone: &Zone, wall: NaiveDateTime) -> Option<(DateTime<Utc>, TimeDelta)> {
     let shown = |instant: NaiveDateTime| zone.local_time(instant);
-    // Binary search in seconds since `low`. The local time is before the gap at `before`, and after it at `past`.
+    // Binary search for the end of the gap. `before` and `past` are seconds since `low`: `before` stays before the gap,
+    // and `past` stays after it.
     let low = wall.checked_sub_signed(CLOCK_CHANGE_MAX)?;
     let (mut before, mut past) = (0, 2 * CLOCK_CHANGE_MAX.num_seconds());
     while past - before > 1 {

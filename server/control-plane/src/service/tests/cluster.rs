@@ -160,7 +160,8 @@ fn shards_spread_by_planned_moves_and_follow_the_hosts_after_the_grace_period() 
 
 #[test]
 fn a_commit_reaches_every_view_without_waiting_for_a_timer() {
-    // No timer fires before the test gives up, so a commit that waits for the next heartbeat or renewal never arrives.
+    // Make every timer longer than the test's timeout. The test then fails if a commit waits for a heartbeat or
+    // renewal.
     let nodes = cluster(3, |options| {
         options.heartbeat = 10 * TIMEOUT;
         options.renewal = 10 * TIMEOUT;

@@ -53,8 +53,8 @@ fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
     let id = nodes[2].id();
     nodes[2].stop();
     let copied = nodes[2].copied();
-    // Move the node and make it the leader, so that the copy's greetings reach only followers. Only the leader has a
-    // record of how much of the log each node acknowledged.
+    // Give the real node a new address and make it the leader, so that the copy can reach only followers. Followers
+    // must detect the copy without knowing how much of the log the node acknowledged, which only the leader tracks.
     nodes[2].relocate();
     let seeds = join_through(&[&nodes[0]]);
     seeds(&mut nodes[2].options);
@@ -69,8 +69,8 @@ fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
     }
 
     refusal(Node::on_copy(copied, seeds));
-    // If a follower mistook the copy for the node, it would replicate to the copy once it is the leader, and the node
-    // would receive nothing.
+    // Make each follower the leader in turn. A follower that mistook the copy for the real node would now replicate to
+    // the copy, and the real node would receive nothing.
     for node in &nodes[..2] {
         node.run(node.handle.transfer_leader(node.id())).expect("it leads");
         assert_all_commit(&nodes, &format!("led-by-{}", node.id()));
@@ -79,7 +79,7 @@ fn nodes_that_do_not_lead_refuse_an_old_copy_and_do_not_take_it_for_the_node() {
 
 #[test]
 fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() {
-    // Only one leader is given the copy's address, so it must stay the leader.
+    // Long timeouts prevent elections. The test gives the copy's address only to the leader, which must not change.
     let mut nodes = cluster(3, long_timeouts);
     nodes[2].stop();
     let copied = nodes[2].copied();
@@ -99,7 +99,8 @@ fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() 
         let state = node.handle.proposer.replicated.read();
         state.machine.member(nodes[2].id()).expect("a member").incarnation()
     };
-    // The last node may have restarted after the others saw "elsewhere". A later command brings its restart to all.
+    // The last node's restart may have been committed after "elsewhere". Commit another command, so that every node has
+    // applied that restart.
     assert_all_commit(&nodes, "later");
     let incarnation = incarnation_of(&nodes[2]);
 
@@ -120,7 +121,7 @@ fn a_copy_that_was_caught_up_with_the_cluster_ends_and_never_becomes_the_node() 
     let fatal = copy.run(async { tokio::time::timeout(TIMEOUT, copy.handle.fatal()).await });
     let text = fatal.expect("reported").to_string();
     assert!(text.contains("an old copy"), "{text}");
-    // A peer's greeting can end the copy before it has applied the log.
+    // The copy may have failed on a peer's greeting, before it applied the log. Wait until it has the whole log.
     leader.run(leader.handle.create_system("last")).expect("committed");
     copy.view("the whole log", |view| view.has_system("last"));
     assert_eq!(

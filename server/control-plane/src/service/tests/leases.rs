@@ -76,7 +76,8 @@ fn a_killed_leaders_shards_are_elsewhere_within_election_lease_margin_and_a_seco
     ));
     assert!(elected < 2_000, "the election took {elected} ms");
     assert!(took <= 600 * 2 + 2_000 + 200 + 1_000, "the takeover took {took} ms");
-    // The new leader began to wait for all nodes at the same moment. A node that is still up has renewed its lease.
+    // The new leader restarted all leases at the same moment, and the old leader's lease has now expired. If the third
+    // node is still up, it must therefore have renewed its lease.
     assert!(is_up(&nodes[stays].handle.view().borrow(), nodes[third].id()));
     nodes[third].until_lease(true);
 }

@@ -19,7 +19,8 @@ use tonic::{
     server::NamedService,
 };
 
-/// The nodes that lose their next transfer, by peer address. No two nodes of this process have the same address.
+/// The peer addresses of the nodes that will drop the next leadership transfer that they receive. Addresses are unique
+/// within this process.
 static LOSING: Mutex<Vec<(SocketAddr, oneshot::Sender<()>)>> = Mutex::new(Vec::new());
 
 /// Makes the node at `address` drop the next leadership transfer that it receives. The returned receiver completes when

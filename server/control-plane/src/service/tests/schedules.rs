@@ -401,7 +401,8 @@ fn the_service_converts_schedules_to_and_from_proto() {
 /// Fails only if concurrent creations are not batched, in which case each would cost a disk write.
 #[test]
 fn concurrent_creations_are_batched() {
-    // Each test node has one thread, which applying a batch blocks. Elections would repeat batches and add log entries.
+    // Use long timeouts to prevent elections, which would repeat batches and add log entries. An election is otherwise
+    // possible because applying a batch blocks a test node's only thread.
     let nodes = cluster(3, long_timeouts);
     let follower = nodes.iter().find(|node| !node.handle.is_leader()).expect("two do not lead");
     let schedules = follower.handle.schedules().clone();

@@ -11,14 +11,15 @@ use tokio::time::MissedTickBehavior;
 use super::fixture::{Node, TIMEOUT};
 
 const TICK_MILLIS: u64 = 50;
-/// A gap between two ticks that can start an election: the shortest election timeout, less one heartbeat interval.
+/// A gap between two ticks counts as a stall from this length on, because it can cause an election. It is the shortest
+/// election timeout minus one heartbeat interval.
 const STALL_MILLIS: u64 = 200;
 
 /// Measures the time for which processor and disk have been responsive.
 pub(super) struct Stopwatch {
     ticks: u64,
     last_tick: Tick,
-    /// Synced at every tick, because votes and log entries wait for the same disk.
+    /// A file that is synced at every tick to detect disk stalls, which also delay votes and log entries.
     probe: File,
 }
 

@@ -4,7 +4,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{FILES, Family, QueryParameters, decoded, trim_quotes};
 
-/// A TLS mode, as its names in libpq and in MySQL.
+/// A TLS mode, as (name in libpq, name in MySQL).
 pub(super) type SslMode = (&'static str, &'static str);
 
 pub(super) const DISABLE: SslMode = ("disable", "disabled");
@@ -37,7 +37,7 @@ pub(super) fn ssl_mode(
     let asked = take("sslmode", "PGSSLMODE").map(|name| named(&name)).transpose()?;
     let channel_binding = take("channel_binding", "PGCHANNELBINDING");
 
-    // As in libpq, a CA file from the variable does not enable verification for a connection that may use plain text.
+    // As in libpq, use the CA file from PGSSLROOTCERT only if the mode requires TLS. The value `system` always applies.
     let needs_tls = asked.is_some_and(|mode| [REQUIRE, VERIFY_CA, VERIFY_FULL].contains(&mode));
     if let Some(root) = variable("PGSSLROOTCERT").filter(|root| needs_tls || root == SYSTEM) {
         let root = utf8_percent_encode(&root, NON_ALPHANUMERIC).to_string();
@@ -55,8 +55,8 @@ pub(super) fn ssl_mode(
     match channel_binding.as_deref() {
         None | Some("disable" | "prefer") => Ok(mode),
         Some("require") if mode == VERIFY_FULL => Ok(mode),
-        Some("require") => Err("channel_binding=require asks for proof of the server's identity, and the node does not \
-            support channel binding. Set sslmode=verify-full, which proves it with the server's certificate"
+        Some("require") => Err("channel_binding=require is set, but the node does not support channel binding. Set \
+            sslmode=verify-full to verify the server's identity by its certificate instead"
             .to_owned()),
         Some(_) => Err("channel_binding has to be one of: disable, prefer, require".to_owned()),
     }

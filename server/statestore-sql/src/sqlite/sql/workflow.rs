@@ -1,7 +1,7 @@
 //! Statements that write and read the outbox, broadcasts, history and dead letters.
 //!
-//! Rows are selected by their full key with one condition each (`a AND b OR a AND b`), so that each row is one index
-//! lookup.
+//! A statement selects several rows with one condition on the full key of each, as in
+//! `(a = ? AND b = ?) OR (a = ? AND b = ?)`. Each row then costs one index lookup.
 
 use callboard_migrations::tables::{Actors, Broadcast, BroadcastDone, DeadLetter, History, Outbox};
 use callboard_types::limits;
@@ -213,8 +213,8 @@ fn tombstones(rows: usize, deleted: bool) -> String {
     let update = Query::update()
         .table(Actors::Table)
         .value(Actors::Deleted, Expr::cust(value))
-        // Assigning the rowid makes SQLite delete and reinsert the row. Only a deletion merges the pages that the
-        // removed state leaves nearly empty.
+        // Removing a state can leave pages nearly empty, and SQLite merges such pages only when a row is deleted.
+        // Assigning the rowid to itself makes SQLite delete and reinsert the row.
         .value("rowid", Expr::cust("rowid"))
         .cond_where(any_of([Actors::System, Actors::Type, Actors::Key], rows))
         .take();

@@ -22,7 +22,8 @@ use crate::{
 
 /// The maximum number of actor rows per statement. Each row has 13 parameters, and a statement can have 32,766.
 const ROWS_MAX: usize = 256;
-/// The maximum number of packs per statement. Each spill table needs its own statements, so there should be few sizes.
+/// The maximum number of packs per statement. It is low, because every combination of spill table and row count needs
+/// its own prepared statement.
 const PACKS_MAX: usize = 64;
 
 /// How a transaction ended.
@@ -65,7 +66,7 @@ impl Writer {
                 Attempt::Committed => return Ok(results),
                 Attempt::Mismatch if mismatched => {
                     return Err(Error::Fatal(
-                        "a row changed between two transactions of the only writer".into(),
+                        "an actor's row was changed from outside this node during a commit".into(),
                     ));
                 }
                 Attempt::Mismatch => {

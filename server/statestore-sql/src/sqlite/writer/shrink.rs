@@ -19,8 +19,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The minimum free space that triggers shrinking. Smaller amounts are left for later commits to reuse.
 const FREE_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
-/// Shrinking also requires that at least 1/`FREE_PARTS` of the file is free. Expiring outcomes free pages constantly,
-/// and new outcomes reuse them.
+/// The file is shrunk only if at least 1/`FREE_PARTS` of it is free. Some free space is normal, because expiry
+/// constantly frees pages that new outcomes then reuse.
 const FREE_PARTS: u64 = 10;
 /// The target duration of a step, excluding its sync. Commits wait during a step.
 const STEP: Duration = Duration::from_millis(20);

@@ -89,7 +89,7 @@ impl Writer {
     pub(super) async fn complete_deliveries(&mut self, ended: &[&OutboxDone]) -> Result<(), Error> {
         self.run_by_key_padded(
             ended,
-            // There can be one per turn, and each padding row costs an index lookup, so pad little.
+            // Use little padding: every turn may complete a delivery, and each padding row costs an index lookup.
             eighths,
             |rows| Flow::DeleteOutbox { rows },
             |parameters, done| {
@@ -217,7 +217,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Runs a statement that selects rows by key. It is padded by repeating the last key, which is harmless.
+    /// Runs a statement that selects rows by key. The key list is padded to a fixed size by repeating the last key,
+    /// which is harmless.
     async fn run_by_key<T>(
         &mut self,
         items: &[T],

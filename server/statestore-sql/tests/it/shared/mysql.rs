@@ -118,14 +118,16 @@ async fn an_unsupported_authentication_plugin_is_refused_with_those_that_work() 
 #[tokio::test]
 async fn the_reported_size_follows_the_data() {
     const BYTES: usize = 500_000;
-    // InnoDB refreshes one table's statistics at a time, so the tables of other tests could delay this one for minutes.
+    // Use a dedicated server. InnoDB refreshes statistics one table at a time, so the tables of other tests could delay
+    // this test for minutes.
     let server = Mysql::start(flavor());
     let store = open(server.url()).await;
     let empty = store.size().await.expect("a size");
     for key in 0..16 {
         commit(&store, vec![turn(&key.to_string(), 0, &vec![7; BYTES])]).await;
     }
-    // InnoDB updates its statistics in the background. ANALYZE TABLE would also refresh the cache that is under test.
+    // Wait for InnoDB to update its statistics in the background. Forcing that with ANALYZE TABLE would also refresh
+    // the cache that is under test.
     let grown = async {
         while store.size().await.expect("a size") < empty + 4 * BYTES as u64 {
             tokio::time::sleep(Duration::from_millis(200)).await;

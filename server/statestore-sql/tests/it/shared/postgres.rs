@@ -143,7 +143,8 @@ async fn a_pooler_in_transaction_mode_is_noticed_and_its_sessions_stay_as_they_w
     );
 }
 
-/// Otherwise each turn would update every index of the table and leave a dead entry in each.
+/// Turns must use heap-only (HOT) updates. Otherwise each turn would update every index of the table and leave a dead
+/// entry in each.
 #[tokio::test]
 async fn turns_write_no_index_of_the_actors_table() {
     let url = Postgres::shared().database();

@@ -1,4 +1,4 @@
-//! Backups, restores and migrations outlast the statement timeout that an operator has set in the database.
+//! Tests that backups, restores and migrations can run for longer than a statement timeout that is set in the database.
 
 use std::time::Duration;
 

@@ -160,7 +160,7 @@ fn the_total_size_of_registrations_is_limited() {
         let types = vec![named(&format!("T{number}"))];
         machine.apply(with_descriptors(types, &format!("h{number}"), &set))
     };
-    // The definitions also take some space, so one descriptor set fewer fits.
+    // Subtract one descriptor set, because the definitions also count toward the limit.
     let fit = crate::machine::REGISTERED_BYTES_MAX / limits::DESCRIPTOR_SET_BYTES_MAX - 1;
     for number in 0..fit {
         assert!(register(number).changed, "{number} of {fit}");

@@ -189,8 +189,8 @@ fn with_checksum(parts: &[&[u8]]) -> Vec<u8> {
     bytes
 }
 
-/// Checks that `bytes` decode to the state, and that the state is written in the format `written`. If that is the format of
-/// `bytes`, the encoding must be identical.
+/// Checks that `bytes` decode to `state`, and that encoding `state` produces the format `written`. If `bytes` have that
+/// format too, the encoding must equal `bytes`.
 #[track_caller]
 fn check_frozen(state: &State, bytes: &[u8], written: u8) {
     let encoded = state.sealed();
