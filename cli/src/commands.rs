@@ -64,16 +64,16 @@ pub(crate) enum Command {
     /// Inspect, save, delete and restore actors
     #[command(subcommand, alias = "actor")]
     Actors(actors::ActorsCommand),
-    /// Show live turn counts, failures and latencies by type and action
+    /// Show live counts, failures and latencies of turns (executions of an action), by type and action
     Top(top::TopArgs),
-    /// Show recently failed turns with their stack traces
+    /// Show recently failed turns (executions of an action) with their stack traces
     Failures(failures::FailuresArgs),
     /// Trace, record and replay the turns of actors
     Trace(trace::TraceArgs),
     /// Manage schedules
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
-    /// Inspect, retry or drop dead letters (effects and accepted calls that failed permanently)
+    /// Inspect, retry or drop dead letters (side effects and asynchronous calls that failed permanently)
     #[command(subcommand, alias = "dead-letter")]
     DeadLetters(dead_letters::DeadLettersCommand),
     /// Read the state of actors

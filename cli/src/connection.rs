@@ -35,8 +35,10 @@ use crate::{
 /// The timeout for establishing the connection. It is short because the node is usually nearby.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the client keeps waiting after a call's deadline, so that the server's more detailed deadline error arrives
-/// first. For the same reason the client sends no grpc-timeout header, which tonic would also enforce locally.
+/// How long the client keeps waiting after a call's deadline. The server's own deadline error has more detail, and this
+/// delay gives it time to arrive.
+///
+/// For the same reason, the client sends no grpc-timeout header: tonic would enforce it locally, at the deadline.
 const REPLY_GRACE: Duration = Duration::from_millis(500);
 
 /// The delay before a call is retried.
@@ -191,8 +193,8 @@ impl Connection {
         HealthClient::new(self.channel.clone())
     }
 
-    /// Runs an operation of several requests under the `--timeout` limit. On a timeout, `otherwise` is appended to the
-    /// error to describe the resulting state.
+    /// Runs an operation that may make several requests, and limits its total time to `--timeout`. If it times out, the
+    /// error ends with the text `otherwise`, for example "no backup was written".
     pub(crate) async fn within_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, Failure>>,
@@ -229,7 +231,8 @@ impl Connection {
         }
     }
 
-    /// Fails if the system does not exist. Otherwise a misspelt name would give an empty result that looks healthy.
+    /// Fails if the system does not exist. Without this check, a misspelt system name would give an empty result, which
+    /// looks like a healthy system.
     pub(crate) async fn check_system(&self, system: &str) -> Result<(), Failure> {
         let request = ListActorTypesRequest { system: system.to_owned() };
         self.call(self.types().list_actor_types(request)).await.map(drop)
@@ -255,8 +258,8 @@ impl Connection {
 
     /// Converts a status to a failure, and adds TLS advice if the connection broke.
     ///
-    /// A plaintext connection to a TLS node fails only at the first call. With TLS 1.3, so does a connection with an
-    /// untrusted client certificate.
+    /// Two TLS mistakes go unnoticed while connecting, and break the connection at the first call: using plain text
+    /// with a node that requires TLS, and presenting an untrusted client certificate over TLS 1.3.
     fn explain(&self, status: Status) -> Failure {
         let is_broken = std::error::Error::source(&status).is_some();
         let failure = Failure::from(status);

@@ -100,7 +100,7 @@ fn is_set(matches: &ArgMatches, flag: &str) -> bool {
     matches!(matches.value_source(flag), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
 }
 
-/// Fills in the global flags that the user did not set from the selected context.
+/// Applies the selected context: its settings fill in the global flags that the user did not set.
 ///
 /// If the user sets a server but no context, no context is applied, so the server never receives a token meant for
 /// another node. If the user names a context, its settings take precedence over environment variables.
@@ -132,10 +132,10 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
     Ok(())
 }
 
-/// Drops `CALLBOARD_TOKEN`, or warns about it, when it may belong to a different node than the context's.
+/// Guards against sending `CALLBOARD_TOKEN` to the wrong node, by dropping the token or printing a warning.
 ///
-/// A context without credentials uses `CALLBOARD_TOKEN`, which supports short-lived tokens. If `CALLBOARD_SERVER`
-/// points to another node, however, the token is assumed to belong to that node.
+/// A context without credentials falls back to `CALLBOARD_TOKEN`, so that it can be used with short-lived tokens. But
+/// if `CALLBOARD_SERVER` names a different node than the context does, the token is assumed to be for that other node.
 fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     let exported = env::var("CALLBOARD_SERVER").unwrap_or_default();
     let what = match host_and_port(&exported) {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The calendar units, whose duration varies, with their length in months. `M` means a month but looks like a minute.
+/// The calendar units, each with its length in months. They have no fixed duration. Note that `M` means a month,
+/// although users may mean a minute.
 const CALENDAR: [(&str, u32); 7] =
     [("M", 1), ("month", 1), ("months", 1), ("y", 12), ("yr", 12), ("year", 12), ("years", 12)];
 

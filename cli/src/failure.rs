@@ -168,7 +168,8 @@ impl Failure {
 
     fn text(&self, color: bool) -> String {
         let label = if color { "\u{1b}[1;31merror:\u{1b}[0m" } else { "error:" };
-        // An error may contain any text that a caller sent. The margin stops its lines from posing as CLI output.
+        // An error may contain any text that a caller sent. Start each continuation line with a margin, so that such
+        // text cannot be mistaken for the CLI's own output.
         let line_break = if self.has_own_lines { "\n" } else { "\n  | " };
         let lines = self.message.lines().map(|line| output::visible(&line.replace('\t', "    ")));
         let mut text = format!("{label} {}", lines.collect::<Vec<_>>().join(line_break));
@@ -231,7 +232,8 @@ struct Report<'a> {
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        // Only a status created by the client has a source. It means that the connection broke during the call.
+        // A status has a source only if this client created it, which happens when the connection breaks during the
+        // call.
         let broken = std::error::Error::source(&status).is_some();
         let code = if broken { Code::Unavailable } else { status.code() };
         let details = status.get_error_details_vec();

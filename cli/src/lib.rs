@@ -41,8 +41,8 @@ struct Cli {
 
 /// Runs the command given by the process's arguments and returns its exit code.
 pub fn main() -> ExitCode {
-    // Transparent huge pages cost an idle node 30 MiB, because it touches memory sparsely. If the kernel rejects the
-    // request, the only consequence is that extra memory.
+    // Disable transparent huge pages. They cost an idle node 30 MiB, because it touches memory sparsely. A failure is
+    // ignored, since its only consequence is that extra memory.
     let _ = nix::sys::prctl::set_thp_disable(true);
     let matches = parse(&std::env::args_os().map(name::decode).collect::<Vec<_>>());
     let Cli { mut global, command } = Cli::from_arg_matches(&matches)
@@ -70,7 +70,8 @@ fn parse(arguments: &[OsString]) -> ArgMatches {
         if !texts().any(|text| text.contains(output::escape::is_hidden)) {
             error.exit();
         }
-        // clap prints arguments unescaped in its errors, so parse the escaped arguments and report that error.
+        // clap's errors quote arguments without escaping control characters. To get an error that is safe to print,
+        // escape the arguments and parse them again.
         let escaped = Cli::command().try_get_matches_from(texts().map(|it| output::visible(&it)));
         let unquoted = || clap::Error::new(error.kind()).with_cmd(&Cli::command());
         escaped.err().unwrap_or_else(unquoted).exit()

@@ -4,12 +4,13 @@ use std::{env, path::Path, process::ExitCode};
 
 use callboard_server::config::clean_env_value;
 
-/// The system allocator would cost a node at least 10% of its throughput, because of its many small allocations.
+/// Replaces the system allocator, which would cost at least 10% of throughput because a node makes many small
+/// allocations.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The environment variables that client commands read, which are cleaned at startup. A node cleans its own settings
-/// when it loads them.
+/// The environment variables that client commands read. At startup, stray quotes and white space from env files are
+/// stripped from their values. A node does the same for its own settings when it loads them.
 const CLIENT_VARIABLES: [&str; 7] = [
     "CALLBOARD_SERVER",
     "CALLBOARD_CONTEXT",

@@ -10,7 +10,8 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 
 use crate::output::escape::is_hidden;
 
-/// The maximum number of times a name is decoded to check whether it looks encoded. Each round removes a leading `%`.
+/// The maximum number of decoding rounds in `needs_encoding`. A decoded name can itself look encoded, so that function
+/// decodes repeatedly. Each round removes one leading `%`.
 const ROUNDS_MAX: usize = 256;
 
 /// Returns the name in a form that is safe to print.
@@ -24,7 +25,8 @@ pub(crate) fn decode(argument: OsString) -> OsString {
     name.map_or(argument, Into::into)
 }
 
-/// True if the name has a hidden character, or would be mistaken for the encoded form of such a name.
+/// Returns true if the name has a hidden character, such as a control character. Also returns true if the name only
+/// looks like the encoded form of such a name, because it would otherwise be decoded by mistake.
 fn needs_encoding(name: &str) -> bool {
     let meanings = std::iter::successors(Some(name.to_owned()), |name| decoded(name));
     meanings.take(ROUNDS_MAX).any(|name| name.contains(is_hidden))

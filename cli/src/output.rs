@@ -232,7 +232,8 @@ impl Reporter {
         self.paragraph(&visible(text));
     }
 
-    /// Like [`note`](Self::note), for several lines. The text must not contain line breaks from other users.
+    /// Like [`note`](Self::note), but for several lines. Line breaks are not escaped, so none may come from untrusted
+    /// data.
     pub(crate) fn paragraph(self, text: &str) {
         if self.level >= 0 {
             print_stderr(text);

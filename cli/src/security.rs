@@ -90,7 +90,7 @@ pub(crate) struct Route {
 // === impl Token ===
 
 impl Token {
-    /// Accepts any text, because a clap parse error would print the token.
+    /// Parses `--token`. It never fails, because clap would print the token in its error message.
     fn read(text: &str) -> Result<Self, Infallible> {
         Ok(Self(text.to_owned()))
     }
@@ -155,7 +155,8 @@ impl Security {
         Ok(SavedSecurity { ca, token, cert, cert_key: path(&self.cert_key)? })
     }
 
-    /// Copies a context's settings, except for the flags for which `stays` returns true.
+    /// Copies a context's settings into these flags. A flag keeps its current value if `stays` returns true for its
+    /// name.
     ///
     /// The token, certificate and key are treated as a unit: if the user set any of them, none is copied.
     pub(crate) fn fill(&mut self, saved: &SavedSecurity, stays: impl Fn(&str) -> bool) {

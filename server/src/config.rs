@@ -112,9 +112,9 @@ pub struct ListenConfig {
 pub struct LimitsConfig {
     /// The maximum number of schedules per system, including delayed calls. Use the same value on every node.
     pub schedules_per_system: u64,
-    /// The memory budget for calls, actor state, commits and messages. Either a size such as 600MB, or a percentage of
-    /// the memory that the machine, the cgroup and the process limits allow. Near the limit, the node first deactivates
-    /// idle actors and then rejects new work.
+    /// The memory budget for calls, actor state, commits and messages. Give a size such as 600MB, or a percentage of
+    /// the available memory. The available memory is the smallest of the machine's memory, the cgroup limit and the
+    /// process's resource limits. Near the budget, the node first deactivates idle actors and then rejects new work.
     pub memory: Memory,
 }
 
@@ -212,8 +212,8 @@ impl Config {
                 "authentication is off. Set access.required and listen.tls_cert"
             };
             return Err(Error::Invalid(format!(
-                "listen.gateway {} is reachable from other machines, and {what}, listen on loopback, or pass \
-                     --insecure (listen.insecure) if the network is trusted",
+                "listen.gateway {} is reachable from other machines, and {what}. Alternatively, listen on loopback, \
+                 or pass --insecure (listen.insecure) if the network is trusted",
                 listen.gateway
             )));
         }

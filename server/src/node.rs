@@ -45,10 +45,11 @@ use monitoring::Monitoring;
 use peers::LateForwarding;
 use readiness::ReadinessMonitor;
 
-/// How long the lease of a stopping node may be expired before the node checks whether others can still take its shards.
+/// How long a stopping node keeps trying to move its shards after its lease has expired. It then checks whether it is
+/// isolated from the cluster, and gives up if so.
 const SHARDS_GRACE: Duration = Duration::from_millis(100);
-/// How long the lease may be expired before an isolated node cancels its calls. Some calls can complete without other
-/// nodes.
+/// How long a stopping, isolated node waits for its calls after its lease has expired, before it cancels them. Some
+/// calls can complete without other nodes.
 const CALLS_GRACE: Duration = Duration::from_millis(300);
 
 /// A running node.
@@ -283,7 +284,7 @@ impl Node {
         self.data.start_draining();
         let control = &self.control_handle;
         let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
-        // Reserve half of the time for calls on shards that cannot be moved.
+        // Spend at most half of the time on moving shards. The rest is for finishing calls on the shards that remain.
         let moving = Box::pin(self.control_handle.drain_self(timeout / 2));
         match isolation.interrupts(SHARDS_GRACE, moving).await {
             Some(true) => {}
@@ -366,8 +367,10 @@ impl Parts {
     }
 }
 
-/// Returns the error from opening a SQLite store that another node has locked. A second node with the same settings
-/// fails to bind the admin port first, but this error is more useful.
+/// Tries to open the SQLite store, and returns the error if that fails.
+///
+/// If a second node is started with the same settings, its first error is that the admin port is in use. The store's
+/// error, that another node has locked it, explains the mistake better.
 async fn data_directory_error(config: &Config) -> Option<Error> {
     if config.store.is_shared() || !config.node.data.exists() {
         return None;

@@ -1,9 +1,11 @@
 //! Rebuilds a lost control plane from the state store, in the data directory of one node.
 //!
-//! Every node must be stopped first, and this module cannot check that. As a safeguard, it fences every shard in the
-//! store at the next epoch, with no owner, before it creates the new control plane. A node that is still running can
-//! then commit nothing. The store also rejects the new control plane's grants until their epochs are higher still,
-//! whether or not the type was in a backup.
+//! Every node must be stopped first, but this module cannot check that. As a safeguard, it first fences every shard in
+//! the store: it increments the shard's epoch and records no owner. A node that is still running can then commit
+//! nothing.
+//!
+//! The new control plane must assign each shard with an even higher epoch, or the store rejects the assignment. This
+//! applies whether or not the shard's type was in a backup.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -40,9 +42,14 @@ const BATCH: usize = 1_000;
 /// SQLite store. `backup` is an optional backup of the cluster metadata.
 ///
 /// # Errors
-/// Fails if the directory is in use, the backup is damaged, the store belongs to no cluster or to a different cluster
-/// than the backup, or any of them is inaccessible. If the inputs are rejected, the directory and the store are
-/// unchanged.
+/// Fails if:
+///
+/// * the data directory is in use;
+/// * the backup is damaged;
+/// * the store belongs to no cluster, or to a different cluster than the backup;
+/// * the directory, the backup or the store is inaccessible.
+///
+/// If the inputs are rejected, the directory and the store are unchanged.
 #[boxed]
 pub async fn run(config: &Config, backup: Option<Vec<u8>>) -> Result<Recovered, Error> {
     check_data_directory(&config.node.data, config.store.is_shared())?;
@@ -79,8 +86,8 @@ pub(crate) fn check_data_directory(data: &Path, must_be_empty: bool) -> Result<(
     };
     for entry in entries {
         let name = entry.map_err(unreadable)?.file_name();
-        // Ignore a control directory without an identity, which was never completed, and the lost+found of an ext4
-        // volume.
+        // Two entries do not count: a `control` directory whose setup never completed (it has no identity file), and
+        // the `lost+found` of an ext4 volume.
         if must_be_empty && name != "control" && name != "lost+found" {
             let name = name.display();
             return Err(Error::Cluster(format!("{shown} is not empty: it contains {name}")));

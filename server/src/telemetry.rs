@@ -66,8 +66,8 @@ fn read(filter: &str) -> Result<EnvFilter, String> {
     }
     let read = EnvFilter::try_new(filter)
         .map_err(|error| format!("invalid log.filter {filter:?}: {error}"))?;
-    // Default to warnings. A filter with only module names would silence everything else, and a misspelt level is
-    // parsed as a module name.
+    // If the filter has no default level, use `warn`. Otherwise all modules that it does not name would be silent. A
+    // misspelt level would silence them too, because it is parsed as a module name.
     let has_level = filter.split(',').any(|part| part.trim().parse::<LevelFilter>().is_ok());
     let read = if has_level || filter.trim().is_empty() {
         read

@@ -1,6 +1,8 @@
-//! Starts threads that each have their own runtime. Each shard worker has such a thread, which also serves a share of
-//! the connections. A volatile call whose caller, actor and host share a thread therefore never leaves it. A durable
-//! call also passes through the commit writer and the store's threads.
+//! Starts threads that each have their own runtime.
+//!
+//! Each shard worker has such a thread, which also serves a share of the connections. A call to a volatile actor stays
+//! on one thread if that thread serves the actor, the caller's connection and the host's connection. A call to a
+//! durable actor also passes through the commit writer and the store's threads.
 
 use std::{future::Future, thread::JoinHandle};
 

@@ -18,11 +18,11 @@ pub(crate) enum ActorsCommand {
     List(list::ListArgs),
     /// Show an actor's location, current activity and queued calls
     Get(get::GetArgs),
-    /// Save the state of a snapshot actor immediately
+    /// Save the state of an actor with snapshot durability now, without waiting for its next periodic save
     Checkpoint(manage::ActorArgs),
     /// Remove an actor from memory once its mailbox is empty
     Deactivate(manage::ActorArgs),
-    /// Cancel a running or queued call, a named timer or a delayed tell, without retrying it
+    /// Cancel a running or queued call, a named timer or a delayed one-way call. It is not retried
     Cancel(manage::CancelArgs),
     /// Delete an actor's state, tags and history
     Delete(manage::ActorArgs),

@@ -25,7 +25,7 @@ pub(crate) enum ClusterCommand {
     Join(join::JoinArgs),
     /// Create a temporary token that lets new nodes join without the cluster secret
     Token(token::TokenArgs),
-    /// Move all shards off a node without failing calls, and assign it no shards until `undrain`
+    /// Move all shards off a node without failing any calls. The node receives no shards until you run `undrain`
     Drain(node::DrainArgs),
     /// Allow a drained node to own shards again
     Undrain(node::UndrainArgs),

@@ -37,7 +37,8 @@ pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
 pub(super) fn load(file: Option<&Path>, flags: &[(&str, String)]) -> Result<Loaded, Failure> {
     for (name, value) in env::vars_os() {
         let name = name.to_string_lossy();
-        // Skipping this variable would silently select the setting's default, such as a different data directory.
+        // Reject a value that is not UTF-8. Skipping it would silently select the setting's default, which could mean a
+        // different data directory.
         if name.starts_with(config::ENV_PREFIX) && value.to_str().is_none() {
             return Err(Failure::usage(format!("{name} is not UTF-8 text"))
                 .advice("save the env file as UTF-8"));

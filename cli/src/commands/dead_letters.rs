@@ -1,5 +1,5 @@
-//! `callboard dead-letters …`: manages undeliverable effects and channel messages, and accepted calls that failed
-//! permanently.
+//! `callboard dead-letters …`: manages dead letters. A dead letter records a side effect or channel message that could
+//! not be delivered, or an asynchronous call that failed permanently.
 
 mod bulk;
 mod filter;

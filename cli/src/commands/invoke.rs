@@ -40,7 +40,7 @@ use crate::{
     callboard invoke Report/r1 Rows --stream --timeout 10m\n  \
     callboard invoke Incrementor/u1 Total -o json")]
 pub(crate) struct InvokeArgs {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 
@@ -192,7 +192,8 @@ impl InvokeArgs {
     }
 }
 
-/// Returns the timestamp in a UUIDv7 request id, or 0 for other ids, in which case the server uses the current time.
+/// Returns the timestamp in a UUIDv7 request id. Returns 0 for any other id, which makes the server use the current
+/// time.
 ///
 /// A retry must carry the time of the first attempt. With a UUIDv7, repeating `--key` repeats that time too.
 pub(super) fn created_at_ms(request_id: &str) -> i64 {

@@ -54,7 +54,7 @@ impl Printable for Ready {
 /// The mode in which a node runs.
 #[derive(Clone, Copy)]
 pub(super) enum Role<'a> {
-    /// A development node. It exits on SIGHUP, and runs the given child command, if not empty.
+    /// A development node, with the child command to run alongside it (empty for none). It exits on SIGHUP.
     Dev(&'a [OsString]),
     /// A service, which does not exit on SIGHUP.
     Service,
@@ -203,7 +203,7 @@ fn not_started(config: &Config, error: &Error) -> Failure {
             ("CLUSTER", "compare cluster.* and store.url with those of the other nodes")
         }
         Error::Control(_) => {
-            ("CONTROL", "the data directory must belong to this version and this node")
+            ("CONTROL", "check that the data directory is this node's and is compatible with this version")
         }
         Error::Thread(_) | Error::Failed(_) => ("INTERNAL", "check the log above"),
     };

@@ -14,13 +14,14 @@ use crate::{
 /// The arguments of `callboard restore`.
 #[derive(Args)]
 #[command(
-    after_help = "Creates the data directory of a new first node from a `callboard backup` file. Stop all nodes, run this \
-         command\nwith an empty directory, start the node with `callboard serve` and the same settings, and let \
-         the other nodes join\nwith empty directories.\n\nA --full backup also restores the state store at \
-         store.url, which must be empty and can be any supported database.\n\nOther backups contain no actors, so \
-         first restore the database with its own tools. It does not matter which of the\ntwo backups is older: \
-         shards get epochs higher than any in the store, and types that are newer than FILE return\nwhen hosts \
-         register them. If you have no backup, use `callboard cluster recover`."
+    after_help = "Creates the data directory of a cluster's first node from a `callboard backup` file:\n  1. Stop all \
+                  nodes.\n  2. Run this command with an empty data directory.\n  3. Start the node with `callboard \
+                  serve` and the same settings.\n  4. Let the other nodes join with empty data directories.\n\nA \
+                  --full backup also restores the state store at store.url. That store must be empty, and can be any \
+                  supported database.\n\nA backup made without --full contains no actors, so first restore the \
+                  database with its own tools. The database's backup may be older or newer than FILE. Shards get \
+                  epochs higher than any in the store, and types that FILE lacks are recreated when hosts register \
+                  them.\n\nIf you have no backup, use `callboard cluster recover`."
 )]
 pub(crate) struct RestoreArgs {
     /// File written by `callboard backup`

@@ -18,9 +18,9 @@ use crate::{
 pub(crate) enum RolloutCommand {
     /// Set the percentage of a type's actors that each host version runs
     #[command(
-        after_help = "Examples:\n  callboard rollout set Cart v2=10\n  callboard rollout set Cart v1=50 v2=50\n\nThe \
-         remaining percentage runs on the versions that are not listed. A host's version is its \
-         CALLBOARD_HOST_VERSION."
+        after_help = "Examples:\n  callboard rollout set Cart v2=10\n  callboard rollout set Cart v1=50 v2=50\n\nIf \
+                      the weights total less than 100, the remaining actors run on the versions that are not listed. \
+                      A host takes its version from the environment variable CALLBOARD_HOST_VERSION."
     )]
     Set {
         /// Name of the type
@@ -109,7 +109,8 @@ impl RolloutCommand {
                         "UNKNOWN_PIN",
                         format!("type {name} has no such pin"),
                     )
-                    .advice("see `callboard rollout status`; a prefix needs --prefix"));
+                    .advice("list the pins with `callboard rollout status`; to remove the pin of a prefix, add \
+                             --prefix"));
                 }
                 (Change::Unpin(pin), name)
             }

@@ -24,7 +24,7 @@ pub(crate) enum ScheduleCommand {
     /// Create a schedule that calls an action once or repeatedly
     // Boxed because these arguments are much larger than those of the other variants.
     Create(Box<create::CreateArgs>),
-    /// Change the times or the call of a schedule; it keeps its counters and the options that you leave out
+    /// Change the timing or the call of a schedule. Its counters, and any options that you omit, stay unchanged
     Update(Box<update::UpdateArgs>),
     /// List the schedules of the system by name
     List(list::ListArgs),
@@ -61,7 +61,8 @@ impl ScheduleCommand {
     }
 }
 
-/// Warns if no host has registered the action that a schedule calls. It is no error, because the host may be deployed later.
+/// Warns if no host has registered the action that a schedule calls. This is not an error, because the host may be
+/// deployed later.
 async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleSpec) {
     let Some(target) = &spec.target else { return };
     let (name, action) = (&target.r#type, spec.action.as_str());

@@ -23,8 +23,9 @@ const LOG_LEVELS: [&str; 4] = [
 /// The arguments of `callboard serve`.
 #[derive(Args)]
 #[command(
-    after_help = "Settings come from flags, then CALLBOARD__SECTION__KEY in the environment, then the file, then \
-         defaults; `callboard config view --origin` shows them all.\n\nWithout --join or --peers, the node runs \
+    after_help = "Settings are read from these sources, in order of precedence: flags, environment variables \
+                  (CALLBOARD__SECTION__KEY), the configuration file, and the defaults. `callboard config view \
+                  --origin` shows each value and its source.\n\nWithout --join or --peers, the node runs \
          standalone. All nodes of a cluster need the same cluster.secret and store.url:\n  callboard serve \
          --peers a:7072,b:7072,c:7072 --bootstrap-expect 3 --config callboard.toml"
 )]
@@ -172,7 +173,7 @@ impl Settings {
         node::run(&loaded.config, global, node::Role::Service, |ready| {
             if talk.level >= 0 {
                 let peers = match ready.peer_address {
-                    Some(address) => format!(", node {} for others at {address}", ready.node_id),
+                    Some(address) => format!(", node {} with peer address {address}", ready.node_id),
                     None => String::new(),
                 };
                 let has_tls = !loaded.config.listen.tls_cert.as_os_str().is_empty();

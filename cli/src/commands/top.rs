@@ -114,8 +114,8 @@ impl TopArgs {
                 Exit::Unavailable => node_gone(&connection),
                 _ => failure,
             })?;
-            // When an unresponsive node responds again, its lifetime totals would be counted as one interval's
-            // activity.
+            // Two samples are comparable only if the same nodes responded to both. Otherwise all that a returning node
+            // has counted since its start would appear as the activity of one interval.
             let comparable = before.0.silent_nodes == now.0.silent_nodes;
             let then = if comparable { &before.0 } else { &now.0 };
             let mut activity = Activity::between(then, &now.0, (now.1 - before.1).as_secs_f64());

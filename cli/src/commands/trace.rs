@@ -27,7 +27,8 @@ use crate::{
 /// be replayed.
 const RECORDED_BYTES_DEFAULT: u32 = 64 * 1_024;
 
-/// The tolerance for a node's clock running fast over the duration of a trace.
+/// How early a trace may end without being reported as a node failure. The node ends the trace by its own clock, which
+/// may run fast.
 const CLOCKS_DIFFER_MS: u64 = 2_000;
 
 /// The arguments of `callboard trace`.
@@ -56,7 +57,8 @@ pub(crate) struct TraceArgs {
     #[arg(long)]
     errors: bool,
 
-    /// Only turns whose wait, host and commit times total at least this, for example 50ms
+    /// Only turns that took at least this long, for example 50ms. The time includes the wait in the mailbox, the host
+    /// and the commit
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse)]
     slower_than: Option<Duration>,
 
@@ -107,7 +109,7 @@ impl TraceArgs {
             return args.run(global).await;
         }
         if self.lasts > Duration::from_millis(limits::TRACE_MAX_MS) {
-            return Err(Failure::usage("--for is an hour at most"));
+            return Err(Failure::usage("--for must be an hour at most"));
         }
         self.record.as_deref().map(new_file::check_free).transpose()?;
         let (connection, talk) = (global.connect().await?, global.reporter());
@@ -127,7 +129,7 @@ impl TraceArgs {
             if message.dropped > 0 {
                 dropped += message.dropped;
                 talk.note(&format!(
-                    "({} left out: over --rate {}, or not read in time)",
+                    "({} turns left out: they exceeded --rate {}, or the output was read too slowly)",
                     message.dropped, self.rate
                 ));
             }
@@ -175,8 +177,8 @@ fn recording(path: &Path) -> Result<Printer<std::io::BufWriter<File>>, Failure> 
     Ok(Printer::new(Format::Jsonl, std::io::BufWriter::new(file)))
 }
 
-/// Returns the type's action names if the requested action is not among them. A host of another version may still
-/// implement it.
+/// Returns the names of the type's actions, for a warning, if the requested action is not among them. An unknown action
+/// is not an error, because a host of another version may implement it.
 async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Option<String> {
     if asked.action.is_empty() {
         return None;

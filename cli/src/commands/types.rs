@@ -24,9 +24,9 @@ pub(crate) enum TypesCommand {
     Check(check::CheckArgs),
     /// List the breaking changes between two versions of protos
     Diff(diff::DiffArgs),
-    /// Show or set a type's compatibility policy, which decides the breaking changes to reject
+    /// Show or set a type's compatibility policy, which determines the schema changes that are rejected as breaking
     Policy(evolution::PolicyArgs),
-    /// Remove the fields and actions of a type that no connected host still defines
+    /// Remove old fields and actions from a type's schema, if no connected host defines them any more
     Prune(evolution::PruneArgs),
     /// Remove an unused type, so that its name can be reused
     Remove(remove::RemoveArgs),

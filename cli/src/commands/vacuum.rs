@@ -12,7 +12,9 @@ use crate::{
 /// The arguments of `callboard vacuum`.
 #[derive(Args)]
 #[command(
-    after_help = "A store reclaims free space while its node runs. A store created by an earlier release needs this command once.\nThe command needs disk space for one copy of the data in DIR and another in TMPDIR."
+    after_help = "A store normally reclaims free space automatically while its node runs. If the store was created by \
+                  release 0.1.0-rc.1, run this command once to enable that.\nThe command needs disk space for one \
+                  copy of the data in DIR and another in TMPDIR."
 )]
 pub(crate) struct VacuumArgs {
     /// Directory that contains store.db
@@ -29,7 +31,7 @@ impl VacuumArgs {
             tokio::runtime::Runtime::new()?.block_on(callboard_server::vacuum(&self.folder));
         let (before, after) =
             sizes.map_err(|error| Failure::new(Exit::Conflict, "VACUUM", error.to_string()))?;
-        global.reporter().note(&format!("the store had {before} bytes and has {after}"));
+        global.reporter().note(&format!("the store had {before} bytes and now has {after}"));
         Ok(())
     }
 }

@@ -46,8 +46,8 @@ impl File {
     }
 }
 
-/// Returns the response if the request is for the console. `/` and `/console` redirect only browsers, so users' own
-/// HTTP rules can still serve those paths.
+/// Returns the response if the request is for the console. A request for `/` or `/console` is redirected to the console
+/// only if it comes from a browser, so that users' own HTTP rules can still serve those paths.
 pub(crate) fn serve<B>(request: &Request<B>) -> Option<Response<Body>> {
     if ![Method::GET, Method::HEAD].contains(request.method()) {
         return None;

@@ -1,5 +1,7 @@
-//! Decides which web origins may call the node (CORS). Browsers send some requests without a preflight, so a request
-//! from any other origin is rejected. Hiding only the response would not be enough.
+//! Decides which web origins may call the node (CORS).
+//!
+//! A request from an origin that is not allowed is rejected. Omitting the CORS headers would not be enough: browsers
+//! send some requests without a preflight, so the call would run and only its response would be hidden.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -86,8 +88,8 @@ impl Origins {
                 // A proxy may rewrite the Host header, so also trust Sec-Fetch-Site, which a page cannot forge.
                 let is_same =
                     here.as_ref() == Some(it) || header("sec-fetch-site") == "same-origin";
-                // Anyone can point a DNS name at this node. Without authentication, a matching name is therefore not
-                // enough.
+                // An attacker can point their own DNS name at this node, which makes their page same-origin. Without
+                // authentication, therefore, accept only a loopback name or an IP address.
                 is_same && (self.has_auth || is_loopback(&it.host) || address(&it.host).is_some())
             };
             let may = |it: Origin| {
@@ -100,14 +102,16 @@ impl Origins {
                 "origin {origin_header:?} is not allowed to call this node; add it to listen.cors_origins"
             ));
         }
-        // The check only concerns browsers, and they never send such a request without an Origin header.
+        // Allow a POST that has a Content-Type but no Origin. Browsers never send one, and only browsers need this
+        // check.
         if request.method() == http::Method::POST && request.headers().contains_key(CONTENT_TYPE) {
             return Ok(());
         }
         if header("sec-fetch-site") == "cross-site" {
             return refused("a cross-site request must have an Origin header; use fetch() or the crossorigin attribute".into());
         }
-        // Any page becomes same-origin once its DNS name points at this machine (DNS rebinding).
+        // Check the Host header to prevent DNS rebinding: any page becomes same-origin once its DNS name points at this
+        // machine.
         let Some(host) = authority.filter(|_| self.is_local) else { return Ok(()) };
         let host = host.host().to_ascii_lowercase();
         if is_loopback(&host)

@@ -23,8 +23,8 @@ struct DrainOnDrop(Body);
 
 /// Wraps the request so that its body is read to the end even if the handler drops it.
 pub(crate) fn drain_on_drop(request: Request<Body>) -> Request<Body> {
-    // A client that waits for 100 Continue may never send the body, and its next request must not be mistaken for the
-    // body.
+    // Do not drain after `Expect: 100-continue`. That client may never send the body, and its next request must not be
+    // mistaken for the body.
     if request.version() == Version::HTTP_2 || request.headers().contains_key(EXPECT) {
         return request;
     }

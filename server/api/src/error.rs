@@ -40,8 +40,8 @@ pub(crate) fn invalid(message: impl Into<String>) -> CallError {
 
 fn status(error: &CallError) -> rpc::Status {
     let mut status = rpc::Status::decode(to_status(error).details()).unwrap_or_default();
-    // An action error without a reason follows the action's own error contract, so the caller receives only the
-    // action's details.
+    // If an action fails without giving a reason, its error follows the conventions of the user's own API. Remove
+    // Callboard's `ErrorInfo` unless it adds information, so that the caller receives only the action's details.
     let own = error.from_actor.as_ref().filter(|own| own.reason == ErrorKind::ActionError.reason());
     if error.retry() == Retry::Never
         && to_proto(error).metadata.is_empty()
@@ -68,7 +68,7 @@ fn reply_metadata(error: &CallError) -> ReplyMetadata {
 /// Converts an error for gRPC, gRPC-Web and Connect.
 pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
     let (status, ReplyMetadata { headers, trailers }) = (status(error), reply_metadata(error));
-    // The protocols define these two errors themselves, without details.
+    // The RPC protocols have standard errors for an unknown method and an expired deadline. Send those without details.
     let mut rpc_error = match error.kind {
         ErrorKind::UnknownAction => {
             return ConnectError::unimplemented(status.message)

@@ -72,7 +72,7 @@ pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
     })?;
     let mut metadata = HashMap::<String, String>::new();
     for (name, value) in headers.iter().filter(|(name, _)| is_metadata(name.as_str())) {
-        // Browsers and Python send Latin-1.
+        // Decode a value that is not UTF-8 as Latin-1, which browsers and Python send.
         let latin = |_| value.as_bytes().iter().copied().map(char::from).collect();
         let value = std::str::from_utf8(value.as_bytes()).map_or_else(latin, Cow::Borrowed);
         let entry = metadata.entry(name.as_str().to_owned());
@@ -83,7 +83,8 @@ pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
         timeout_ms: timeout
             .map_or(0, |time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)),
         metadata,
-        // Without an age, the gateway would derive the call's creation time from a key that is a UUIDv7.
+        // Set the age to 0, so that the call counts as created now. Otherwise, if the idempotency key is a UUIDv7, the
+        // gateway would take the creation time from the key.
         age_ms: request_id.map(|_| 0),
         ..InvokeRequest::default()
     })
@@ -152,7 +153,8 @@ impl ReplyMetadata {
     pub(crate) fn from_reply(reply: &InvokeResponse) -> Self {
         let mut attached = Self::new(&reply.metadata);
         if let Ok(mut id) = HeaderValue::try_from(&reply.request_id) {
-            // Each id is unique, so indexing it would only evict useful entries from the HTTP/2 header table.
+            // Mark the id as sensitive to keep it out of the HTTP/2 header table. Each id is unique, so it would only
+            // evict useful entries.
             id.set_sensitive(true);
             attached.headers.insert(REQUEST_ID, id);
         }

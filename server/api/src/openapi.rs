@@ -140,7 +140,8 @@ impl Document<'_> {
         }
         self.tags.push(tag);
         listed.extend(definition.init_action());
-        // During a rollout, the service can have methods that the newest host lacks.
+        // List the service's methods as well as the definition's actions. During a rollout, the service can have
+        // methods that the newest host lacks.
         let methods = service.iter().flat_map(|service| service.methods.keys());
         let actions: BTreeSet<_> = definition.actions.keys().chain(methods).collect();
         for action in actions.into_iter().filter(|action| !listed.contains(action.as_str())) {
@@ -188,8 +189,8 @@ impl Document<'_> {
         self.add(path, (&view.name, method.descriptor.name()), operation)
     }
 
-    /// Returns false if a built-in path or another rule would handle the requests that the document describes for this
-    /// rule.
+    /// Returns false if this rule is shadowed: a request to its documented path would be handled by a built-in path or
+    /// by another rule.
     fn is_reachable(&self, rule: &Arc<Rule>) -> bool {
         let example = rule.template.example();
         match example.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
@@ -323,7 +324,7 @@ impl Operation {
         if http_method != "GET" {
             operation.parameters =
                 vec![parameters::idempotency_header(), parameters::prefer_header()];
-            // Without a schema, so that generated clients do not mix this body into the type of the reply.
+            // The 202 response has no schema, so that generated clients do not mix its body into the type of the reply.
             let accepted = "With `Prefer: respond-async`: the call is accepted. The body has `requestId` and `durable`.";
             operation.json["responses"]["202"] = json!({ "description": accepted });
         }
@@ -338,7 +339,7 @@ impl Operation {
         replies[JSON] = json!({ "schema": reply });
         let mut operation = Self::of_call("POST", &replies);
         operation.json["requestBody"] = json!({ "content": content(JSON, argument) });
-        // A declared schema usually rejects a missing argument.
+        // Require a body if the action declares a schema, because a schema usually rejects a missing argument.
         if *argument != json!({}) {
             operation.json["requestBody"]["required"] = true.into();
         }

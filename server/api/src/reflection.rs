@@ -107,7 +107,7 @@ fn respond(system: &System, question: &MessageRequest) -> Option<MessageResponse
             Some(message.get_extension(asked.extension_number.cast_unsigned())?.parent_file())
         }),
         MessageRequest::FileContainingSymbol(name) => {
-            // Other types may have registered an older version of a service's file.
+            // Search the service's own descriptors first. Other types may have registered an older version of its file.
             let parent = name.rsplit_once('.').unwrap_or_default().0;
             let served = system.services.get(name).or_else(|| system.services.get(parent));
             let served = served.map(|service| service.descriptor.parent_pool());
@@ -130,8 +130,8 @@ fn file_of(pool: &DescriptorPool, symbol: &str) -> Option<FileDescriptor> {
     declares(symbol).or_else(|| declares(symbol.rsplit_once('.')?.0))
 }
 
-/// Encodes a file together with all its imports. If the client requested an import by name, it might get another
-/// service's version of that file.
+/// Encodes a file together with all its imports. Otherwise the client would request each import by name, and might get
+/// another service's version of it.
 fn with_imports(file: FileDescriptor) -> Vec<Vec<u8>> {
     let (mut waiting, mut seen, mut encoded) = (vec![file], HashSet::new(), Vec::new());
     while let Some(file) = waiting.pop() {

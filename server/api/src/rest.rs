@@ -92,7 +92,8 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     }
     let system = crate::headers::system(req.head.headers())?;
     let lookup = |system: &System| {
-        // The path of a service without a package is not recognized as an RPC path, so it is handled here.
+        // Also match `/Service/Method`. If a service has no package, the router does not recognize its paths as RPC
+        // paths, so its requests arrive here.
         let plain = || match path[..] {
             [service, method] if req.matches_method("POST") => system.method(service, method),
             _ => None,
@@ -115,8 +116,9 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
 
 /// Finds the rule for a request.
 ///
-/// A trailing slash is part of the value of a `**`. Other rules ignore the slash, unless it could indicate a missing
-/// value: `DELETE /books/` must not delete all books when `DELETE /books/{id}` was intended.
+/// If the path ends with a slash, a `**` wildcard includes the slash in its value. Other rules ignore the slash, unless
+/// a value could be missing after it. For example, `DELETE /books/` may be `DELETE /books/{id}` with an empty id, so it
+/// must not match a rule that deletes all books.
 fn find_rule<'a>(req: &RestRequest, system: &System, sent: &'a [&'a str]) -> Option<RuleMatch<'a>> {
     let rule_for = |path: &[&str]| {
         system.rules_for(path).find(|rule| req.matches_method(&rule.http_method)).cloned()

@@ -28,8 +28,11 @@ use crate::{
     services::{Method, System},
 };
 
-/// The RPC adapter. connectrpc determines a method's kind from its path alone, but the same path can be a different
-/// method in each system. So the adapter resolves the method first, and has one service per kind.
+/// The RPC adapter.
+///
+/// connectrpc decides from the path alone whether a method is unary or streaming. Here, the same path can mean a
+/// different method in each system. The adapter therefore resolves the method itself, and then passes the request to
+/// the connectrpc service for that kind of method.
 pub(crate) struct Rpc {
     api: Arc<Api>,
     unary: ConnectRpcService<Methods>,
@@ -54,7 +57,7 @@ impl Rpc {
     pub(crate) fn new(api: &Arc<Api>) -> Self {
         let most = limits::MESSAGE_BYTES_MAX;
         let limits = Limits::default().with_max_request_body_size(most).with_max_message_size(most);
-        // Compressing replies would take CPU time from the threads that run actors.
+        // Replies are not compressed, because that would take CPU time from the threads that run actors.
         let service = |kind| {
             let service = ConnectRpcService::new(Methods(kind)).with_limits(limits);
             service.with_compression_policy(CompressionPolicy::disabled())
@@ -70,7 +73,7 @@ impl Rpc {
     pub(crate) async fn serve(&self, request: Request<Body>) -> Response<Body> {
         let (head, body) = request.into_parts();
         let mut head = Request::from_parts(head, ());
-        // `curl -d` and `fetch` send JSON with these content types by default.
+        // Treat these content types as JSON, because `curl -d` and `fetch` send them by default.
         let content_type = headers::text(head.headers(), CONTENT_TYPE);
         if ["application/x-www-form-urlencoded", "text/plain"]
             .iter()
@@ -94,8 +97,8 @@ impl Rpc {
                 response
             }
         };
-        // connectrpc reports an error in both headers and trailers. A client that finds it in the headers does not wait
-        // for the details in the trailers.
+        // connectrpc reports an error in both headers and trailers. Remove it from the headers, because a client that
+        // finds it there does not wait for the details in the trailers.
         if response.headers_mut().remove("grpc-status").is_some() {
             response.headers_mut().remove("grpc-message");
         }

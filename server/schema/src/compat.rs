@@ -34,7 +34,7 @@ pub struct BreakingChange {
     pub level: Level,
     /// The name of an action, or the full name of a declaration.
     pub subject: String,
-    /// A description of the change, worded to follow the subject.
+    /// A description of the change. It continues a sentence that starts with `subject`, for example "is renamed to x".
     pub change: String,
 }
 
@@ -78,8 +78,8 @@ impl fmt::Display for BreakingChange {
     }
 }
 
-/// Completes `interface` from the type's service: marks the streaming actions and adds the methods that it does not
-/// list.
+/// Completes `interface` from the type's protobuf service. Marks the streaming actions, and adds the service's methods
+/// that `interface` lacks.
 pub fn add_methods(interface: &mut Interface, pool: &DescriptorPool) {
     let Some(service) = pool.get_service_by_name(&interface.service) else { return };
     for method in service.methods() {
@@ -222,8 +222,8 @@ impl Comparison<'_> {
                     );
                 }
                 (None, Some(now)) => self.renumbered(subject, number.into(), now.number().into()),
-                // Two fields have swapped numbers. Renaming `x` to `old_x` and adding a new `x` does not match this
-                // arm.
+                // The field has moved to a number that another old field had, as when two fields swap numbers. Renaming
+                // `x` to `old_x` and adding a new `x` with an unused number is not such a move.
                 (Some(_), Some(now)) if old.get_field(now.number()).is_some() => {
                     self.renumbered(subject, number.into(), now.number().into());
                 }
@@ -268,7 +268,8 @@ impl Comparison<'_> {
         }
         let (was, now) = (old.kind(), new.kind());
         if shape(old) != shape(new) {
-            // Repeated numbers are packed, and a singular field keeps only the last item of a list.
+            // Old data stays readable only if a string, bytes or message field becomes repeated. Repeated numbers use a
+            // different (packed) encoding, and a field that becomes singular keeps only the last item of a list.
             let delimited = matches!(was, Kind::String | Kind::Bytes | Kind::Message(_));
             let readable = delimited && new.cardinality() == Cardinality::Repeated;
             let level = if readable { Level::Json } else { Level::Wire };

@@ -42,7 +42,7 @@ impl Descriptors {
     pub fn read(bytes: &[u8]) -> Result<Self, CallError> {
         check::at_most("bytes", bytes.len(), limits::DESCRIPTOR_SET_BYTES_MAX)?;
         let mut set = raw::Set::decode(bytes).map_err(unreadable)?;
-        // Check the limits first, because lowering editions also builds full names.
+        // Check the limits first, including the length of names, because converting editions already builds full names.
         check::check_structure(&set)?;
         if let Cow::Owned(lowered) = editions::lower(bytes).map_err(unreadable)? {
             set = raw::Set::decode(lowered.as_slice()).map_err(unreadable)?;

@@ -1,10 +1,13 @@
 //! Converts files that use protobuf editions to proto2 or proto3. The reflection library supports only those two, and
 //! panics on anything else.
 //!
-//! A file of edition 2023 becomes proto3 if proto3 can express all of it, and proto2 otherwise. A file that needs
-//! features of both, such as a default value and an open enum, keeps its encoding. However, its enums appear closed and
-//! all its fields appear to have presence. The library accepts unknown numbers for any enum, so the only visible effect
-//! is which zero values are written to JSON and to the wire.
+//! A file of edition 2023 becomes proto3 if proto3 can express all of it, and proto2 otherwise.
+//!
+//! Some files need features of both, such as a default value (proto2) and an open enum (proto3). Such a file becomes
+//! proto2 and keeps its wire encoding, with two inaccuracies:
+//!
+//! * Its enums appear closed. This has no effect, because the library accepts unknown numbers for any enum.
+//! * All its fields appear to have presence. This changes which zero values are written to JSON and to the wire.
 
 mod dialect;
 mod features;

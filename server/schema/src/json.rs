@@ -1,8 +1,11 @@
 //! Converts between protobuf messages and JSON, following the proto3 JSON mapping (ProtoJSON).
 //!
-//! prost-reflect has its own converter, but it has no hooks for nested values and gets several cases wrong. It rejects
-//! an empty `Any` and masks such as `address_line_1`, writes `100.0` in a `Struct` and `null` for a wrapped NaN, and
-//! panics on `null` for a repeated `Value`. This module uses it only for timestamps and durations.
+//! This module uses prost-reflect's converter only for timestamps and durations. That converter has no hooks for nested
+//! values, and gets several cases wrong:
+//!
+//! * It rejects an empty `Any`, and field masks such as `address_line_1`.
+//! * It writes `100.0` for an integer in a `Struct`, and `null` for a wrapped NaN.
+//! * It panics on `null` for a repeated `Value`.
 
 mod mask;
 mod read;

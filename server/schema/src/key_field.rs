@@ -29,8 +29,8 @@ pub struct KeyField {
 }
 
 impl KeyField {
-    /// Finds the key field of a request. A nested field qualifies only if an HTTP rule of the method binds it, because
-    /// a request may also contain messages about other actors.
+    /// Finds the key field of a request. A nested field qualifies only if it appears in the path of one of the method's
+    /// HTTP rules. Otherwise it might be the key of another actor that the request merely mentions.
     #[must_use]
     pub fn of(request: &MessageDescriptor, method: Option<&MethodDescriptor>) -> Option<Self> {
         let mut bound = Vec::new();

@@ -1,8 +1,10 @@
 //! Plans how a host's registration changes the registered types.
 //!
 //! A new schema is checked against the type's compatibility policy and becomes the current schema. Its descriptors are
-//! extended with the declarations that only the registered descriptors have. A schema that was accepted earlier is not
-//! checked again, and changes the descriptors only when it becomes the current schema again.
+//! merged with the registered ones, so that declarations of earlier schemas are kept.
+//!
+//! A schema that was accepted earlier is not checked again. It changes the descriptors only if it becomes the current
+//! schema again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -134,7 +136,7 @@ pub fn plan(
             staying.types.push((definition, history.clone()));
             continue;
         }
-        // Without a history, a rollback cannot be distinguished from a new schema, so no policy applies.
+        // Apply no policy if the type has no schema history, because a rollback would then look like a new schema.
         let policy = if is_offered && !history.schemas.is_empty() { *policy } else { Policy::None };
         let hash = known.map_or("", |known| &known.descriptor_hash);
         changing.entry(hash).or_default().push(Change { candidate, known, history, policy });
@@ -189,8 +191,8 @@ impl Plan {
             promote(&mut history, candidate, removed, merged.pool());
             group.types.push((candidate.definition.clone(), history));
         }
-        // The fingerprint ignores well-known types, so also check whether an action uses one that the registered set
-        // lacks.
+        // Equal fingerprints are not enough, because they ignore well-known types. The set has also changed if an
+        // action uses a well-known type that the registered set lacks.
         let same = registered.is_some_and(|it| it.fingerprint() == merged.fingerprint())
             && changes.iter().all(|it| undescribed(&pool, &it.candidate.interface).is_none());
         if !same {
@@ -210,8 +212,8 @@ impl Plan {
     ) -> Option<Descriptors> {
         let merged = new.merged_with(old).inspect_err(|error| {
             self.warnings.push(format!(
-                "type {name}: failed to merge the descriptors of earlier schemas, so declarations that only \
-                     they have are dropped: {}",
+                "type {name}: failed to merge the descriptors of earlier schemas, so declarations that the new schema \
+                 lacks are dropped: {}",
                 error.message
             ));
         });
@@ -228,8 +230,9 @@ impl Plan {
             breaks.iter().partition(|one| one.level.is_refused_by(policy));
         if !refused.is_empty() {
             let text = format!(
-                "type {name} has breaking changes that its policy `{}` rejects: {}. Undo them, increase the \
-                     state version if they affect only the state, or allow them with `callboard types policy \
+                "type {name} has breaking changes that its policy `{}` rejects: {}. Undo the changes. If they affect \
+                 only the state, you can increase the state version instead. You can also allow them with `callboard \
+                 types policy \
                      {name} none`",
                 policy.name(),
                 listed(&refused)

@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 use super::file::Writer;
 use crate::threads;
 
-/// The maximum number of attempts to take a snapshot during which no schedule changes.
+/// The maximum number of attempts to take a snapshot. An attempt is repeated if a schedule changed during it.
 const ATTEMPTS_MAX: u32 = 50;
 
 #[derive(Clone)]
@@ -47,8 +47,8 @@ impl Backups {
         let mut out = FrameSender { to, file: Writer::default(), warning };
         let (pieces, mut read) = mpsc::channel(1);
         let passing = async {
-            // Receive the first chunk right away, because the snapshot locks its tables before it produces that chunk,
-            // and should do so promptly.
+            // Receive the first chunk before sending anything to the client. The snapshot locks its tables before it
+            // produces that chunk, and a slow client must not delay the locking.
             let mut next: Option<Vec<u8>> = read.recv().await;
             out.frame(&self.control.backup_of(&metadata)?).await?;
             while let Some(piece) = next {
@@ -61,11 +61,11 @@ impl Backups {
         out.frame(&[]).await
     }
 
-    /// Takes the store snapshot between two reads of the cluster metadata, and returns the second read, which includes
-    /// every type that has rows.
+    /// Reads the cluster metadata, takes the store snapshot, and reads the metadata again. Returns the second copy,
+    /// because it includes every type that has rows in the snapshot.
     ///
-    /// The schedules are consistent with the rows if they are equal in both reads. If no attempt achieves that, this
-    /// also returns a warning.
+    /// If the schedules differ between the two copies, they may not match the snapshot, so the steps are repeated. If
+    /// they still differ in the last attempt, a warning is returned too.
     async fn take_consistent_snapshot(
         &self,
         snapshot: &mut Snapshot,

@@ -30,8 +30,8 @@ pub struct AccessConfig {
     /// A PEM file with the CAs for verifying the issuer's TLS certificate. If empty, the operating system's CAs are
     /// used.
     pub jwt_ca: PathBuf,
-    /// The claim that identifies a caller, such as `oid` or `upn`. If empty, `sub` is used. Users must not be able to
-    /// choose the claim's value.
+    /// The claim that identifies a caller, such as `oid` or `upn`. If empty, `sub` is used. Choose a claim that users
+    /// cannot set themselves, or they could impersonate each other.
     pub jwt_subject: String,
     /// The claim that lists a caller's groups, as a name or as a path such as `realm_access.roles`. If empty, `groups`
     /// is used.
@@ -51,8 +51,8 @@ impl AccessConfig {
         let has_key = key.is_some();
         if !self.required && (has_key || !self.jwt_issuer.is_empty()) {
             return Err(Error::Invalid(
-                "access.admin_key and access.jwt_issuer have no effect while access.required is false, which \
-                     gives everyone full access; set it to true, or remove them"
+                "access.admin_key and access.jwt_issuer have no effect while access.required is false, which gives \
+                 everyone full access; set access.required to true, or remove these settings"
                     .into(),
             ));
         }

@@ -16,8 +16,9 @@ pub struct ClusterConfig {
     /// `srv:_peer._tcp.name`. The list may include this node. If `bootstrap_expect` is 0, the node joins the cluster
     /// that it finds at these addresses.
     pub peers: Vec<String>,
-    /// The number of new nodes that must discover each other before one of them creates the cluster. With 1, the node
-    /// creates it immediately. With 0, it never creates one. Ignored once the node is a member.
+    /// The number of new nodes that must discover each other before one of them creates the cluster. With 1, this node
+    /// creates the cluster immediately. With 0, it can only join an existing cluster. Ignored once the node is a
+    /// member.
     pub bootstrap_expect: usize,
     /// The shared secret with which nodes authenticate each other. It must be at least 16 bytes long. Shown as
     /// "redacted".
@@ -63,7 +64,7 @@ pub struct ClusterConfig {
     pub lease_margin_ms: u64,
     /// The interval between a node's lease renewals, in milliseconds. 0 derives the interval from the lease duration.
     pub renewal_ms: u64,
-    /// How long a node remains eligible for a type's shards after its last host of that type disconnects, in
+    /// How long a node may still own shards of an actor type after the node's last host for that type disconnects, in
     /// milliseconds.
     pub host_grace_ms: u64,
     /// How long a node may be down before it is permanently removed from the cluster, in seconds. 0 disables automatic
@@ -106,8 +107,9 @@ impl Default for ClusterConfig {
 
 /// The lower bound of the default heartbeat interval, in milliseconds.
 const HEARTBEAT_MS_MIN: u64 = 100;
-/// The lower and upper bounds of the default lease renewal interval, in milliseconds. A lease should allow four
-/// attempts, but each attempt costs a quorum round.
+/// The lower and upper bounds of the default lease renewal interval, in milliseconds. The interval should be short
+/// enough for four renewal attempts per lease. It should not be much shorter, because each attempt costs a quorum
+/// round.
 const RENEWAL_MS: (u64, u64) = (250, 400);
 
 impl ClusterConfig {
@@ -182,8 +184,8 @@ impl ClusterConfig {
         if self.election_max_ms <= self.election_min_ms {
             return invalid("cluster.election_max_ms must be greater than election_min_ms");
         }
-        // The owner stops serving `margin` early and the leader waits `margin` longer. Together they tolerate clock
-        // rates that differ by 10%.
+        // A node stops serving one margin before its lease ends, and the leader waits one margin after the end. Two
+        // margins of 5% each tolerate clock rates that differ by 10%.
         if self.lease_margin_ms * 20 < self.lease_ms {
             return invalid("cluster.lease_margin_ms must be at least a twentieth of lease_ms");
         }

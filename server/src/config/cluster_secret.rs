@@ -1,5 +1,5 @@
-//! Finds a node's cluster secret. The settings take precedence, then the data directory, and then a join token that is
-//! exchanged for the secret.
+//! Finds a node's cluster secret. It is taken from the settings, or else from the data directory. If neither has it,
+//! the node exchanges a join token for it.
 
 use std::path::{Path, PathBuf};
 

@@ -38,8 +38,8 @@ pub(super) struct Cleaned<'a> {
 /// Cleans the value of a setting, unless an existing installation depends on the raw value.
 ///
 /// # Errors
-/// Fails if the data directory or a JWT setting looks malformed. Otherwise the node would start with no data, or find
-/// no groups in tokens.
+/// Fails if the data directory or a JWT setting looks malformed. With such a value, the node would silently start on an
+/// empty directory, or find no groups in any token.
 pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String> {
     let text = clean(raw);
     let keep = |warning| Ok(Cleaned { text: raw, warning });
@@ -54,7 +54,8 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     }
     if text != raw && Path::new(path_in(key, raw)).exists() {
         return keep(Some(format!(
-            "{key} is used unchanged, because the path {:?} exists. To use {:?} instead, rename that path \
+            "{key} has stray quotes or invisible characters, but is used unchanged, because the path {:?} exists. To \
+             use {:?} instead, rename that path \
                  and correct the value",
             path_in(key, raw),
             path_in(key, text)
@@ -63,7 +64,8 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     if key == "node.data" || (key == "store.url" && text.starts_with("sqlite:")) {
         check_directory(path_in(key, text)).map_err(|why| format!("{key} {why}"))?;
     }
-    // A mistyped claim name is missing from every token, so rules that deny a group would never apply.
+    // Reject stray characters in JWT settings. A mistyped name for the groups claim would match no token, so rules that
+    // deny a group would never apply.
     if let Some(flaw) =
         flaw(text).filter(|_| key.starts_with("access.jwt_") && !Path::new(text).exists())
     {

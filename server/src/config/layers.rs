@@ -93,7 +93,7 @@ pub fn load(
         let wrong = |error: String| Error::File { path: path.to_owned(), error };
         let bytes = std::fs::read(path).map_err(|error| wrong(error.to_string()))?;
         let text = callboard_types::text::decode(bytes).map_err(wrong)?;
-        // The parser's full message would quote the line, which may contain a secret.
+        // Do not use the parser's full message. It quotes the line, which may contain a secret.
         let unread = |error: toml::de::Error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             wrong(format!("line {}: {}", before.matches('\n').count() + 1, error.message()))
@@ -185,7 +185,7 @@ impl Layers {
         let invalid = |why: String| Error::Invalid(format!("{origin}: {why}"));
         let env_file::Cleaned { text, warning } = env_file::setting(key, raw).map_err(invalid)?;
         self.warnings.extend(warning.map(|warning| format!("{origin}: {warning}")));
-        // This error cannot reveal a secret, because any text is a valid secret.
+        // It is safe to quote the value in this error. Secret settings accept any text, so they never cause it.
         let wrong = |why: &str| match text {
             "" => {
                 invalid(format!("{key} is empty; give it a value, or remove the setting ({why})"))

@@ -78,8 +78,8 @@ pub(super) fn read(
     let mut is_sending = [&own.endpoint, &own.traces_endpoint, &own.metrics_endpoint]
         .iter()
         .any(|url| !url.is_empty());
-    // Headers contain credentials, so headers from `OTEL_*` variables are sent only to a collector from `OTEL_*`
-    // variables.
+    // If the node's own settings name a collector, ignore the headers in `OTEL_*` variables. They contain credentials
+    // that are meant for the collector that those variables name.
     if ["otlp.endpoint", "otlp.traces_endpoint", "otlp.metrics_endpoint"].into_iter().any(is_set) {
         reader.ignore_all(
             |name| name.starts_with(EXPORTER),
@@ -185,8 +185,8 @@ impl<'a> Reader<'a> {
             } else if unusable.is_empty() {
                 self.set("otlp.endpoint", variable, *url);
             } else {
-                // Do not use the general setting, because it would also send the signal whose own variables are
-                // unusable.
+                // Set the endpoint for this signal only. `otlp.endpoint` would also enable the other signal, whose
+                // variables are unusable.
                 self.set(
                     url_key,
                     variable,

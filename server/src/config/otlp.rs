@@ -96,7 +96,7 @@ impl TryFrom<NumberOrText> for Share {
     }
 }
 
-/// A kind of telemetry.
+/// A kind of telemetry (traces or metrics), which OpenTelemetry calls a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
     Traces,

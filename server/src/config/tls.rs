@@ -59,11 +59,12 @@ impl TlsFiles {
             ("cluster.tls_cert", &cluster.tls_cert),
             ("cluster.tls_key", &cluster.tls_key),
             ("cluster.tls_ca", &cluster.tls_ca),
-            "set that to this node's certificate",
+            "set cluster.tls_cert to this node's certificate",
         )?;
         let text = match &files {
             Some(Self { client_ca: None, .. }) => {
-                "cluster.tls_cert requires cluster.tls_ca; set it to the CAs that issue the nodes' certificates"
+                "cluster.tls_cert requires cluster.tls_ca; set cluster.tls_ca to the CAs that issue the nodes' \
+                 certificates"
             }
             None if !cluster.tls_name.is_empty() => {
                 "cluster.tls_name has no effect without cluster.tls_cert"

@@ -23,7 +23,8 @@ impl<Probe: Fn() -> Answer, Answer: Future<Output = bool>> Isolation<Probe> {
         Self { lease, can_renew, confirmed: false }
     }
 
-    /// Runs `work`. Returns `None` if the node is isolated after its lease has been expired for `grace`.
+    /// Runs `work` and returns its result. Abandons it and returns `None` if the lease has been expired for `grace` and
+    /// the node turns out to be isolated.
     pub(super) async fn interrupts<T>(
         &mut self,
         grace: Duration,

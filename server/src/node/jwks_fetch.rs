@@ -127,8 +127,8 @@ impl Issuer {
                     tracing::warn!(
                         configured = self.name,
                         discovered,
-                        "the discovered issuer name differs from access.jwt_issuer; tokens with the \
-                             discovered name are rejected"
+                        "the issuer name in the OpenID discovery document differs from access.jwt_issuer; tokens with \
+                         the discovered name are rejected"
                     );
                 }
                 let keys =

@@ -8,14 +8,15 @@ use std::{collections::BTreeMap, fs, io, path::PathBuf, time::Duration};
 use callboard_statestore::encrypted::Keys;
 use tokio_util::sync::CancellationToken;
 
-/// Values that this node has encrypted with the current `key`, including before restarts. The sum over all nodes must stay
-/// below 2^32.
+/// The number of values that this node has encrypted with the current encryption key (label `key`). The count survives
+/// restarts. The sum over all nodes must stay below 2^32.
 const KEY_ENCRYPTIONS: &str = "callboard_store_key_encryptions";
 
 const FILE: &str = "key-usage.json";
 /// How often the count is published and saved. A crash loses at most one interval's count.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Half of the limit. The shipped alert has the same threshold, for the sum over all nodes.
+/// The count at which the node logs a warning: half of the 2^32 limit. The shipped alert rule applies the same
+/// threshold to the sum over all nodes.
 const WARNING_COUNT: u64 = 1 << 31;
 
 pub(super) struct KeyUsage {

@@ -1,4 +1,5 @@
-//! Binds the ports for callers, hosts and other nodes. `observers` binds the admin port, which opens earlier.
+//! Binds the ports for callers, hosts and other nodes. The module `monitoring` binds the admin port, which opens
+//! earlier.
 
 use std::net::SocketAddr;
 

@@ -23,7 +23,8 @@ use crate::{
 const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause between attempts to reach the store.
 const STORE_PAUSE: Duration = Duration::from_millis(500);
-/// How long to wait for the first node to write the cluster id to the store after it has admitted other nodes.
+/// How long a joining node waits for the cluster id to appear in the store. The first node may admit other nodes before
+/// it has written the id.
 const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reads the node's encryption keys.
@@ -142,9 +143,9 @@ async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Er
     if places.is_empty() {
         if let (Some(cluster), true) = (taken, is_new) {
             return Err(Error::Cluster(format!(
-                "the store already belongs to cluster {cluster}, so this node cannot create a new cluster on \
-                     it; join a node of that cluster with --join, rebuild it with `callboard cluster recover` if \
-                     every node's data directory is lost, or use an empty database"
+                "the store already belongs to cluster {cluster}, so this node cannot create a new cluster on it. To \
+                 join that cluster, use --join. If every node's data directory is lost, rebuild the cluster with \
+                 `callboard cluster recover`. To create a new cluster, use an empty database"
             )));
         }
         return Ok(FirstStart::Bootstrap);
@@ -182,11 +183,12 @@ pub(super) async fn bind_store(
     /// The id of the node that created the cluster.
     const FOUNDER: NodeId = NodeId(1);
 
-    // Hosts can register only at a node that has passed this check, so a cluster with types has already written its id.
+    // If the cluster has any types, its id is already in its store, because hosts can register types only at a node
+    // that has passed this check.
     let has_served = !control.view().borrow().types.is_empty();
     let may_name = control.node() == FOUNDER && !has_served;
-    // Count only the time between successful queries, so that an unavailable database is not mistaken for the wrong
-    // one.
+    // Time during which the database is unavailable does not count towards the timeout. Otherwise an outage would be
+    // reported as a wrong `store.url`.
     let mut waited = Duration::ZERO;
     while !may_name && retry_while_unavailable(|| store.cluster_id()).await?.is_none() {
         if has_served || waited >= CLUSTER_ID_TIMEOUT {

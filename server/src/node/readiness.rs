@@ -13,14 +13,16 @@ use crate::admin::Readiness;
 
 /// The interval between readiness checks and metrics upkeep.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The extra pause per node between two fault tolerance queries to the leader, whose response grows with the cluster.
+/// The pause between queries for the cluster's fault tolerance grows by this much for each node, because the leader's
+/// response grows with the cluster.
 const TOLERANCE_PAUSE_PER_NODE: Duration = Duration::from_millis(20);
 /// The number of consecutive checks that must see a change in fault tolerance before it is logged.
 const CHECKS_BEFORE_LOGGING: u32 = 5;
 
 /// The readiness monitor. The node is ready while commits succeed, the leader is known, and the node's lease is valid.
-/// A lease is extended only after the cluster view has caught up with the committed log, so a ready node's view is
-/// never older than its last renewal.
+///
+/// There is no separate check that the cluster view is up to date. A lease is extended only after the view has caught
+/// up with the committed log, so the view is at least as recent as the last renewal.
 pub(super) struct ReadinessMonitor {
     pub(super) data: DataHandle,
     pub(super) control: ControlHandle,

@@ -65,8 +65,8 @@ pub(super) async fn reload_periodically<F: Reloadable>(mut files: F) {
 // === impl LastError ===
 
 impl LastError {
-    /// Returns an error to log, once, when it occurs twice in a row. Files are written one at a time, so a single
-    /// failure may be transient.
+    /// Returns the error if it should be logged now. An error is logged only once, when it occurs for the second time
+    /// in a row. A single failure may only mean that one file has been replaced and the next has not yet.
     fn error_to_log(&mut self, result: Result<(), Error>) -> Option<&str> {
         let why = result.err().map(|error| error.to_string()).unwrap_or_default();
         if why != self.why {

@@ -36,7 +36,7 @@ const TYPE_ACTORS_BUSY: &str = "callboard_type_actors_busy";
 const TYPE_ACTORS_STUCK: &str = "callboard_type_actors_stuck";
 /// Calls that are waiting in mailboxes or running, by `system` and `type`.
 const TYPE_MAILBOX_CALLS: &str = "callboard_type_mailbox_calls";
-/// Accepted calls that are waiting in the store for free memory, by `system` and `type`.
+/// Accepted asynchronous calls that wait in the store until memory is available, by `system` and `type`.
 const TYPE_STORED_CALLS: &str = "callboard_type_stored_calls";
 /// Host sessions that offer a type, by `system` and `type`.
 const TYPE_HOST_SESSIONS: &str = "callboard_type_host_sessions";
@@ -44,7 +44,8 @@ const TYPE_HOST_SESSIONS: &str = "callboard_type_host_sessions";
 const LEASE_HELD: &str = "callboard_lease_held";
 /// 0 while commits are failing, otherwise 1.
 const STORE_UP: &str = "callboard_store_up";
-/// The size that the database reports, refreshed once a minute. All nodes of a cluster report the same database.
+/// The size of the database, as the database reports it. It is refreshed once a minute. The nodes of a cluster share
+/// one database, so do not add up their values.
 const STORE_SIZE_BYTES: &str = "callboard_store_size_bytes";
 
 /// The minimum interval between queries of the database size, in milliseconds.
@@ -98,7 +99,7 @@ impl Scraper {
             }
             types = merge_activity(parts.data.insight.own_activity().await);
         }
-        // Encoding thousands of series on the async runtime could delay a Raft heartbeat.
+        // Encode on a blocking thread. On the async runtime, thousands of series could delay a Raft heartbeat.
         let render = move || {
             let mut snapshot = super::metrics().snapshot();
             types.iter().for_each(|activity| add_type(&mut snapshot, activity));

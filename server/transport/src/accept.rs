@@ -1,10 +1,13 @@
 //! Accepts connections and enforces the limits that tonic does not.
 //!
-//! Each listener has one [`Acceptor`], which checks the connection limits and distributes connections round-robin to
+//! Each listener has one [`Acceptor`]. It checks the connection limits, and distributes connections round-robin to
 //! bounded queues, one per serving runtime. Each [`Incoming`] reads one queue and can be passed to
-//! `tonic::transport::Server::serve_with_incoming`. Connections use TLS if certificates are configured. A connection is
-//! closed unless it sends the HTTP/2 preface in time, or the start of an HTTP/1 request where HTTP/1 is enabled. Each
-//! connection holds a permit, so the limits count the connections that are actually open.
+//! `tonic::transport::Server::serve_with_incoming`.
+//!
+//! * Connections use TLS if certificates are configured.
+//! * A connection is closed unless the client sends the HTTP/2 preface in time. If HTTP/1 is enabled, the start of an
+//!   HTTP/1 request also counts.
+//! * Each connection holds a permit until it closes, so the limits count the connections that are actually open.
 
 mod connection;
 mod connection_limits;
@@ -205,7 +208,8 @@ impl Acceptor {
 
     fn tune(&self, stream: &StdStream) -> io::Result<()> {
         let socket = SockRef::from(stream);
-        // With Nagle's algorithm, each small frame waits for the previous one's ACK, which cuts throughput to 3%.
+        // Disable Nagle's algorithm. It makes each small frame wait for the previous one's ACK, which cuts throughput
+        // to 3%.
         socket.set_tcp_nodelay(true)?;
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(self.options.keepalive))
     }

@@ -50,8 +50,7 @@ struct Inner {
     is_required: bool,
     keys: Keys,
     rules: AccessRules,
-    /// The node's lease. While it is valid, `rules` includes every change that is older than
-    /// one lease period.
+    /// The node's lease. While it is valid, `rules` is at most one lease period out of date.
     lease: Lease,
     /// True once the lease has been expired for [`limits::STALE_RULES_GRACE_MS`].
     stale: watch::Sender<bool>,
@@ -102,7 +101,7 @@ impl Authenticator {
     }
 
     /// Authenticates a request for a user's service or the HTTP API, and checks that the caller has at least one role.
-    /// The returned context checks for the call permission. Audit records show `protocol` as the method.
+    /// Later checks on the returned context require the `call` permission. Audit records show `protocol` as the method.
     ///
     /// # Errors
     /// Returns `Unauthenticated` or `PermissionDenied`.
@@ -135,7 +134,8 @@ impl Authenticator {
     ) -> Result<AuthContext, CallError> {
         let connection = request.extensions().get::<ConnectInfo>();
         let certificate = connection.and_then(ConnectInfo::certificate);
-        // Check this first, so that the credentials are looked up in a view that is at least as new.
+        // Check that the rules are current before looking up the credentials. In the other order, the lookup could use
+        // stale rules that are replaced just before the check.
         let is_current = self.is_current();
         let caller = self.caller(request.headers(), certificate);
         let needs_rules = caller.as_ref().ok().is_none_or(Caller::is_subject_to_rules);
@@ -213,7 +213,8 @@ impl Authenticator {
         let fits = match method.needs {
             Needs::Nothing => true,
             Needs::Anything => access.has_any(caller),
-            // The handler checks the narrower permission for channels and schedules.
+            // Methods for channels and schedules also declare `call`, so accept any permission of the caller role here.
+            // Their handlers check for the specific one.
             Needs::One(Permission::Call) => {
                 Permission::OF_CALLERS.into_iter().any(|any| access.has_somewhere(caller, any))
             }

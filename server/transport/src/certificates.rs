@@ -78,8 +78,8 @@ pub fn server_config(files: Files<'_>, now: Millis) -> Result<ServerConfig, TlsF
     let resolver = SingleCertAndKey::from(CertifiedKey::new(chain, key));
     let mut config = builder.with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    // Disable session resumption. Connections are long-lived, so it gains little, and without it every client presents
-    // its certificate each time.
+    // Disable session resumption, so that clients present their certificates on every connection. Resumption would gain
+    // little, because connections are long-lived.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
@@ -323,8 +323,8 @@ fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> 
             name.as_str().map_err(|error| format!("its common name is malformed: {error}"))?
         }
     };
-    // Many CAs let the requester choose the common name, so it must not be able to impersonate a URI that the CA
-    // verified.
+    // Reject a name that looks like a URI. Many CAs let the requester choose the common name, so it could otherwise
+    // impersonate a URI name that the CA verified.
     if name.contains("://") {
         return Err("its DNS name or common name looks like a URI".to_owned());
     }

@@ -91,7 +91,8 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_BYTES_MAX: usize = 4 * 1024;
 /// The metadata key of the session token.
 const SESSION_KEY: &str = "callboard-peer-session";
-/// The metadata key that marks a rejection as caused by an unknown session. The caller must repeat the handshake.
+/// The metadata key that is set when a request is rejected because its session is unknown. The caller must then repeat
+/// the handshake.
 const SESSION_UNKNOWN_KEY: &str = "callboard-peer-session-unknown";
 
 /// The node that a session's handshake authenticated. [`PeerGuard`] adds it to the extensions of every request.

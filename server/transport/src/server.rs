@@ -24,11 +24,11 @@ pub const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 pub const FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// The maximum size of a request's headers. It is large enough for the largest token.
 pub const HEADER_LIST_BYTES_MAX: u32 = 64 * 1024;
-/// The number of streams that a client may reset before they are accepted. Beyond that, its connection is closed (rapid
-/// reset attack).
+/// The number of streams that a client may reset before the server has accepted them. If it resets more, its connection
+/// is closed. This defends against the rapid reset attack.
 pub const PENDING_RESETS_MAX: usize = 64;
-/// The number of streams that a client may cause the server to reset. Beyond that, its connection is closed
-/// (MadeYouReset attack).
+/// The number of streams that the server resets because of a client's errors before it closes the connection. This
+/// defends against the MadeYouReset attack.
 pub const LOCAL_RESETS_MAX: usize = 1_024;
 /// How long a connection may be idle before a ping is sent.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);

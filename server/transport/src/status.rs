@@ -1,9 +1,11 @@
 //! Converts between our errors and their wire formats.
 //!
-//! On unary methods, an error is a `google.rpc.Status` with `ErrorInfo` and, if a retry is allowed, `RetryInfo`. A
-//! stream carries many calls and cannot share one status, so there an error is a `callboard.type.v1.CallError`. Both
-//! formats carry the same information and convert in both directions. No other code in the server builds a [`Status`]
-//! for a failed call.
+//! An error has two wire formats, which carry the same information:
+//!
+//! * On a unary method, it is a `google.rpc.Status` with `ErrorInfo`, and with `RetryInfo` if a retry is allowed.
+//! * On a stream, it is a `callboard.type.v1.CallError`, because a stream has many calls but only one status.
+//!
+//! This module converts to and from both. No other code in the server builds a [`Status`] for a failed call.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -185,7 +187,8 @@ fn assemble(mut facts: ErrorFields) -> CallError {
         }
     }
     let from_actor = facts.from_actor.then(|| {
-        // Replace an actor's code that is not a gRPC error code, because callers could see it as a success.
+        // An actor can return any number as its error code. Replace one that is not a gRPC error code, because callers
+        // could take it for a success.
         let code = if (1..=16).contains(&facts.code) { facts.code } else { Code::Unknown as i32 };
         let reason = if facts.reason.is_empty() {
             ErrorKind::ActionError.reason().to_owned()

@@ -30,8 +30,8 @@ pub use target::{OwnedTarget, Part, Target};
 
 /// The principal name of callers that present no credentials.
 pub const ANONYMOUS: &str = "anonymous";
-/// The metadata entry that names the external principal that made a call, or that made the first call of its chain.
-/// Only nodes set this entry.
+/// The metadata entry that names the external principal behind a call. For a call from another actor, this is the
+/// principal that started the call chain. Only nodes set this entry.
 pub const PRINCIPAL_ENTRY: &str = "callboard-principal";
 /// The prefix of the principal name of a caller that uses an API key.
 pub const KEY: &str = "key:";
@@ -291,7 +291,8 @@ impl Access {
         Decision { allowed: allows.is_some(), by: allows.cloned() }
     }
 
-    /// Explains the first rule for this request that has a placeholder without a usable value.
+    /// Returns an explanation if a rule for this request has a placeholder that cannot be filled in, for example
+    /// because the caller's token lacks the claim. Only the first such rule is explained.
     #[must_use]
     pub fn unresolved(
         &self,
@@ -342,9 +343,10 @@ impl Access {
         Permission::ALL.into_iter().any(|permission| self.has_somewhere(caller, permission))
     }
 
-    /// Returns true if the caller has the permission for anything in a system. Check this before looking up a name from
-    /// a request, so that a caller without access to the system cannot learn what exists in it or create anything
-    /// there.
+    /// Returns true if the caller has the permission for anything in a system.
+    ///
+    /// Check this before looking up a name from a request. Otherwise a caller without access could learn what exists in
+    /// the system, or create something there.
     #[must_use]
     pub fn has_within(&self, caller: &Caller, permission: Permission, system: &str) -> bool {
         let Caller::Known(principal) = caller else { return true };

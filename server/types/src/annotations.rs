@@ -51,8 +51,8 @@ impl Annotations {
         schemas.chain(internal).sum::<usize>() + self.state_schema.len()
     }
 
-    /// Carries over the internal actions that the new registration lacks, because other hosts may still serve them
-    /// during a deployment.
+    /// Keeps an action marked as internal even if the new registration no longer has that action. During a deployment,
+    /// older hosts may still serve it.
     pub fn keep_internal(&mut self, before: &Self, has_action: impl Fn(&str) -> bool) {
         let missing = before.internal.iter().filter(|action| !has_action(action));
         self.internal.extend(missing.take(limits::ACTIONS_MAX).cloned());

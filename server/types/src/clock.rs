@@ -22,7 +22,8 @@ impl Tick {
     /// A tick later than any real clock reading.
     pub const NEVER: Self = Self(u64::MAX);
 
-    /// Reads the monotonic clock. Only async shells call this; they pass the result to state machines.
+    /// Reads the monotonic clock. State machines must not call this. The async code that drives them passes the time
+    /// in.
     ///
     /// The clock is `CLOCK_BOOTTIME`, which keeps running while the machine is suspended. Otherwise a lease could
     /// appear valid after a pause that its holder did not notice.
@@ -73,7 +74,7 @@ pub struct Millis(pub i64);
 
 impl Millis {
     /// Reads this machine's wall clock, which may be wrong. Use the [`ClusterClock`] for times that other nodes act on.
-    /// Only async shells call this; they pass the result to state machines.
+    /// State machines must not call this. The async code that drives them passes the time in.
     #[must_use]
     pub fn now() -> Self {
         Self(wall_micros() / 1_000)
@@ -83,7 +84,8 @@ impl Millis {
     #[must_use]
     pub fn of_uuid_v7(text: &str) -> Option<Self> {
         let id = uuid::Uuid::try_parse(text).ok()?;
-        // The parser also accepts 32 digits without hyphens, as in an MD5 digest, and finds times in other versions.
+        // Check the form and the version explicitly. The parser also accepts 32 digits without hyphens, such as an MD5
+        // digest, and it returns timestamps for other UUID versions too.
         let is_v7 = text.len() == uuid::fmt::Hyphenated::LENGTH
             && id.get_version() == Some(uuid::Version::SortRand)
             && id.get_variant() == uuid::Variant::RFC4122;
@@ -106,7 +108,8 @@ pub fn wall_micros() -> i64 {
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// A backward correction smaller than this pauses the clock instead of moving it back, in milliseconds.
+/// If the clock is corrected backwards by less than this many milliseconds, it stands still until it has caught up,
+/// instead of jumping back.
 const STEP_BACK_MS: i64 = 1_000;
 
 /// The cluster's time: the median of the voters' wall clocks, advanced by this machine's monotonic clock.

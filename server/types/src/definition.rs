@@ -62,8 +62,10 @@ pub struct TypeDefinition {
     pub service: String,
     /// How long an actor stays active without a call, in milliseconds.
     pub idle_timeout_ms: u64,
-    /// How often a snapshot actor is saved, in milliseconds. For a durable type, this field stores
-    /// [`outcomes_ms`](Self::outcomes_ms) instead, because the frozen encoding cannot gain a field.
+    /// How often a snapshot actor is saved, in milliseconds.
+    ///
+    /// A durable type reuses this field for its outcome retention ([`outcomes_ms`](Self::outcomes_ms)), because the
+    /// encoding of this struct is frozen and no field can be added.
     pub snapshot_interval_ms: u64,
     /// How long one turn may take, in milliseconds.
     pub turn_timeout_ms: u64,
@@ -205,8 +207,8 @@ impl TypeDefinition {
         let clash = |what: &str, old: String, new: String| {
             Some(format!(
                 "type {0} is registered with {what} {old}; this registration specifies {new}, but that \
-                     cannot be changed. Register it under another name, change the host, or, if none of its \
-                     actors is needed, remove the type with `callboard types remove {0}`",
+                     cannot be changed. Register it under another name, or change the host to match. If you need none \
+                     of its actors, you can also remove the type with `callboard types remove {0}`",
                 self.name
             ))
         };

@@ -71,7 +71,8 @@ kinds! {
     DeadlineExceeded = "DEADLINE_EXCEEDED", 4, SameId;
     /// The caller cancelled the call. The turn may still commit.
     Cancelled = "CANCELLED", 1, SameId;
-    /// The call's creation time is older than the retention period of outcomes, or too far in the future.
+    /// The call was created so long ago that its stored result may have been deleted, or its creation time is too far
+    /// in the future.
     RequestExpired = "REQUEST_EXPIRED", 9, Never;
     /// The request id was already used with a different action or argument.
     RequestIdReused = "REQUEST_ID_REUSED", 9, Never;
@@ -105,21 +106,22 @@ kinds! {
     DescriptorChanged = "DESCRIPTOR_CHANGED", 14, Safe;
     /// An internal error in Callboard.
     Internal = "INTERNAL", 13, SameId;
-    /// The node rejected a request from another node, which has a different cluster or secret, or skipped the
-    /// handshake.
+    /// One node rejected a request from another. The sender belongs to a different cluster, has a different secret, or
+    /// skipped the handshake.
     PeerRefused = "PEER_REFUSED", 7, Never;
-    /// The node's lease has expired or has not been granted yet, so the node cannot serve. Other nodes may be able to.
+    /// The node cannot serve calls, because its lease has expired or has not been granted yet. Try another node.
     LeaseLost = "LEASE_LOST", 14, SameId;
-    /// The call was forwarded to an actor that does not store outcomes, and the reply was lost. The call is never run
-    /// again.
+    /// The call was passed on to another actor, which no longer has its result. The call was or will be applied, and is
+    /// never run again.
     OutcomeNotKept = "OUTCOME_NOT_KEPT", 9, Never;
-    /// The call would pass through more actors, by pipes and forwards, than the limit allows.
+    /// The call would be passed from actor to actor (by pipes and forwards) more often than the limit allows.
     ChainTooLong = "CHAIN_TOO_LONG", 9, Never;
     /// A limit on the number or size of a resource has been reached.
     QuotaExceeded = "QUOTA_EXCEEDED", 8, Never;
     /// The schedule does not exist.
     UnknownSchedule = "UNKNOWN_SCHEDULE", 5, Never;
-    /// A different schedule already has this name, or the schedule's generation is not the expected one.
+    /// A different schedule already has this name, or an update expected a different generation (version) of the
+    /// schedule.
     ScheduleConflict = "SCHEDULE_CONFLICT", 6, Never;
     /// The revision never existed or is not in the retained history.
     UnknownRevision = "UNKNOWN_REVISION", 5, Never;
@@ -139,14 +141,14 @@ kinds! {
     UnknownQuota = "UNKNOWN_QUOTA", 5, Never;
     /// The system is currently at the limit of its quota.
     SystemOverQuota = "SYSTEM_OVER_QUOTA", 8, Safe;
-    /// The stream of a streaming action was interrupted. A retry starts from the first message, unless the turn has
-    /// committed.
+    /// The stream of a streaming action was interrupted. A retry runs the action again and starts from the first
+    /// message, unless the interrupted turn has already committed.
     StreamInterrupted = "STREAM_INTERRUPTED", 10, SameId;
     /// An earlier call with the same request id already ran the streaming action. Messages are not stored, so they
     /// cannot be sent again.
     MessagesNotKept = "MESSAGES_NOT_KEPT", 9, Never;
-    /// The call must run after an earlier call from the same client, which the actor has not accepted. The SDKs resend
-    /// both calls in order.
+    /// The call must run after an earlier call from the same client, but the actor has not accepted that earlier call.
+    /// The SDKs resend both calls in order.
     OutOfOrder = "OUT_OF_ORDER", 10, Safe;
 }
 

@@ -62,8 +62,8 @@ pub struct Interface {
     pub state_version: u32,
     /// The actions by name.
     pub actions: BTreeMap<String, Signature>,
-    /// The actions, and the full names of fields and enum values, that the current schema has removed but other schemas
-    /// still use.
+    /// The actions, fields and enum values that the current schema has removed but other schemas still use. Fields and
+    /// enum values are listed by full name.
     pub removed: BTreeSet<String>,
 }
 
@@ -126,7 +126,8 @@ impl Interface {
         }
     }
 
-    /// Copies the service name, and the message types of the actions that both have, into a definition.
+    /// Copies the service name into `definition`. Also copies the message types of each action that is in both this
+    /// interface and the definition.
     pub fn apply_to(&self, definition: &mut TypeDefinition) {
         definition.service.clone_from(&self.service);
         for (name, action) in &mut definition.actions {

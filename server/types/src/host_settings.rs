@@ -18,9 +18,10 @@ pub struct HostSettings {
 /// The settings of one action.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ActionSettings {
-    /// The retry policy for calls that no caller waits for.
+    /// The retry policy for one-way calls, whose caller does not wait for the reply.
     pub retry: RetryPolicy,
-    /// The reasons of declared errors that are retried, although declared errors are normally final.
+    /// The error reasons to retry. Errors that the action declares are normally final, unless their reason is listed
+    /// here.
     pub reasons: Vec<String>,
     /// How long one turn may take, in milliseconds; 0 for the type's limit.
     pub turn_timeout_ms: u64,

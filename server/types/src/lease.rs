@@ -1,7 +1,8 @@
 //! A node's lease: its time-limited right to serve the shards that it owns.
 //!
-//! The control plane extends the lease with every renewal that a quorum confirms. The data plane checks it immediately
-//! before sending replies that no commit covers. Both run in one process, so times are the process's own [`Tick`]s.
+//! The control plane extends the lease with every renewal that a quorum confirms. The data plane checks the lease
+//! immediately before it sends a reply that is not backed by a commit, such as the reply to a read. Both planes run in
+//! one process, so times are the process's own [`Tick`]s.
 
 use std::sync::{
     Arc,
@@ -15,9 +16,9 @@ use crate::{
 
 /// A lease that the control plane extends and other components read. Cheap to clone; reading takes no lock.
 ///
-/// While a lease is expired, the node's shards may move to other nodes and back. A grant after an expiry therefore
-/// records the control plane's current view version. A reader that has not applied that version must not serve: see
-/// [`is_valid_for`](Self::is_valid_for).
+/// While a lease is expired, the node's shards may move to other nodes and back, which makes the state in its memory
+/// stale. When the lease is granted again, it therefore records the current version of the cluster view. A component
+/// must apply that version before it serves again: see [`is_valid_for`](Self::is_valid_for).
 #[derive(Clone, Debug)]
 pub struct Lease(Arc<Inner>);
 
@@ -25,7 +26,7 @@ pub struct Lease(Arc<Inner>);
 struct Inner {
     /// The tick at which the lease expires.
     end: AtomicU64,
-    /// The view version at the latest grant that followed an expiry.
+    /// The version of the cluster view when the lease was last granted after having expired.
     version: AtomicU64,
     /// The cluster clock, which the same renewals set.
     clock: ClusterClock,
@@ -64,9 +65,10 @@ impl Lease {
         self.0.end.fetch_max(end.0, Ordering::AcqRel);
     }
 
-    /// Like [`extend_to`](Self::extend_to), but if the lease has expired by `now`, it becomes valid only for readers
-    /// that have applied this view version. An extension without a gap leaves the version unchanged, because no other
-    /// node can have taken the shards. Must not be called concurrently.
+    /// Extends the lease, like [`extend_to`](Self::extend_to). Must not be called concurrently.
+    ///
+    /// If the lease had expired by `now`, it becomes valid only for readers that have applied the cluster view
+    /// `version`. Otherwise `version` is ignored, because no other node can have taken the shards.
     pub fn grant(&self, end: Tick, now: Tick, version: u64) {
         if now.0 >= self.0.end.load(Ordering::Acquire) {
             // Store the version first, so that a reader that sees the new expiry also sees the version.

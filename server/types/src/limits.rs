@@ -33,14 +33,15 @@ pub const DESCRIPTOR_SET_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Maximum number of files, imports, messages, fields and other declarations in a descriptor set. A parsed declaration
 /// takes far more memory than its encoding.
 pub const PROTO_DECLARATIONS_MAX: usize = 100_000;
-/// Longest full name or file name in a descriptor set, in bytes. In memory, each declaration repeats the name of its
-/// scope.
+/// Longest full name or file name in a descriptor set, in bytes. Long names are expensive, because each parsed
+/// declaration stores the name of its enclosing scope.
 pub const PROTO_NAME_BYTES_MAX: usize = 512;
 /// Maximum nesting depth of proto declarations. It is higher than the limit of protoc.
 pub const PROTO_NESTING_MAX: usize = 40;
 /// Longest chain of proto imports. Imports are resolved recursively.
 pub const PROTO_IMPORT_DEPTH_MAX: usize = 100;
-/// Maximum number of steps to resolve the imports of a descriptor set. Public imports multiply the steps.
+/// Maximum number of steps to resolve the imports of a descriptor set. Chains of `import public` can multiply the
+/// number of steps.
 pub const PROTO_STEPS_MAX: usize = 10_000_000;
 /// Maximum number of reserved and extension ranges in a message or enum. Each range is compared with each field.
 pub const PROTO_RANGES_MAX: usize = 1_000;
@@ -53,11 +54,11 @@ pub const SCHEMA_REMOVED_MAX: usize = 1_024;
 pub const REGISTERING_MAX: usize = 2;
 /// Maximum number of versions with a weight in a rollout. Changing it requires a new Raft command version.
 pub const ROLLOUT_VERSIONS_MAX: usize = 16;
-/// Maximum number of pins in a rollout. Pins are checked one by one for each run. Changing it requires a new Raft
-/// command version.
+/// Maximum number of pins in a rollout. The pins are searched one by one whenever turns are sent to a host. Changing
+/// this limit requires a new Raft command version.
 pub const ROLLOUT_PINS_MAX: usize = 256;
-/// How long a call waits for a busy host of the version that the rollout weights select, in milliseconds. After that,
-/// any host may run the call.
+/// How long a call waits for the host version that the rollout weights assign to it, if that version's hosts are busy,
+/// in milliseconds. After that, any host may run the call.
 pub const ROLLOUT_WAIT_MS: u64 = 1_000;
 /// Maximum number of API keys in a cluster. Every node keeps all keys in memory.
 pub const API_KEYS_MAX: usize = 10_000;
@@ -89,7 +90,7 @@ pub const SPAWN_ACTORS_MAX: usize = 1_000;
 pub const MAILBOX_DEFAULT: u32 = 1_000;
 /// Largest mailbox limit that a type may set.
 pub const MAILBOX_MAX: u32 = 100_000;
-/// Maximum number of activations per worker. A turn id has 24 bits for the activation's slot.
+/// Maximum number of actors in memory per worker. The limit exists because a turn id has 24 bits to identify the actor.
 pub const ACTIVATIONS_MAX: usize = 1 << 24;
 
 /// Arguments, replies, states and messages of at least this size count against `limits.memory` with their actual size.
@@ -99,18 +100,19 @@ pub const MEMORY_WEIGHED_BYTES_MIN: usize = 4_096;
 pub const MEMORY_PER_CALL_BYTES: usize = 2_048;
 /// Estimated memory per active actor, in bytes, excluding values that are counted by size.
 pub const MEMORY_PER_ACTOR_BYTES: usize = 2_048;
-/// Estimated memory per accepted call that waits in the store, in bytes: its position, its actor and its request id.
+/// Estimated memory for tracking one asynchronous call that waits in the store, in bytes. It covers the call's
+/// position, actor and request id.
 pub const MEMORY_PER_STORED_CALL_BYTES: usize = 160;
-/// Percentage of `limits.memory` available for tracking accepted calls that wait in the store. Beyond it, new accepted
-/// calls are rejected with MAILBOX_FULL. A node that exceeds it after a takeover or a lowered limit still runs its
-/// existing calls.
+/// Percentage of `limits.memory` for tracking asynchronous calls that wait in the store. Above it, new asynchronous
+/// calls are rejected with MAILBOX_FULL. Calls that were already accepted still run, even if the node is above this
+/// percentage because it took over shards or its limit was lowered.
 pub const MEMORY_BACKLOG_PERCENT: u64 = 20;
 /// Percentage of `limits.memory` above which idle actors are deactivated before their idle timeout.
 pub const MEMORY_IDLE_EVICT_PERCENT: u64 = 50;
-/// Percentage of `limits.memory` above which accepted calls stay in the store until memory is available.
+/// Percentage of `limits.memory` above which accepted asynchronous calls wait in the store until memory is available.
 pub const MEMORY_STORES_PERCENT: u64 = 60;
-/// Percentage of `limits.memory` up to which accepted calls are still loaded from the store one at a time, so that the
-/// backlog makes progress.
+/// Between `MEMORY_STORES_PERCENT` and this percentage of `limits.memory`, waiting calls are still loaded from the
+/// store, but only one at a time. This keeps the backlog moving.
 pub const MEMORY_TRICKLES_PERCENT: u64 = 70;
 /// Percentage of `limits.memory` above which new external requests are rejected with MAILBOX_FULL. At 100%, calls from
 /// actors are rejected too.
@@ -135,10 +137,12 @@ pub const FORWARDS_IN_FLIGHT_MAX: usize = 16 * 1024;
 pub const FORWARD_STREAMS_MAX: usize = 8;
 /// Number of batches that a worker's inbox holds before senders have to wait.
 pub const WORKER_INBOX_BATCHES: usize = 4_096;
-/// Number of stream messages buffered for a slow host. The host's credits also bound this buffer.
+/// Number of stream messages buffered for a slow host. The number of turns that the host accepts at a time also bounds
+/// this buffer.
 pub const SESSION_SEND_BUFFER_BATCHES: usize = 4_096;
 
-/// Bytes of messages that a streaming action may send ahead of its reader. The last message may exceed this window.
+/// The streaming window: how many bytes of messages a streaming action may send that its caller has not read yet. The
+/// last message may exceed the window.
 pub const TURN_WINDOW_BYTES: u32 = 256 * 1024;
 /// Bytes of the streaming window that each message uses in addition to its data. This value is part of the host
 /// protocol.
@@ -149,13 +153,15 @@ pub const TURN_MESSAGE_TYPE_BYTES_MAX: usize = 1_024;
 /// How long streaming actions may continue on a node that is shutting down, in milliseconds.
 pub const STREAMING_DRAIN_MS: u64 = 2_000;
 
-/// Maximum number of turns in one run. When a host dies, at most this many turns per actor are repeated.
+/// Maximum number of consecutive turns of one actor that are sent to a host together. When a host dies, at most this
+/// many turns per actor are repeated.
 pub const RUN_TURNS_MAX: usize = 64;
-/// Maximum number of uncommitted turns of one actor on top of which later turns may run.
+/// Maximum number of turns of one actor that may be waiting for their commit. At this number, the actor starts no
+/// further turn until a commit completes.
 pub const SPECULATION_DEPTH_MAX: usize = 512;
 /// Maximum number of turns that a host may take at a time.
 pub const CREDITS_MAX: u32 = 65_536;
-/// Maximum number of attempts of one turn that may end in a host crash or a timeout before the call fails.
+/// Maximum number of attempts of a turn that crashes its host or times out. After that, the call fails.
 pub const TURN_ATTEMPTS_MAX: u32 = 3;
 /// Pause before the last attempt of a turn, in milliseconds. A network fault can disconnect all hosts at once and use
 /// up the first two attempts. If the fault ends within this pause, the call does not fail.
@@ -165,16 +171,16 @@ pub const TURN_CALLS_MAX: u32 = 1_024;
 /// Maximum number of actors in one call chain.
 pub const CHAIN_MAX: usize = 16;
 
-/// Maximum number of outcomes stored inline in an actor's row.
+/// Maximum number of outcomes (stored call results) that are kept in the actor's own database row.
 pub const INLINE_OUTCOMES_MAX: usize = 8;
 /// Largest total size of the outcomes stored inline in an actor's row, in bytes.
 pub const INLINE_OUTCOME_BYTES_MAX: usize = 2 * 1024;
 /// Maximum number of request ids that an activation caches. Older ids are looked up in the store.
 pub const KNOWN_IDS_MAX: usize = 1_024;
-/// Maximum number of caller-chosen request ids that an activation tracks, so that a new id needs no store lookup. If an
-/// actor receives more within the outcome window, each new id costs a lookup.
+/// Maximum number of caller-chosen request ids that an actor tracks in memory. Tracking lets it recognize a new id
+/// without a store lookup. If it receives more ids during the time that outcomes are kept, each new id costs a lookup.
 pub const CHOSEN_IDS_MAX: usize = 131_072;
-/// How long outcomes are kept, in milliseconds, counted from the call's `created_at`.
+/// How long outcomes (stored call results) are kept for retries, in milliseconds, counted from the call's `created_at`.
 pub const OUTCOME_WINDOW_MS: i64 = 10 * 60 * 1_000;
 /// Longest outcome retention that a type may set, in milliseconds.
 pub const OUTCOME_WINDOW_MAX_MS: i64 = 7 * 24 * 3_600 * 1_000;
@@ -207,24 +213,24 @@ pub const POOL_DEFAULT: u32 = 16;
 /// Maximum number of past revisions kept per actor.
 pub const HISTORY_REVISIONS_MAX: u32 = 100_000;
 
-/// Maximum number of effects and broadcasts of one turn.
+/// Maximum number of side effects, including channel messages, that one turn may trigger.
 pub const TURN_OUTPUTS_MAX: usize = 1_024;
 /// Maximum number of actors that a call may pass through by pipes and forwards.
 pub const HOPS_MAX: usize = 32;
-/// Maximum number of deliveries in flight per worker. Further outbox rows wait in the store.
+/// Maximum number of side effects that one worker delivers concurrently. Further side effects wait in the outbox.
 pub const DELIVERIES_IN_FLIGHT_MAX: usize = 4_096;
-/// How long a delivery is retried before it becomes a dead letter, in milliseconds. It is shorter than
-/// [`DELIVERED_WINDOW_MS`].
+/// How long the delivery of a side effect is retried before it becomes a dead letter, in milliseconds. This is shorter
+/// than [`DELIVERED_WINDOW_MS`].
 pub const DELIVERY_AGE_MAX_MS: i64 = 3 * 24 * 3_600 * 1_000;
-/// How long the outcome of a delivery is kept if the sender never confirms that it deleted the outbox row, in
-/// milliseconds.
+/// Longest time that an actor keeps the outcome of a side effect that was delivered to it, in milliseconds. It applies
+/// only if the sender never confirms that it has removed the side effect from its outbox.
 pub const DELIVERED_WINDOW_MS: i64 = 7 * 24 * 3_600 * 1_000;
-/// Maximum number of dead letters that one shard creates under its current owner. Beyond it, failed deliveries stay in
-/// the outbox and are retried.
+/// Maximum number of dead letters that one shard creates. The count restarts when the shard changes owner. Beyond the
+/// limit, failed deliveries stay in the outbox and are retried.
 pub const DEAD_LETTERS_MAX: usize = 10_000;
 
-/// Maximum total number of shards of the types that subscribe to one channel. A message that would go to more shards is
-/// rejected with QUOTA_EXCEEDED.
+/// Maximum number of shards that one channel message goes to, summed over all subscribed types. A message that would go
+/// to more shards is rejected with QUOTA_EXCEEDED.
 pub const BROADCAST_SHARDS_MAX: usize = 16_384;
 /// Maximum number of channel messages that one node is distributing or has queued. Further messages are rejected with
 /// MAILBOX_FULL.
@@ -257,11 +263,12 @@ pub const SHARDS_MAX: u32 = 4_096;
 
 /// Maximum number of turns, or rows, in one transaction.
 pub const COMMIT_ACTORS_MAX: usize = 512;
-/// Bytes of state after which a transaction takes no further commits.
+/// Total size of the states in one database transaction at which no further commits are added to it, in bytes.
 pub const COMMIT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Number of commits that may wait for the commit writer before workers stop dispatching turns.
 pub const COMMIT_QUEUE_MAX: usize = 8_192;
-/// Size at which a page of pending rows read from the store ends, even if it has fewer rows than requested, in bytes.
+/// Size limit for one page of pending rows read from the store, in bytes. A page that reaches it ends early, with fewer
+/// rows than requested.
 pub const PAGE_BYTES: usize = 1024 * 1024;
 /// Maximum number of actors loaded in one store read.
 pub const LOAD_ACTORS_MAX: usize = 256;
@@ -271,11 +278,11 @@ pub const BULK_ACTORS_MAX: usize = 2_048;
 pub const IMPORT_TYPE_BYTES_MAX: usize = 4_096;
 /// Maximum number of full backups that a node sends concurrently. Each uses a thread and a store connection.
 pub const BACKUPS_MAX: usize = 2;
-/// How long a full backup waits for a stalled reader, in milliseconds. The backup's snapshot keeps the store from
-/// reusing space.
+/// How long a full backup waits for a client that has stopped reading, in milliseconds. The wait is limited because the
+/// store cannot reuse space while the backup's snapshot is open.
 pub const BACKUP_STALL_MS: u64 = 60_000;
 
-/// Default number of attempts for a call that no caller waits for. An action can override it.
+/// Default number of attempts for a one-way call, whose caller does not wait for the reply. An action can override it.
 pub const RETRY_ATTEMPTS_DEFAULT: u32 = 10;
 /// Maximum number of attempts that an action may set.
 pub const RETRY_ATTEMPTS_MAX: u32 = 1_000;
@@ -313,7 +320,7 @@ pub const FAILURES_LISTED_MAX: u32 = 200;
 pub const ERROR_SHOWN_BYTES_MAX: usize = 2 * 1_024;
 /// Longest stack trace shown to operators, in bytes.
 pub const STACK_TRACE_BYTES_MAX: usize = 8 * 1_024;
-/// Maximum number of stored actors scanned for one page of the largest states.
+/// Maximum number of stored actors that are scanned per page when actors are listed by state size.
 pub const STATES_COMPARED_MAX: usize = 20_000;
 /// Maximum number of live traces on one node, including traces requested through other nodes.
 pub const TRACES_MAX: usize = 16;
@@ -331,11 +338,11 @@ pub const TRACE_DEFAULT_MS: u64 = 60_000;
 pub const TRACE_MAX_MS: u64 = 3_600_000;
 /// Default size limit for a value shown in a live trace, in bytes.
 pub const TRACE_VALUE_BYTES_DEFAULT: u32 = 4 * 1_024;
-/// Largest value that a live trace can show, in bytes. A turn has four values, which must fit in one message together
-/// with their JSON forms.
+/// Largest value that a live trace can show, in bytes. A turn has four values: its argument, its reply, and the state
+/// before and after. All four, and their JSON forms, must fit in one message.
 pub const TRACE_VALUE_BYTES_MAX: u32 = 256 * 1_024;
-/// Largest total size of the traced turns that are buffered for one reader, or that wait for their commits in one
-/// worker, in bytes.
+/// Largest total size of the turns in one buffer of a live trace, in bytes. Each reader has such a buffer, and each
+/// worker has one for turns that wait for their commit.
 pub const TRACE_WAITING_BYTES_MAX: usize = 8 * 1_024 * 1_024;
 /// Maximum number of sampled turns queued for the OTLP collector. Further turns are dropped and counted.
 pub const SPANS_WAITING_MAX: usize = 4_096;

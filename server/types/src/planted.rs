@@ -21,7 +21,7 @@ pub enum Bug {
     RowDeletedEarly,
     /// The outcome of a delivery is not stored with the target's state, so every attempt runs the action again.
     DeliveryNotKept,
-    /// The outcome of a turn that passed its call to another actor does not store the link to that actor.
+    /// When a turn passes its call on to another actor, its outcome does not record which actor that is.
     LinkNotStored,
     /// A shard marks a channel message as done before its actors have received it.
     ScanDoneEarly,

@@ -1,7 +1,9 @@
 //! Rollouts: the assignment of a type's actors to host versions.
 //!
-//! Keys are hashed into 100 buckets, and a version has one bucket per percent of its weight. The replicated state
-//! machine runs the mutating methods, so their behaviour is frozen, like the encoding.
+//! Keys are hashed into 100 buckets, and a version has one bucket per percent of its weight.
+//!
+//! Neither the encoding nor the behaviour of the mutating methods may change. The replicated state machine runs them,
+//! and every node must get the same result.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 

@@ -64,8 +64,10 @@ pub fn is_firing_id(request_id: &str) -> bool {
     numbers.is_some_and(|it| it.split('-').count() == 3 && it.split('-').all(is_number))
 }
 
-/// Returns the request id for a caller's idempotency key. A key that looks like the id of a firing gets a suffix. Those
-/// ids are predictable, and a caller that used one would make the firing fail with a reused id.
+/// Returns the request id for a caller's idempotency key.
+///
+/// If the key looks like the request id of a schedule's firing, a suffix is added. Firing ids are predictable, so a
+/// caller could otherwise use one first and make that firing fail with `REQUEST_ID_REUSED`.
 #[must_use]
 pub fn external_request_id(key: String) -> String {
     if is_firing_id(&key) { key + "+" } else { key }

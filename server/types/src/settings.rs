@@ -68,7 +68,7 @@ pub struct Pool {
 /// Which past states of an actor are kept. The default keeps none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// The number of revisions to keep. 0 means unlimited if `age_ms` is set, and none otherwise.
+    /// The number of revisions to keep. With 0, only `age_ms` limits the history. If both are 0, no history is kept.
     pub revisions: u32,
     /// How long revisions are kept, in milliseconds. 0 means no age limit.
     pub age_ms: u64,

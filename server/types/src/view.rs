@@ -41,8 +41,8 @@ pub struct ClusterView {
     pub evolutions: Arc<Evolutions>,
     /// False while any member is too old to support schema histories.
     pub supports_schema_history: bool,
-    /// True while any member is so old (release 26fb2f1) that it fingerprints the outgoing calls of a turn by their
-    /// whole arguments.
+    /// True while any member runs release 0.1.0-rc.1 (26fb2f1). That release includes the whole argument in the
+    /// fingerprint of each call that a turn makes, so the other nodes must do the same.
     pub fingerprints_arguments: bool,
     /// True while a member is older than command version 12. Such a node compares JSON arguments byte by byte, and would
     /// drop named timers from an actor's row.

@@ -53,11 +53,11 @@ pub(crate) struct ExplainArgs {
     #[arg(default_value = "", hide_default_value = true, value_name = "ACTION")]
     action: String,
 
-    /// Group of the principal, as group:NAME, repeatable
+    /// Assume that the principal is in this group, given as group:NAME, repeatable
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
 
-    /// Claim in the principal's token, repeatable
+    /// Assume that the principal's token has this claim, repeatable
     #[arg(long = "claim", value_name = "NAME=VALUE", value_parser = claim)]
     claims: Vec<ExplainedClaim>,
 

@@ -53,13 +53,13 @@ pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Opti
         return Some(text.to_owned());
     }
     let Change::AddRule(added) = change else { return None };
-    let text = "this rule also denies every channel, because its type is *; to keep channels usable, remove it and name \
-                the actor type";
+    let text = "this rule also denies every channel, because its type is *; to keep channels usable, replace it with \
+                a rule that names the actor type";
     denies_channels_too(&rule::parse(added)?).then(|| text.to_owned())
 }
 
-/// Returns true if a deny rule that is limited to some keys or actions also applies to all channels, because channels
-/// have neither keys nor actions.
+/// Returns true if a deny rule looks limited to some keys or actions, but also denies all channels. This happens when
+/// its type is `*`: channels have no keys or actions, so those limits do not exclude them.
 fn denies_channels_too(rule: &Rule) -> bool {
     let any = Pattern::any();
     rule.effect == Effect::Deny
@@ -72,8 +72,8 @@ fn denies_channels_too(rule: &Rule) -> bool {
 fn has_admin(keys: &[control::ApiKey], rules: &[Rule]) -> bool {
     let (access, now) = (Access::new(Vec::new(), rules.to_vec()), Millis::now());
     let valid = keys.iter().filter(|key| key.expires_at_ms == 0 || key.expires_at_ms > now.0);
-    // The CLI cannot tell which tokens and certificates exist, so assume that every such name or pattern in a rule
-    // matches a real principal.
+    // The CLI cannot list tokens or certificates. If a rule names such a principal, exactly or by a pattern, assume
+    // that the principal exists.
     let others = rules.iter().map(|rule| rule.who.as_str()).filter(|who| !who.starts_with(KEY));
     valid.map(|key| format!("{KEY}{}", key.name)).chain(others.map(str::to_owned)).any(|name| {
         let caller = Caller::Known(Arc::new(Principal { name, ..Principal::default() }));

@@ -13,8 +13,9 @@ pub(crate) struct Scope(String);
 impl Scope {
     /// Splits the scope into type and key.
     ///
-    /// A slash inside a channel name or a placeholder does not start the key, unless `literal` is set. Earlier releases
-    /// split at the first slash, and rules that they created must remain removable.
+    /// Normally, a slash inside a channel name or a placeholder does not start the key. With `literal`, the first slash
+    /// always does. Earlier releases split that way, and users must still be able to remove the rules that they
+    /// created.
     pub(super) fn parts(&self, literal: bool) -> (&str, &str) {
         let text = self.0.as_str();
         let starts_key = |before: &str| {
@@ -30,7 +31,8 @@ impl Scope {
             let (before, (name, _)) = (&self.0[..at], self.0[at + 1..].split_once('}')?);
             let word = name.rsplit(':').next().unwrap_or(name).trim();
             if name.starts_with('{') || before.ends_with('$') {
-                Some("a placeholder has one pair of braces and no $, as in {subject}; the rest is matched as text".into())
+                Some("a placeholder has one pair of braces and no $, as in {subject}; extra braces or a $ are matched \
+                      as literal text".into())
             } else if let Some(claim) = name.strip_prefix("claim:") {
                 let text = format!("the claim name {claim:?} contains spaces; write {{claim:{}}}", claim.trim());
                 (claim != claim.trim()).then_some(text)

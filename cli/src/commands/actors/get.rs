@@ -13,7 +13,7 @@ use crate::{
 /// The arguments of `callboard actors get`.
 #[derive(Args)]
 pub(crate) struct GetArgs {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 }
@@ -33,7 +33,8 @@ impl GetArgs {
             let message = format!("actor {} not found", self.actor);
             Failure::new(Exit::NotFound, "UNKNOWN_ACTOR", message)
         })?;
-        // The key of a NAMED actor is its type name, so any other key means that the type is a pool.
+        // Without a key, the node returns either a NAMED actor or one instance of a pool. The key of a NAMED actor is
+        // its type name, so any other key in the response means a pool.
         let ActorRef { actor_type: name, key } = &self.actor;
         if key.is_empty() && actor.actor.as_ref().is_some_and(|id| id.key != *name) {
             global.reporter().warn(&format!(

@@ -24,7 +24,7 @@ use crate::{
 /// The arguments of `callboard actors history`.
 #[derive(Args)]
 pub(crate) struct HistoryArgs {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
     /// Maximum number of revisions to show, up to 1,000
@@ -38,7 +38,7 @@ pub(crate) struct HistoryArgs {
 /// The arguments of `callboard actors state-at`.
 #[derive(Args)]
 pub(crate) struct StateAtArgs {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
     /// The revision or time to read

@@ -39,12 +39,12 @@ pub(crate) struct ListArgs {
     #[arg(long, group = "only")]
     busy: bool,
 
-    /// List only actors with queued or running calls that have completed no call for five seconds
+    /// List only stuck actors: they have queued or running calls, but have completed none for five seconds
     #[arg(long, group = "only")]
     stuck: bool,
 
-    /// List only in-memory actors that have no host, or whose last turn crashed, timed out on its last attempt or was
-    /// rejected by the host as incompatible
+    /// List only failing actors that are in memory. An actor is failing if it has no host, or if its last turn crashed,
+    /// timed out on the final attempt or was incompatible with the host
     #[arg(long, group = "only")]
     failing: bool,
 
@@ -52,7 +52,7 @@ pub(crate) struct ListArgs {
     #[arg(long, value_enum, value_name = "WHAT")]
     largest: Option<Largest>,
 
-    /// Maximum number of actors to list. 0 means no limit, or 1000 with --largest
+    /// Maximum number of actors to list. 0 means no limit, except with --largest, where it means 1000
     #[arg(long, default_value_t = 100, value_name = "N")]
     limit: usize,
 }

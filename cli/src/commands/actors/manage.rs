@@ -16,7 +16,7 @@ use crate::{
 /// The arguments of `callboard actors checkpoint`, `deactivate` and `delete`.
 #[derive(Args)]
 pub(crate) struct ActorArgs {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 }
@@ -24,7 +24,8 @@ pub(crate) struct ActorArgs {
 /// The arguments of `callboard actors cancel`.
 #[derive(Args)]
 pub(crate) struct CancelArgs {
-    /// Actor that receives the call or lists it as pending, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor that receives the call. For a timer or a delayed one-way call, the actor that created it. Give TYPE/KEY,
+    /// or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
     /// Request id of the call to cancel. Default: the running call
@@ -38,7 +39,7 @@ pub(crate) struct CancelArgs {
 /// The arguments of `callboard actors restore`.
 #[derive(Args)]
 pub(crate) struct RestoreArgs {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
     /// The revision or time to restore

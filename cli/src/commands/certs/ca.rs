@@ -139,7 +139,8 @@ fn write(path: &Path, text: &str, readers: FileMode) -> Result<(), Failure> {
         let mut mode = readers as u32;
         if let Ok(old) = fs::metadata(path) {
             mode = old.mode() & 0o777;
-            // Only root can change a file's owner. Any other user is assumed to own the old file already.
+            // Ignore a failure. Only root can change a file's owner, and any other user is assumed to own the old file
+            // already.
             let _ = chown(file.path(), Some(old.uid()), Some(old.gid()));
         }
         file.as_file().set_permissions(Permissions::from_mode(mode))?;

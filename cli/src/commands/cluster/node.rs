@@ -69,7 +69,7 @@ impl UndrainArgs {
         let request = UndrainNodeRequest { node_id: self.node };
         connection.call(connection.cluster().undrain_node(request)).await?;
         global.reporter().note(&format!(
-            "node {} can own shards again; run `callboard cluster rebalance` to assign it some immediately",
+            "node {} can own shards again; run `callboard cluster rebalance` to move shards to it now",
             self.node
         ));
         Ok(())

@@ -18,14 +18,14 @@ use crate::{
 /// The arguments of `callboard cluster recover`.
 #[derive(Args)]
 #[command(
-    after_help = "Use this when a majority of the voters have lost their data directories. Stop all nodes and give each \
-         an empty\ndata directory. Run this command on one node, start that node with `callboard serve`, and let \
-         the others join it.\nThe state store keeps its actors. Shards are reassigned with epochs higher than any \
-         in the store.\nOnly the cluster metadata in a backup is used. Without a backup, actor types return when \
-         hosts register them."
+    after_help = "Use this when a majority of the voting nodes have lost their data directories:\n  1. Stop all nodes \
+                  and give each an empty data directory.\n  2. Run this command on one node.\n  3. Start that node \
+                  with `callboard serve`, and let the others join it.\n\nThe state store keeps its actors. Shards are \
+                  reassigned with epochs higher than any in the store.\nIf you pass a backup, only its cluster \
+                  metadata is used. Without a backup, actor types are recreated when hosts register them."
 )]
 pub(crate) struct RecoverArgs {
-    /// File written by `callboard backup`. Without it, types and systems return when hosts register them
+    /// File written by `callboard backup`. Without it, types and systems are recreated when hosts register them
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
 

@@ -47,7 +47,7 @@ enum OnConflict {
     Replace,
 }
 
-/// The number of actors per import result.
+/// The result of an import: how many actors had each outcome.
 #[derive(Default, Serialize)]
 struct Import {
     actors: usize,
@@ -93,10 +93,10 @@ impl ImportArgs {
         } else {
             let mut next = self.input.from_line;
             counts = self.pass(&connection, global, false, &mut next).await.map_err(|failure| {
-                // The node's retry hint applies to one actor, not to the whole import.
+                // Hide the node's retry hint, because it applies to one actor and not to the whole import.
                 failure.retry(Retry::Never).advice_also(&format!(
-                    "continue with --from-line {next}: all earlier lines were imported, and some later lines \
-                         may have been"
+                    "continue with --from-line {next}: all earlier lines were imported, and some later lines may have \
+                     been imported too"
                 ))
             })?;
         }
@@ -106,7 +106,8 @@ impl ImportArgs {
         Ok(global.printer().one(&counts)?)
     }
 
-    /// Validates or imports the whole input once. Keeps `next` at the first line that is not known to be processed.
+    /// Reads the whole input once, and either validates or imports it. `next` tracks the line from which to resume
+    /// after a failure: all earlier lines are known to be processed.
     async fn pass(
         &self,
         connection: &Connection,

@@ -38,7 +38,7 @@ struct Line<'a> {
     state_base64: Option<String>,
 }
 
-/// Deserializes `null` as a present state instead of as `None`.
+/// Deserializes a state so that an explicit `null` becomes `Some`. `null` is a valid state, unlike a missing field.
 fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<&'de RawValue>, D::Error> {
     Deserialize::deserialize(from).map(Some)
 }

@@ -29,16 +29,17 @@ use crate::{
 const PAGE_SIZE: u32 = 1_000;
 /// The number of schedules or dead letters that are deleted concurrently.
 const CONCURRENT_DELETES: usize = 64;
-/// The maximum number of actors per command. Their keys are kept in memory, so that only the confirmed actors are
-/// deleted.
+/// The maximum number of actors that one command purges. The command keeps all their keys in memory, so that it deletes
+/// only the actors that the user confirmed.
 const ACTORS_MAX: usize = 5_000_000;
 
 /// The arguments of `callboard purge`.
 #[derive(Args)]
 #[command(
     group(ArgGroup::new("whose").args(["types", "keys", "prefix", "tags"]).required(true).multiple(true)),
-    after_help = "Deletes the actors' state, tags and history, the schedules that call them, and dead letters from or to \
-         them.\nTheir keys remain stored, and recent replies remain until they expire. Stop traffic to the actors \
+    after_help = "Deletes the state, tags and history of the selected actors. Also deletes the schedules that call \
+                  these actors, and dead letters from or to them.\nThe actors' keys remain stored, and recent replies \
+                  remain until they expire. Stop traffic to the actors \
          first, because any\nlater call creates the actor again.\n\nExamples:\n  callboard purge --tag \
          customer=acme --dry-run\n  callboard purge --prefix acme/ --yes"
 )]
@@ -95,8 +96,8 @@ impl PurgeArgs {
         }
         let connection = global.connect().await?;
         if !self.dry_run {
-            // Listing and deleting schedules need fewer permissions than purging. Send an empty purge first, so that an
-            // unauthorized user is rejected before anything is deleted.
+            // Check the permission to purge by sending an empty purge first. Listing and deleting schedules need fewer
+            // permissions, so an unauthorized user could otherwise delete schedules before being rejected.
             purge(&connection, &[]).await?;
         }
         let mut found =
@@ -142,8 +143,8 @@ impl PurgeArgs {
                 );
             }
         }
-        // Include actors given by type and key even if the scan missed them: they may exist only in memory, or as a
-        // tombstone with stored replies.
+        // If the user gave both a type and a key, include that actor even if the scan did not find it. It may exist
+        // only in memory, or it may have been deleted and still have stored replies.
         let Selection { types, keys, tags, .. } = &self.selection;
         for name in types.iter().filter(|_| tags.is_empty()) {
             for key in keys {
@@ -218,8 +219,8 @@ impl PurgePlan {
             .collect()
     }
 
-    /// Deletes all items. Actors are deleted last, because schedules would recreate them, and because a second run
-    /// needs their tags to find the remaining items.
+    /// Deletes all items, and the actors last. A remaining schedule would recreate a deleted actor. Also, if the
+    /// command is interrupted and run again, it needs the actors' tags to find the remaining items.
     async fn delete(
         self,
         connection: &Connection,

@@ -14,8 +14,8 @@ use crate::{
     failure::{Exit, Failure},
 };
 
-/// Filters that an actor must all match. Empty values are rejected, so that an unset shell variable cannot select every
-/// actor.
+/// The filters that select actors. An actor must match all of them. Empty values are rejected, so that an unset shell
+/// variable cannot select every actor.
 #[derive(Args, Clone, Serialize)]
 pub(super) struct Selection {
     /// Select only actors of this type, repeatable
@@ -93,7 +93,8 @@ impl Selection {
         connection: &Connection,
         system: &str,
     ) -> Result<BTreeSet<(String, String)>, Failure> {
-        // Skip listing the types, because a caller with access to only some keys of a type may not list that type.
+        // The user named the types, so do not ask the node for the list. A user with access to only some keys of a type
+        // is not allowed to list that type.
         if !system.is_empty() && !self.types.is_empty() {
             return Ok(self.types.iter().map(|name| (system.to_owned(), name.clone())).collect());
         }

@@ -1,7 +1,8 @@
 //! Encodes a call with a JSON argument so that nodes of every version accept it.
 //!
-//! Newer nodes accept JSON as text, but older nodes only as a `google.protobuf.Value`. In a oneof, the last field on
-//! the wire wins and unknown fields are ignored. The request therefore contains both forms, with the text last.
+//! Newer nodes accept JSON as text, but older nodes accept it only as a `google.protobuf.Value`. The request contains
+//! both fields of that oneof, with the text last. A newer node uses the text, because the last field of a oneof wins.
+//! An older node ignores the text as an unknown field, and uses the `Value`.
 
 use callboard_proto::{
     gateway::v1::{InvokeRequest, InvokeResponse, invoke_request::Argument},

@@ -50,7 +50,7 @@ impl Child {
             process.env("CALLBOARD_SERVER", format!("https://{server}"));
         } else {
             process.env("CALLBOARD_SERVER", server.to_string());
-            // These variables belong to another node and would make the child use TLS.
+            // Remove the inherited TLS variables. They are meant for another node, and would make the child use TLS.
             for name in ["CALLBOARD_CA", "CALLBOARD_CERT", "CALLBOARD_CERT_KEY"] {
                 process.env_remove(name);
             }

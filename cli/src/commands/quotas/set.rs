@@ -83,7 +83,7 @@ impl SetArgs {
         let answer = connection.call(connection.quotas().set_quota(request)).await?;
         if !answer.system_exists {
             global.reporter().note(&format!(
-                "system {} has no registered types yet; the quota applies as soon as it does",
+                "system {} has no registered types yet; the quota applies once a type is registered",
                 self.of
             ));
         }

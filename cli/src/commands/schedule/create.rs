@@ -18,7 +18,7 @@ use crate::{args::Global, failure::Failure};
     callboard schedule create statement Account/u1 Close --every 1month --from 2027-01-31T08:00:00Z\n  \
     callboard schedule create goodbye Guest/u1 Remind -d '{\"text\": \"see you\"}' --in 2h")]
 pub(crate) struct CreateArgs {
-    /// The schedule's name; creating the same schedule again changes nothing
+    /// Name of the schedule. If an identical schedule with this name exists, the command changes nothing
     #[arg(value_name = "NAME")]
     name: String,
 
@@ -28,7 +28,7 @@ pub(crate) struct CreateArgs {
     #[command(flatten)]
     times: Times,
 
-    /// Replace an existing schedule with the same name. --in is measured from now
+    /// Replace an existing schedule with the same name. A delay given with --in starts again from now
     #[arg(long)]
     replace: bool,
 
@@ -36,8 +36,8 @@ pub(crate) struct CreateArgs {
     #[arg(long)]
     paused: bool,
 
-    /// Request id (idempotency key): repeating it creates nothing, even if the schedule has since fired or been
-    /// deleted. Default: a new id
+    /// Request id (idempotency key). A retry with the same id does not create the schedule again, even if it has since
+    /// fired or been deleted. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }

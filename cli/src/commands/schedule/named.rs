@@ -25,8 +25,8 @@ pub(crate) struct DeleteArgs {
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// Request id (idempotency key): repeating it does not delete a newer schedule with the same name. Default: a new
-    /// id
+    /// Request id (idempotency key). A retry with the same id does not delete a schedule that has since been created
+    /// under the same name. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }
@@ -38,7 +38,7 @@ pub(crate) struct TriggerArgs {
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// Request id (idempotency key): repeating it does not fire the schedule again. Default: a new id
+    /// Request id (idempotency key). A retry with the same id does not fire the schedule again. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }

@@ -24,8 +24,8 @@ pub(super) struct Times {
     #[arg(long = "in", value_name = "DURATION", value_parser = crate::duration::parse, group = "when")]
     delay: Option<Duration>,
 
-    /// Fire repeatedly at this interval, for example 500ms, 15m or 1month. Monthly intervals keep the day and time, and
-    /// use the last day of a month that is too short
+    /// Fire repeatedly at this interval, for example 500ms, 15m or 1month. A monthly interval fires on the same day of
+    /// the month and at the same time. If a month lacks that day, it fires on the month's last day
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::interval, group = "when")]
     every: Option<Interval>,
 
@@ -57,8 +57,8 @@ pub(super) struct Times {
     #[arg(long, value_enum, value_name = "POLICY")]
     overlap: Option<OverlapFlag>,
 
-    /// Maximum delay of a late run; after that it counts as missed. Default: a late run starts unless the next one is
-    /// already due, and a one-time schedule fires after any delay
+    /// How late a run may still start. A run that would start later is skipped and counted as missed. By default, a
+    /// late run starts unless the next run is already due, and a one-time schedule fires however late it is
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     pub(super) catch_up: Option<Duration>,
 }
@@ -66,7 +66,7 @@ pub(super) struct Times {
 /// The call that a schedule makes.
 #[derive(Args)]
 pub(super) struct Call {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 
@@ -106,7 +106,7 @@ impl Times {
             (_, Some(delay), ..) => When::DelayMs(millis(delay)),
             (_, _, Some(Interval::Fixed(_)), _) if self.zone.is_some() => {
                 return Err(Failure::usage(
-                    "an interval of hours or days has no time zone".to_owned(),
+                    "--zone cannot be used with a fixed interval, such as hours or days".to_owned(),
                 )
                 .advice("omit --zone, or use --cron, or use --every with months"));
             }

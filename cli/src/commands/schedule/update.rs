@@ -19,8 +19,9 @@ use crate::{
 /// The new call and times of a schedule. Options that are left out keep their values.
 #[derive(Args)]
 #[command(
-    after_help = "Give the call and the times again. Other options that are left out keep their values, and --metadata adds \
-    to the current entries. If the schedule has no start time, a change starts its interval again.\n\n\
+    after_help = "Always specify the actor, the action and the timing, even if they do not change. Other options keep \
+                  their values if you omit them. --metadata adds to the current entries. If an --every schedule has \
+                  no start time (--from), a change restarts its interval from now.\n\n\
     Examples:\n  \
     callboard schedule update report Report/daily Send --cron '0 7 * * *' --zone Europe/Berlin\n  \
     callboard schedule update poll Feed/news Refresh --every 5m --if-generation 2\n  \
@@ -41,7 +42,7 @@ pub(crate) struct UpdateArgs {
     #[arg(long, value_enum, value_delimiter = ',', value_name = "OPTION")]
     clear: Vec<Part>,
 
-    /// Update only if the schedule still has this generation, as shown by `callboard schedule get`
+    /// Update only if the schedule still has this generation (version number), as shown by `callboard schedule get`
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     if_generation: u64,
 }
@@ -108,8 +109,9 @@ impl UpdateArgs {
         // These warnings report lost settings, so they are printed even with --quiet.
         if is_unread {
             output::print_stderr(
-                "warning: you may not view this schedule, so its argument, metadata, time zone and limits are now only \
-                 what this command gave; `--clear all` does the same without this warning",
+                "warning: you may not view this schedule, so its previous argument, metadata, time zone and limits \
+                 could not be kept. It now has only the options of this command. Add `--clear all` to silence this \
+                 warning",
             );
         }
         if let Some(zone) = carried.lost_zone {
@@ -131,7 +133,7 @@ impl UpdateArgs {
         Ok(global.printer().one(&Schedule::from_response(answer.schedule)?)?)
     }
 
-    /// Copies the parts of the current spec that the command neither gives nor clears.
+    /// Copies the optional parts of the current spec into the new one, except those that the command sets or clears.
     fn carry_over(&self, mut current: ScheduleSpec, new: &mut ScheduleSpec) -> Carried {
         let mut carried = Carried::default();
         // Keep the target's system: an SDK can schedule an actor in another system, which the CLI cannot express.
@@ -148,7 +150,7 @@ impl UpdateArgs {
         if keeps(Part::Data, "argument", current.argument.is_some(), new.argument.is_some()) {
             new.argument = current.argument.take();
         }
-        // The node adds the principal again, for the caller of this update.
+        // Do not copy the metadata entry that names the principal. The node sets it to the caller of this update.
         current
             .metadata
             .retain(|name, _| name != PRINCIPAL_ENTRY && !new.metadata.contains_key(name));
@@ -203,6 +205,6 @@ impl UpdateArgs {
 #[derive(Default)]
 struct Carried {
     kept: Vec<&'static str>,
-    /// The time zone, if the new times cannot have one.
+    /// The time zone that was dropped, because the new timing does not use a time zone.
     lost_zone: Option<String>,
 }

@@ -25,7 +25,7 @@ use crate::{
 /// The arguments of `callboard state get`.
 #[derive(Args)]
 pub(crate) struct GetArgs {
-    /// Actor, as TYPE/KEY, or only TYPE for a NAMED actor
+    /// Actor, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
 }
@@ -71,7 +71,7 @@ impl GetArgs {
         if !answer.exists {
             let message = format!("{} has no committed state", self.actor);
             return Err(Failure::new(Exit::NotFound, "NO_STATE", message)
-                .advice("call it once, or check the key: keys are compared byte for byte"));
+                .advice("call the actor once, or check the key: keys are compared byte for byte"));
         }
         global.reporter().detail(&format!("{} is at revision {}", self.actor, answer.revision));
         let revision = answer.revision;

@@ -37,8 +37,9 @@ const DIFFERENCES_MAX: usize = 20;
 /// The arguments of `callboard trace play`.
 #[derive(Args)]
 #[command(
-    after_help = "The actions really run, including their side effects on other actors and outside Callboard.\nThey run \
-         in the recorded system, unless --system names one other than `default`.\nThe exit code is 1 if any turn \
+    after_help = "The actions really run, including their side effects on other actors and outside Callboard.\nThey \
+                  run in the system in which they were recorded. To use another system, pass --system with any name \
+                  except `default`.\nThe exit code is 1 if any turn \
          differs."
 )]
 pub(crate) struct PlayArgs {
@@ -116,7 +117,7 @@ impl PlayArgs {
         let mut summary = format!("turns played: {}; that differ: {differ}", turns.len());
         if all > turns.len() {
             summary += &format!(
-                "; skipped: {} (a value was cut, it was an init, or it never ended)",
+                "; skipped: {} (init turns, interrupted turns, and turns with a value too large to record)",
                 all - turns.len()
             );
         }
@@ -178,7 +179,7 @@ impl PlayArgs {
                 && state_of(connection, &id, of).await?.is_some()
             {
                 let text = format!(
-                    "{} has a state at {}; nothing was played",
+                    "{} already has a state on the node at {}; nothing was played",
                     visible(&name_of(&id)),
                     connection.address()
                 );

@@ -1,7 +1,7 @@
 //! `callboard types check TYPE -- COMMAND…`: checks that new code can read the stored state.
 //!
-//! COMMAND is a host program. It connects to a small local server, which sends it states from the real cluster with the
-//! read-only action `$check`. The program never connects to the cluster itself.
+//! COMMAND is a host program. It never connects to the cluster, but to a small server inside the CLI. The CLI reads
+//! states from the cluster, and has the program decode each one by calling the read-only action `$check`.
 
 mod host;
 mod sample;
@@ -103,7 +103,7 @@ impl CheckArgs {
         global.printer().list(&unreadable, false)?;
         let tried = match keys.len() {
             tried if tried == stored => format!("the {stored} stored states"),
-            tried => format!("the {tried} stored states that were tried, of {stored}"),
+            tried => format!("the {tried} sampled states ({stored} are stored)"),
         };
         if unreadable.is_empty() {
             global.reporter().note(&format!("the program can read {tried}"));

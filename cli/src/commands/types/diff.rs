@@ -26,7 +26,8 @@ const REGISTERED: &str = "registered";
     callboard types diff released.binpb cart.proto --policy json -o json\n\n\
     The exit code is 6 if the policy refuses a change.")]
 pub(crate) struct DiffArgs {
-    /// Old version: a proto file, a directory of proto files, a descriptor set, or the word `registered`
+    /// Old version: a proto file, a directory of proto files, a descriptor set, or the word `registered` for the
+    /// version that is registered in the cluster
     old: PathBuf,
 
     /// New version, in the same forms as OLD
@@ -44,7 +45,7 @@ pub(crate) struct DiffArgs {
     #[arg(long, value_enum)]
     policy: Option<PolicyArg>,
 
-    /// Ignore changes to the state, because the new hosts raise the state version and migrate it
+    /// Ignore changes to the state. Use this if the new hosts raise the state version and migrate the old state
     #[arg(long)]
     migrates: bool,
 }
@@ -85,7 +86,7 @@ impl DiffArgs {
                 let new = source::registered(global, &old).await?;
                 (old, new)
             }
-            (None, None) => return Err(Failure::usage("only one side can be `registered`")),
+            (None, None) => return Err(Failure::usage("OLD and NEW cannot both be `registered`")),
         };
         if old.is_empty() && new.is_empty() {
             let which = self.actor_type.map(|name| format!(" named {name}")).unwrap_or_default();
@@ -106,7 +107,7 @@ impl DiffArgs {
         }
         let text = format!("the policy refuses {refused} of the changes");
         Err(Failure::new(Exit::Conflict, "INCOMPATIBLE_TYPE", text).advice(
-            "undo the changes; if they affect only the state, raise its version and pass --migrates",
+            "undo the changes; if they affect only the state, raise the state version and pass --migrates",
         ))
     }
 
@@ -124,8 +125,8 @@ impl DiffArgs {
         let breaks = match new {
             Some(new) => {
                 let mut interface = new.interface.clone();
-                // Proto files do not contain the state version. A service without Callboard's option does not name its
-                // state message either.
+                // Fill in what proto files lack. They never contain the state version, and a service names its state
+                // message only if it has Callboard's option.
                 interface.state_version =
                     old.interface.state_version.wrapping_add(self.migrates.into());
                 let mut before = old.interface.clone();

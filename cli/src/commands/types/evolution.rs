@@ -114,7 +114,7 @@ impl PruneArgs {
     }
 }
 
-/// Fetches the policy and rollout of one type, or, if `name` is empty, of all types that have any.
+/// Fetches the policy and rollout of the type `name`. If `name` is empty, fetches them for every type that has them.
 pub(crate) async fn list(
     connection: &Connection,
     system: &str,

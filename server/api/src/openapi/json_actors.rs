@@ -92,8 +92,8 @@ impl Names {
         }
     }
 
-    /// Returns the reference to the matching component. Returns `None` for a missing definition, and for an external
-    /// reference, which tools would try to download.
+    /// Converts a `$ref` to a reference to the matching component. Returns `None` if the definition is missing. Also
+    /// returns `None` for an external reference, because tools would try to download it.
     fn resolve(&self, reference: &str) -> Option<String> {
         let pointer = reference.strip_prefix('#')?;
         let parts: Vec<&str> = pointer.splitn(4, '/').collect();

@@ -119,8 +119,8 @@ impl<'a> Fields<'a> {
         Self { rule, key: key.filter(|key| !bound.contains(key)), bound }
     }
 
-    /// Returns a query parameter for each field that has a text form and is set by neither the path nor the body,
-    /// outermost first. A recursive message is not expanded inside itself.
+    /// Returns the query parameters, outermost fields first. A field becomes a parameter if it can be written as text
+    /// and neither the path nor the body sets it. A recursive message is not expanded inside itself.
     ///
     /// The returned flag is false if the list was truncated at the limit.
     pub(super) fn query(&self, schemas: &mut Schemas) -> (Vec<Value>, bool) {
@@ -177,9 +177,10 @@ impl<'a> Fields<'a> {
             }
             _ => schemas.text(field),
         };
-        // A `json_name` with a dot can hide a nested field of the same spelling.
+        // Skip the field if its name resolves to another field. For example, the `json_name` "a.b" hides the field `b`
+        // inside `a`.
         Parameter::resolve(&self.rule.method.input, &name).ok().filter(|it| it.path == *path)?;
-        // OpenAPI cannot express that parameters exclude each other.
+        // Mention each oneof in the description, because OpenAPI cannot express that parameters exclude each other.
         for oneof in path.iter().filter_map(oneof) {
             let text = format!("Set at most one field of the oneof `{}`.", oneof.name());
             add_description(&mut schema, &text);
@@ -217,7 +218,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Returns the field's oneof, unless the field is its only member, as in the synthetic oneof of an `optional` field.
+/// Returns the field's oneof. Returns `None` if the oneof has no other member, like the synthetic oneof of an
+/// `optional` field.
 fn oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
     field.containing_oneof().filter(|oneof| oneof.fields().len() > 1)
 }

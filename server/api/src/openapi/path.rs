@@ -44,7 +44,7 @@ impl Path {
     }
 
     pub(super) fn variable(mut self, name: &str, mut schema: Value) -> Self {
-        // With an empty segment, the URL would match a different path.
+        // Require a non-empty value, because a URL with an empty segment would match a different path.
         if schema["type"] == "string" {
             schema["minLength"] = 1.into();
         }
@@ -57,8 +57,10 @@ impl Path {
         self
     }
 
-    /// Builds the path of an HTTP rule. An OpenAPI parameter cannot span several segments, so each wildcard of a
-    /// multi-segment variable becomes a parameter, named after the preceding literal.
+    /// Builds the path of an HTTP rule.
+    ///
+    /// An OpenAPI parameter cannot span several segments. In a variable that does, each wildcard becomes its own
+    /// parameter, named after the preceding literal: `{name=shelves/*}` becomes `shelves/{shelvesId}`.
     pub(super) fn of(rule: &Rule, schemas: &mut Schemas) -> Self {
         let (mut path, mut before) = (Self::default(), "segment");
         for (at, segment) in rule.template.segments.iter().enumerate() {
@@ -83,8 +85,8 @@ impl Path {
     }
 }
 
-/// Returns the parameter name for a field path. Falls back to the proto names if a `json_name` contains characters that
-/// a template cannot.
+/// Returns the parameter name for a field path. Uses the proto names if a `json_name` has characters that are not
+/// allowed in a path template.
 fn name_of(fields: &[FieldDescriptor]) -> String {
     match dotted(fields) {
         name if !name.contains(['{', '}', '/', '?', '#']) => name,

@@ -15,8 +15,8 @@ use super::{
 
 /// The name of the error schema.
 const STATUS: &str = "google.rpc.Status";
-/// The name suffix of a reply schema whose message is also used in a request. Protobuf names cannot contain a hyphen,
-/// so it cannot collide.
+/// The suffix that distinguishes a message's reply schema from its request schema, if it has both. The resulting name
+/// is unique, because protobuf names cannot contain a hyphen.
 const REPLY: &str = "-Reply";
 pub(super) const COMPONENTS: &str = "#/components/schemas/";
 
@@ -202,7 +202,8 @@ fn outlines(pool: &DescriptorPool) -> Vec<(String, String)> {
     let enums = pool.all_enums().map(|one| {
         (one.full_name().to_owned(), one.values().map(|it| format!("{};", it.name())).collect())
     });
-    // SDKs bundle different versions of the protos that define options.
+    // Leave out Google's and Callboard's own protos. SDKs bundle different versions of those that define options, which
+    // must not count as a conflict.
     let is_bundled = |name: &str| ["google.", "callboard."].iter().any(|it| name.starts_with(it));
     messages.chain(enums).filter(|(name, _)| !is_bundled(name)).collect()
 }

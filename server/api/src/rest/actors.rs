@@ -76,8 +76,8 @@ pub(super) async fn serve(
         )
         .into());
     }
-    // The body is kept, and counted against the memory budget, because the call is repeated if the action turns out to
-    // be streaming.
+    // Keep the body, because the call is repeated if the action turns out to be streaming. Meanwhile, the body counts
+    // against the memory budget.
     let body =
         req.api.gateway.router().budget().hold(MemoryCategory::Calls, req.bytes(body).await?);
     let call = || {
@@ -89,7 +89,8 @@ pub(super) async fn serve(
         })
     };
     match call_result(req, call()?, None).await {
-        // Only the actor's owner can detect that an action without a proto is streaming. It has not run the call.
+        // The action turned out to be streaming, and was not run. Without a proto, only the node that owns the actor
+        // can detect this.
         Err(HttpError { mut error, .. }) if is_unread_stream(&error) => {
             let Some(framing) = Accept::of(req.head.headers()).choose(&Framing::OFFERS) else {
                 error.message = format!(
@@ -170,13 +171,14 @@ fn negotiate(req: &RestRequest, rule: Option<&Rule>) -> Result<Option<Framing>, 
     let [lines, jsonl, events] = Framing::OFFERS.map(|(name, framing)| (name, Some(framing)));
     let offers = [(transcode::JSON, None), lines, jsonl, events];
     if rule.is_some_and(Rule::returns_bytes) {
-        // The action chooses the content type, so a wildcard selects its raw bytes.
+        // The action returns raw bytes with its own content type. Use another format only if the Accept header names it
+        // explicitly, not through a wildcard.
         let named: Vec<_> = offers.into_iter().filter(|(name, _)| accept.names(name)).collect();
         return Ok(if streams { Some(Framing::Bytes) } else { accept.choose(&named).flatten() });
     }
     let offers = &offers[usize::from(streams)..];
-    // RFC 9110 allows a server to ignore an Accept header that it cannot satisfy. This helps clients that send a
-    // default header.
+    // If nothing matches, use the default format unless the header excludes it. RFC 9110 allows this, and it helps
+    // clients whose HTTP library sends its own Accept header.
     let (name, default) = offers[0];
     accept.choose(offers).or((!accept.excludes(name)).then_some(default)).ok_or_else(|| {
         let names = offers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");

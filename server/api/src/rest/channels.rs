@@ -91,7 +91,7 @@ pub(super) async fn serve(req: &RestRequest, channel: &str, body: Body) -> HttpR
 /// denied.
 fn subscribe(req: &RestRequest, channels: Vec<String>, names_channel: bool) -> HttpResult {
     let system = req.system()?;
-    // `EventSource` reconnects with its original URL, so the header is more recent than the query.
+    // Prefer the header. `EventSource` reconnects with its original URL, so the query may have an outdated position.
     let header = Some(req.header(LAST_EVENT_ID)).filter(|id| !id.is_empty());
     let last_id = header.or_else(|| req.parameters(RESUME).next()).unwrap_or_default();
     let resume_token = last_id.split('/').next().unwrap_or_default().to_owned();
@@ -103,7 +103,8 @@ fn subscribe(req: &RestRequest, channels: Vec<String>, names_channel: bool) -> H
     };
     let api = Arc::clone(&req.api);
     let subscriber = Arc::new(Subscriber { api, system: request.system, names_channel });
-    // The future is boxed, so that a subscriber uses its memory only while a message is being converted.
+    // Box the future, so that its memory is allocated only while a message is being converted, and not for every idle
+    // subscriber.
     let events = received.then(move |received| {
         let subscriber = Arc::clone(&subscriber);
         Box::pin(async move {
@@ -152,8 +153,8 @@ async fn to_event(subscriber: &Subscriber, received: SubscribeResponse) -> Vec<u
                 let start = format!(r#"{{"channel":{},"message":"#, json!(message.channel));
                 content = Content::Json([start.as_bytes(), &content.line(), b"}"].concat());
             }
-            // The page needs the message id to detect duplicates, and the event id is the only field that it can read
-            // it from.
+            // Include the message id in the event id. The web page needs it to detect duplicates, and cannot read it
+            // from any other field.
             let id = utf8_percent_encode(&message.id, headers::ENCODED);
             event("", &format!("{}/{id}", message.resume_token), content)
         }

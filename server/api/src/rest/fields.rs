@@ -224,7 +224,7 @@ fn scalar(kind: &Kind, text: String) -> Json {
             _ => Json::String(text),
         },
         Kind::Enum(_) if let Ok(number @ Json::Number(_)) = Json::parse(&text) => number,
-        // An unencoded plus sign was decoded to a space, which is not valid in base64 or in a timestamp.
+        // Restore plus signs that URL decoding turned into spaces. A space is never valid in base64 or in a timestamp.
         Kind::Bytes => Json::String(text.replace(' ', "+")),
         Kind::Message(message) => match (WellKnown::of(message), message.get_field(1)) {
             (Some(WellKnown::Timestamp), _) => Json::String(text.replace(' ', "+")),

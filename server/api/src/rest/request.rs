@@ -80,8 +80,8 @@ impl RestRequest {
         wants_events(self.head.headers())
     }
 
-    /// Returns the system from the `system` query parameter or the header. Only for built-in paths, whose query is not
-    /// defined by the user's protos.
+    /// Returns the system from the `system` query parameter or the header. Use this only for built-in paths. On other
+    /// paths, the user's protos define the query parameters.
     pub(super) fn system(&self) -> Result<String, CallError> {
         let is_bracketed =
             |name: &&String| ["system[", "channel["].iter().any(|it| name.starts_with(it));

@@ -18,11 +18,12 @@ use super::{
 };
 use crate::{error, headers::ReplyMetadata, services::rule::Rule};
 
-/// How long to delay the response headers for the first message. An error within this time gets its own HTTP status.
-/// After it, the response starts, so that proxies do not time out.
+/// How long the response headers are held back while waiting for the first message. An error within this time is
+/// reported with its HTTP status. After this time, the headers are sent anyway, so that proxies do not time out.
 const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
-/// The id of every event of an action's stream. The stream cannot be resumed, and this id identifies an automatic
-/// reconnect, which must not run the action again.
+/// The id of every event of an action's stream. `EventSource` sends it back in `Last-Event-ID` when it reconnects
+/// automatically. That lets the node recognize the reconnect and not run the action again. The stream cannot be
+/// resumed.
 const ACTION_EVENT_ID: &str = "once";
 
 /// How the messages of a stream are delimited.
@@ -50,7 +51,7 @@ pub(super) async fn respond(
     rule: Option<Arc<Rule>>,
     framing: Framing,
 ) -> Result<Response<Body>, CallError> {
-    // `EventSource` reconnects after the end of a stream until it gets this status.
+    // This is an automatic reconnect after the end of the stream. Status 204 makes `EventSource` stop reconnecting.
     if req.header(LAST_EVENT_ID) == ACTION_EVENT_ID {
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NO_CONTENT;
@@ -59,7 +60,8 @@ pub(super) async fn respond(
     let (api, auth) = (Arc::clone(&req.api), req.auth.clone());
     let mut opening = async move { api.stream(auth, call).await }.boxed();
     let opened = match framing {
-        // The first message supplies the content type, and a raw byte stream cannot carry a keep-alive.
+        // For raw bytes, wait for the first message however long it takes. It supplies the content type, and a raw
+        // stream cannot carry keep-alives.
         Framing::Bytes => Some((&mut opening).await),
         _ => tokio::time::timeout(FIRST_MESSAGE_WAIT, &mut opening).await.ok(),
     };
@@ -80,7 +82,7 @@ pub(super) async fn respond(
                 };
                 Frames { framing, rule, messages, metadata }.into_stream()
             });
-            // Proxies buffer the headers until the body starts.
+            // Start with a keep-alive, because proxies hold back the headers until the body starts.
             let first = stream::iter(framing.keep_alive().map(|frame| Ok(frame.to_vec())));
             (HeaderMap::new(), first.chain(frames.flatten_stream()).boxed())
         }
@@ -110,7 +112,7 @@ impl Framing {
     fn keep_alive(self) -> Option<&'static [u8]> {
         match self {
             Self::Events => Some(response::COMMENT),
-            // JSON allows spaces before a value. An empty line would break clients that parse every line.
+            // Send a space, which JSON allows before a value. An empty line would break clients that parse every line.
             Self::Lines => Some(b" "),
             Self::Bytes => None,
         }

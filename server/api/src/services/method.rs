@@ -34,8 +34,10 @@ pub(crate) struct Method {
 }
 
 impl Method {
-    /// Creates a method. `bound` lists the fields in the paths of its HTTP rules. A nested field can be the actor's key
-    /// only if it is in `bound`, because a request may also contain messages about other actors.
+    /// Creates a method. `bound` lists the fields that appear in the paths of its HTTP rules.
+    ///
+    /// A nested field counts as the actor's key only if it is in `bound`. Otherwise it might be the key of another
+    /// actor that the request merely mentions.
     pub(super) fn new(
         view: &Arc<TypeView>,
         descriptor: &MethodDescriptor,
@@ -70,7 +72,8 @@ impl Method {
             None => self.key_in(headers, &data)?,
         };
         let call = headers::call(headers)?;
-        // A retry is recognized by its bytes, but the client re-encodes it and may order map entries differently.
+        // Sort map entries, so that a retry has the same bytes as the first attempt. The node compares those bytes, but
+        // a client that encodes the request again may order the entries differently.
         if !call.request_id.is_empty() && data.len() <= limits::PAYLOAD_BYTES_MAX {
             let mut sorted = Vec::from(data);
             wire::sort_maps(&self.input, &mut sorted);

@@ -136,8 +136,8 @@ pub(crate) fn is_text(kind: &Kind) -> bool {
     )
 }
 
-/// Returns true if this field is written as `null` when it is the `response_body` and is unset. An unset object or
-/// array is written as its default value instead.
+/// Returns true if the response body is `null` when this field is a rule's `response_body` and is unset. For an object
+/// or an array, the default value is written instead.
 pub(crate) fn is_null_when_unset(field: &FieldDescriptor) -> bool {
     field.supports_presence() && is_text(&field.kind())
 }

@@ -54,8 +54,8 @@ fn check_options(name: &str, options: &[u8]) -> Result<(), CallError> {
     Err(unreadable(format!("{name} has uninterpreted options; compile the file with its imports")))
 }
 
-/// Limits the number of ranges, and rejects a field or value whose number is in one. The pool would allocate a separate
-/// error for each number in each range.
+/// Limits the number of reserved and extension ranges, and rejects a field or enum value whose number is in such a
+/// range. If this were left to the descriptor pool, it would allocate a separate error for each number in each range.
 fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
     let few = |count| at_most("ranges in one declaration", count, limits::PROTO_RANGES_MAX);
     let overlaps = match part {
@@ -102,7 +102,8 @@ struct Imports<'a> {
 struct Visited {
     /// The length of the longest import chain that starts at this file.
     depth: usize,
-    /// The work that importing this file causes in the pool, which follows every path of public imports.
+    /// The number of steps that the descriptor pool needs to import this file. It follows every chain of public
+    /// imports.
     steps: usize,
 }
 

@@ -22,8 +22,9 @@ pub(super) fn merge(set: Set, other: &Set) -> Set {
         }
         let kept = names.merge_file(&mut files.list, file);
         if elements(&kept).next().is_some() {
-            // Put the kept declarations in the file that has their former siblings. Otherwise a renamed file would
-            // reappear and import its replacement.
+            // `kept` has the declarations that only the second set has. Add them to the file that now contains the rest
+            // of their old file. Otherwise, if that file was renamed, it would reappear under its old name and import
+            // its replacement.
             let stayed = elements(file).find_map(|element| names.places.get(&element.name));
             files.add(kept, stayed.map(|place| place.file));
         }
@@ -160,8 +161,10 @@ impl Names {
         kept
     }
 
-    /// Merges `old` into `new`. In this and the following functions, `new` is `None` or has a different name if the
-    /// first set uses the name for another kind of declaration.
+    /// Merges `old` into `new`.
+    ///
+    /// The first set may use the name of `old` for another kind of declaration, such as an enum. `new` is then `None`
+    /// or has a different name, and nothing is merged. The same applies to the following functions.
     fn merge_message(&self, scope: &str, new: Option<&mut Message>, old: &Message, proto3: bool) {
         let Some(new) = new.filter(|new| new.name == old.name && !new.is_map_entry()) else {
             return;
@@ -233,8 +236,8 @@ impl Names {
         new.reserved_name.retain(|name| !kept_names.contains(name.as_str()));
     }
 
-    /// Returns the enum if it can be kept. A renamed enum cannot be kept, because its replacement uses the same value
-    /// names.
+    /// Returns an enum that only the second set has, if it can be added to the merged set. An enum that was renamed
+    /// cannot be added, because its value names would collide with those of its replacement.
     fn kept_enum(&self, scope: &str, old: &Enum) -> Option<Enum> {
         old.value.iter().all(|value| self.is_free(scope, value.name())).then(|| old.clone())
     }

@@ -1,7 +1,7 @@
 //! Fills in the details that some compilers and runtimes leave implicit: JSON names and fully qualified type names.
 //!
-//! The pool's own encoding also has them, but it is not deterministic, because it writes maps inside options in a
-//! random order.
+//! Encoding the descriptor pool would also produce these details, but not deterministically: the pool writes maps
+//! inside options in a random order.
 
 use prost_reflect::DescriptorPool;
 use prost_types::{DescriptorProto, FieldDescriptorProto};

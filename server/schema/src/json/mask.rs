@@ -20,8 +20,8 @@ pub(super) fn read(text: &str, owner: Option<&MessageDescriptor>) -> Vec<String>
     paths.map(|path| read_path(path, &targets)).collect()
 }
 
-/// Converts one path to proto names. Uses the standard conversion, unless its result matches no field and the original
-/// path matches exactly one.
+/// Converts one path to proto names. The standard snake_case conversion is tried first. If its result is not a field of
+/// `targets`, the path is looked up as written, and a unique match is used. Otherwise the standard result is returned.
 fn read_path(path: &str, targets: &[MessageDescriptor]) -> String {
     let standard = split(path, '.').map(snake_case).collect::<Vec<_>>().join(".");
     let resolve = |path: &str| -> BTreeSet<String> {

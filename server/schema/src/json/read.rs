@@ -199,7 +199,8 @@ impl Reader<'_> {
         } else {
             self.fields(&descriptor, object)?
         };
-        // A retry is recognized by its bytes, so equal JSON must give equal bytes.
+        // Equal JSON must encode to equal bytes, because the node compares a retry's argument with the original by its
+        // bytes.
         let mut value = message.encode_to_vec();
         wire::sort_maps(&descriptor, &mut value);
         Ok(prost_types::Any { type_url, value })

@@ -11,7 +11,8 @@ use prost_types::value::Kind as ValueKind;
 
 use super::{Error, NULL_VALUE, WellKnown, mask, packed_type};
 
-/// The maximum nesting depth of messages. Decoders have the same limit, but restart their count inside each `Any`.
+/// The maximum nesting depth of messages. Decoders have the same limit, but it is not enough here, because they restart
+/// their count inside each `Any`.
 const DEPTH_MAX: usize = 100;
 /// Integers below this value are written without an exponent in a `Struct`, as in JavaScript.
 const PLAIN_NUMBER_MAX: f64 = 1e21;

@@ -20,7 +20,8 @@ const MESSAGE_CHARS_MAX: usize = 500;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Accepted,
-    /// The collector rejected some spans or data points, or none and sent a warning. The request must not be repeated.
+    /// The collector accepted the request, but rejected some spans or data points, or sent a warning. The request must
+    /// not be repeated.
     Partial {
         rejected: u64,
         message: String,

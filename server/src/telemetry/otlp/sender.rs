@@ -42,7 +42,8 @@ pub(super) struct Sender {
 impl Sender {
     pub(super) fn new(signal: Signal, to: Destination, web: HttpClient) -> Self {
         web.check_trust(&to.url);
-        // An alert on a rate misses the first increase of a counter that did not exist before.
+        // Create the counter at 0 now. If it first appeared with a higher value, an alert on its rate would miss that
+        // increase.
         otlp_dropped(signal.name(), 0);
         Self {
             signal,

@@ -156,7 +156,8 @@ impl PrefaceCheck {
         let rest = &PREFACE[self.seen..];
         let length = arrived.len().min(rest.len());
         if arrived[..length] != rest[..length] {
-            // This is an HTTP/1 method name, which shares at most "PR" with the preface.
+            // An upper-case letter this early means an HTTP/1 method name. A method can match at most the first two
+            // bytes of the preface ("PR", as in PROPFIND).
             if self.http1 && self.seen <= 2 && arrived[0].is_ascii_uppercase() {
                 return Ok(true);
             }
@@ -211,7 +212,8 @@ impl AsyncWrite for Connection {
         ready!(self.get_mut().poll_pipe(cx))?.poll_write_vectored(cx, slices)
     }
 
-    /// Always true, because both plain and TLS streams support vectored writes and this is called before the handshake.
+    /// Always returns true. This is called before the handshake, when the kind of stream is still unknown, but both
+    /// plain and TLS streams support vectored writes.
     fn is_write_vectored(&self) -> bool {
         true
     }

@@ -205,7 +205,8 @@ impl AuthContext {
     /// Checks that the rules are recent enough to authorise the caller.
     ///
     /// # Errors
-    /// `LeaseLost` if the node's lease does not cover them.
+    /// `LeaseLost` if the node's lease has expired, or if the rules come from an older cluster view than the lease
+    /// requires.
     pub fn check_rules_current(&self, lease: &Lease, now: Tick) -> Result<(), CallError> {
         let view_version = || self.rules.as_ref().map_or(0, AccessRules::view_version);
         if self.caller.is_subject_to_rules() && !lease.is_valid_for(now, view_version()) {

@@ -53,7 +53,7 @@ impl JwtVerifier {
         let keys = keys::read(json)?;
         let count = keys.len();
         self.keys.store(Arc::new(keys));
-        // Tokens of a removed key must be verified again, and fail.
+        // Clear the cache, so that tokens that were signed with a removed key are verified again and rejected.
         self.known.store(Arc::default());
         Ok(count)
     }

@@ -8,8 +8,8 @@ use prost_reflect::{DescriptorPool, ServiceDescriptor};
 
 /// The method option that declares the permission.
 const OPTION: &str = "callboard.options.v1.permission";
-/// The permissions of the standard gRPC services on this port. Reflection requires some permission, so that it reveals
-/// nothing to a caller without any.
+/// The permissions of the standard gRPC services on this port. Reflection is open to callers with any permission, and
+/// reveals nothing to other callers.
 const OTHERS: [(&str, Needs); 2] =
     [("/grpc.health.v1.Health/", Needs::Nothing), ("/grpc.reflection.", Needs::Anything)];
 

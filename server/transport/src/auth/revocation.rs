@@ -52,8 +52,8 @@ pub(super) async fn until_revoked(
         Caller::Known(who) if who.expires_at.0 != 0 => Some(who.expires_at),
         _ => None,
     };
-    // Hosts are exempt from the stale rules check: a node without a lease runs no turns, and closing a host session
-    // would use up an attempt of each of its turns.
+    // Keep host sessions open even if the rules are stale. This is safe, because a node without a lease runs no turns.
+    // Closing a session would count as a failed attempt for each of its turns.
     let is_exempt = matches!(method.needs, Needs::Nothing | Needs::One(Permission::Host));
     let needs_rules = auth.caller.is_subject_to_rules() && !is_exempt;
     let mut stale = authenticator.0.stale.subscribe();

@@ -172,8 +172,8 @@ impl Shared {
             }
             Err(error) => {
                 ::metrics::counter!(PEER_DIALS_FAILED, "reason" => error.label()).increment(1);
-                // This failure is normal: the seeds may include this node, and the nodes of a new cluster start at
-                // different times.
+                // A failure is normal while discovering peers: the configured addresses may include this node, and the
+                // nodes of a new cluster start at different times.
                 let expected = self.to.node == NodeId::ZERO && !error.is_refusal();
                 if expected {
                     tracing::debug!(%error, "failed to connect to a possible peer");

@@ -32,8 +32,8 @@ use super::{
 };
 use crate::{accept::Binding, server, status::from_status};
 
-/// The message for a broken connection. It is matched as text, because generated clients preserve only the message if
-/// the connection broke before the call.
+/// The message for a broken connection. Other code recognizes this error by its text. If the connection broke before
+/// the call, generated clients discard everything but the message.
 const BROKEN: &str = "the connection to the peer broke";
 
 /// The identity of the node that responded to a handshake.
@@ -170,7 +170,8 @@ pub(super) async fn first_call<T>(
 ) -> Result<T, PeerError> {
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        // In TLS 1.3, the client finishes its handshake before the server checks the client's certificate.
+        // A broken connection here suggests that the peer rejected our certificate. In TLS 1.3, the server checks it
+        // only after the client has finished its handshake, so the rejection shows at the first call.
         Ok(Err(status)) if identity.0.tls.is_mutual() && status.message().contains(BROKEN) => {
             let reason =
                 "it closed the connection after receiving this node's certificate".to_owned();
@@ -265,9 +266,9 @@ impl Http2Connection {
             Ok(Err(error)) if identity.0.tls.is_mutual() || is_alert(&error) => {
                 Err(PeerError::Certificate { peer: to.to_string(), reason: error.to_string() })
             }
-            // A release without peer TLS closes the connection, so retry in plain text. This does not allow a downgrade
-            // attack: the proof covers the caller's newest protocol version, and a node that also supports that version
-            // rejects plain text.
+            // An older release without peer TLS closes the connection, so retry in plain text. An attacker cannot use
+            // this to force a downgrade. The handshake proof covers this node's newest protocol version, so a peer that
+            // supports TLS sees that this node does too, and rejects plain text.
             Ok(Err(_)) => {
                 Ok((Self::start_http2(to, Either::Left(connect_tcp(to).await?)).await?, None))
             }

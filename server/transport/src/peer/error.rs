@@ -149,9 +149,10 @@ impl From<PeerError> for Status {
     fn from(error: PeerError) -> Self {
         let kind = match &error {
             PeerError::Unreachable { .. } | PeerError::OtherNode { .. } => None,
-            // A peer that crashes during the handshake causes the same error, so calls must be retried.
+            // Treat a certificate error as retryable, because a peer that crashes during the handshake causes it too.
             PeerError::Certificate { .. } => None,
-            // The expected node was replaced. The request is retried, and goes to the next leader or owner.
+            // Another node now has this address. Treat this as retryable, so that the request goes to the next leader
+            // or owner.
             PeerError::Refused { error, .. }
                 if error.metadata.get(REFUSED_KEY).is_some_and(|why| why == OTHER_NODE) =>
             {

@@ -128,7 +128,8 @@ impl Handshake {
         }
         if request.from_node == own {
             let text = format!(
-                "both nodes claim to be node {own}; if a data directory was copied, give one of them an empty one"
+                "both nodes claim to be node {own}; if a data directory was copied, give one of the nodes an empty \
+                 data directory"
             );
             return Err(refused("same_node", text));
         }

@@ -1,8 +1,9 @@
 //! Join tokens, which a new node exchanges for the cluster secret.
 //!
-//! A token contains its cluster id, its expiry time, and a key derived from those two and the secret. Any member can
-//! therefore verify it, and nothing is stored. The key is never sent. As with the secret, both sides prove that they
-//! have it, and the proofs are bound to their TLS connection.
+//! A token contains a cluster id, an expiry time and a key. The key is derived from the cluster id, the expiry time and
+//! the cluster secret, so any member can recompute it and tokens need not be stored.
+//!
+//! The key is never sent. Both sides prove that they have it, with proofs that are bound to their TLS connection.
 
 use std::str::FromStr;
 

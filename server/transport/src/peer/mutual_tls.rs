@@ -64,7 +64,7 @@ impl MutualTls {
             .expect("the provider supports TLS 1.3")
             .with_root_certificates(roots)
             .with_client_cert_resolver(shown);
-        // A resumed session would outlive its certificate.
+        // Disable session resumption, because a resumed session could outlive its certificate.
         listening.send_tls13_tickets = 0;
         config.resumption = Resumption::disabled();
         let name = name.map_or(Name::Host, Name::Shared);

@@ -1,9 +1,11 @@
 //! Encrypts connections between nodes without any configured certificate.
 //!
-//! Each process generates a key pair at startup and presents the raw public key (RFC 7250). The key's owner is not
-//! verified. TLS protects against eavesdropping, and the handshake that follows proves the cluster secret together with
-//! the connection's channel binding (RFC 9266). A man in the middle has two different connections, so a proof for one
-//! fails on the other.
+//! Each process generates a key pair at startup and presents the raw public key (RFC 7250). Nothing verifies who owns
+//! that key, so TLS alone protects only against eavesdropping.
+//!
+//! Authentication comes from the handshake that follows. Each side proves that it knows the cluster secret, and the
+//! proof covers the channel binding (RFC 9266), a value that is unique to the TLS connection. A man in the middle has a
+//! separate connection to each side, so a proof that it relays is invalid.
 
 use std::{io, sync::Arc};
 

@@ -24,8 +24,8 @@ pub enum Claim {
 impl Claims {
     /// Finds a claim by name. A dot selects a field of a nested object, unless a claim has the dot in its own name.
     ///
-    /// A path through a value that is not an object returns [`Claim::Other`], because the claim is unreadable rather
-    /// than absent.
+    /// If the path leads through a value that is not an object, this returns [`Claim::Other`] instead of `None`. Such a
+    /// claim counts as unreadable, not as absent.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Claim> {
         self.0.get(name).or_else(|| {

@@ -11,8 +11,8 @@ use crate::{
     error::{CallError, ErrorKind},
 };
 
-/// The delimiter around a placeholder in the stored form. No release accepts this character in a pattern, so braces in
-/// rules from older releases remain literal text.
+/// The character that encloses a placeholder in the stored form. Braces cannot be used, because rules from older
+/// releases may contain them as literal text. No release accepts NUL in a pattern.
 const DELIMITER: char = '\0';
 /// The placeholder for the caller's name without its prefix, such as `jwt:`.
 const SUBJECT: &str = "subject";
@@ -28,7 +28,8 @@ pub struct Pattern(String);
 struct Placeholder<'a> {
     name: &'a str,
     suffix: &'a str,
-    /// The character that ends the value. `None` if the value and the suffix end the text.
+    /// The character that ends the placeholder's value, such as `:` in `{subject}:*`. `None` if the pattern has no `*`
+    /// or other placeholder after `suffix`.
     separator: Option<char>,
 }
 
@@ -126,8 +127,9 @@ impl Pattern {
         }
     }
 
-    /// Returns true if the pattern may match any name in `part`. Used for deny rules, so a placeholder without a usable
-    /// value matches everything from its position on.
+    /// Returns true if the pattern may match at least one name in `part`. Used for deny rules. If the caller has no
+    /// usable value for a placeholder, the rest of the pattern is treated as `*`, so that the rule errs towards
+    /// denying.
     pub(super) fn overlaps(&self, part: Part<'_>, caller: &Principal) -> bool {
         let prefix = self.0.split_once(DELIMITER).map(|(prefix, _)| prefix).or(self.stem());
         match (part, prefix) {
@@ -156,8 +158,10 @@ impl Pattern {
         (prefix, placeholders)
     }
 
-    /// Matches a text against a pattern with placeholders. A value ends at the first separator, so one text never
-    /// matches the values of two callers.
+    /// Matches a text against a pattern with placeholders.
+    ///
+    /// A placeholder's value ends at the first separator, so that one text cannot match for two different values. For
+    /// example, with `{subject}:*`, the text `a:b:c` matches for the subject `a`, but not for the subject `a:b`.
     fn match_placeholders(&self, text: &str, caller: &Principal) -> Option<()> {
         let (prefix, placeholders) = self.placeholders();
         let mut rest = text.strip_prefix(prefix)?;

@@ -32,7 +32,7 @@ pub enum Permission {
     Admin,
 }
 
-/// A named set of permissions. Roles are stored by position, so new ones go at the end.
+/// A named set of permissions. A role is stored as its position in this enum, so add new ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Role {
     /// Calls actors, and has the roles publisher, subscriber and scheduler.
@@ -175,8 +175,8 @@ impl Role {
 impl Rule {
     /// Parses a rule whose system, type and key may contain placeholders. Empty patterns mean `*`.
     ///
-    /// A rule that allows the `caller` role only the action `publish` or `subscribe` of a channel is converted to the
-    /// `publisher` or `subscriber` role.
+    /// One form is converted: granting `caller` on a channel, limited to the action `publish`, becomes a grant of
+    /// `publisher`. Likewise, the action `subscribe` becomes a grant of `subscriber`.
     ///
     /// # Errors
     /// The errors of [`literal`](Self::literal), or a placeholder is invalid or appears in the principal or action.
@@ -264,7 +264,8 @@ impl Rule {
         is("publish").then_some(Role::Publisher).or(is("subscribe").then_some(Role::Subscriber))
     }
 
-    /// Returns true if [`parse`](Self::parse) would turn this rule's text into a different rule.
+    /// Returns true if only [`literal`](Self::literal) can recreate this rule from its text, because
+    /// [`parse`](Self::parse) would produce a different rule.
     #[must_use]
     pub fn is_literal(&self) -> bool {
         let patterns = [&self.who, &self.system, &self.actor_type, &self.key, &self.action];
@@ -331,7 +332,8 @@ impl Rule {
                 .all(|(pattern, part)| self.matches_part(pattern, part, caller))
     }
 
-    /// Explains a placeholder without a usable value, if the rule could otherwise apply to this request.
+    /// Returns an explanation if the caller has no usable value for one of this rule's placeholders. Returns `None` if
+    /// the rule could not apply to this request anyway.
     pub(super) fn unresolved(&self, caller: &Principal, target: &Target<'_>) -> Option<String> {
         let parts = self.parts(target);
         let could_apply = parts.iter().all(|(pattern, part)| pattern.overlaps(*part, caller));

@@ -37,7 +37,7 @@ pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failur
     let model = if path.is_dir() || path.extension().is_some_and(|it| it == "proto") {
         let folder = if path.is_dir() { Some(path) } else { path.parent() };
         let folder = folder.filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        // Put this side's own directory first in the import path.
+        // Search the directory of these protos first, so that imports do not resolve to the other version's files.
         let own = includes.iter().find(|it| path.starts_with(it)).map_or(folder, PathBuf::as_path);
         sources::compile(&[path.to_owned()], &[&[own.to_owned()], includes].concat())
     } else {
@@ -45,7 +45,8 @@ pub(super) fn files(path: &Path, includes: &[PathBuf]) -> Result<Schemas, Failur
     };
     let model = model.map_err(|error| to_failure(&error))?;
     let mut files: Vec<Vec<u8>> = model.files().iter().map(|it| it.descriptor.clone()).collect();
-    // The generator turns Spawn's options into Callboard's, whose files the protos then do not import.
+    // Add Callboard's own proto files. The generator converts Spawn's options to Callboard's, but protos that were
+    // written for Spawn do not import the files that define Callboard's options.
     let protocol = pool(callboard_proto::FILE_DESCRIPTOR_SET)?;
     files.extend(
         protocol.files().filter(|it| model.file(it.name()).is_none()).map(|it| it.encode_to_vec()),

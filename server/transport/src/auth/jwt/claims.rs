@@ -91,7 +91,7 @@ impl Issuer {
         }
         Err(format!(
             "the issuer omitted the claim {name:?} because the user has too many groups, so the access rules cannot be \
-             applied. Have it send only the groups assigned to the application, or use app roles with \
+             applied. Configure the issuer to send only the groups assigned to the application, or use app roles with \
              access.jwt_groups = \"roles\""
         ))
     }
