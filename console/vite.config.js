@@ -4,17 +4,17 @@ import { defineConfig } from "vite";
 import { trim } from "./tools/trim.js";
 
 export default defineConfig({
-  // A proxy may put the node under any path.
+  // Use relative URLs, because a proxy may serve the node under any path prefix.
   base: "./",
   plugins: [svelte(), trim()],
   build: {
-    // The first browsers with light-dark().
+    // The oldest browser versions that support the CSS function light-dark().
     target: ["chrome123", "firefox120", "safari17.5"],
     modulePreload: false,
     reportCompressedSize: false,
     rolldownOptions: {
       output: {
-        // The node embeds exactly these names.
+        // Use fixed file names without hashes, because the node's binary embeds the files by name.
         entryFileNames: "app.js",
         assetFileNames: "app[extname]",
         postBanner: "// @generated from console/src. Bundled libraries and their licences: console/NOTICE.",

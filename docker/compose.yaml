@@ -1,8 +1,10 @@
 # Three nodes, PostgreSQL, and an example host in each of three languages. `make up` and `make down` run it.
 #
-# Settings are passed as environment variables; `callboard config view` lists them. Callers and hosts need TLS and an API
-# key. compose.sh generates CALLBOARD_SECRET, with which nodes authenticate each other, and CALLBOARD_ADMIN_KEY, which has
-# all permissions. up.sh creates CALLBOARD_HOSTS_KEY on the running nodes before it starts the hosts.
+# Settings are passed as environment variables; `callboard config view` lists them. Callers and hosts need TLS and an
+# API key. There are three secrets:
+# - CALLBOARD_SECRET authenticates the nodes to each other. compose.sh generates it.
+# - CALLBOARD_ADMIN_KEY has all permissions. compose.sh generates it.
+# - CALLBOARD_HOSTS_KEY is the hosts' API key. up.sh creates it on the running nodes before it starts the hosts.
 x-image: &image
   build:
     context: ..
@@ -29,8 +31,8 @@ x-node: &node
 x-node-environment: &node-environment
   CALLBOARD__LISTEN__TLS_CERT: /certs/server.pem
   CALLBOARD__LISTEN__TLS_KEY: /certs/server.key
-  # The CA that the CLI in the container, including the health check, uses to verify the node. It stays valid while the
-  # node's certificate is being renewed.
+  # The CLI in the container, which also runs the health check, verifies the node with this CA certificate. The CA stays
+  # valid when the node's certificate is renewed.
   CALLBOARD_CA: /certs/ca.pem
   # The admin port has no authentication, so it is reachable only inside the container. The health check uses the gateway.
   # metrics.yaml publishes the admin port.

@@ -27,7 +27,8 @@ callboard_as() {
   CALLBOARD_TOKEN=$(cat "access/$1.key") docker exec --env CALLBOARD_TOKEN "$node1" callboard -q "${@:2}"
 }
 
-# A key is shown only when it is created. Replace it if the local copy is missing or the nodes reject it.
+# Creates a new API key for the hosts if the local copy is missing or the nodes reject it. The old key cannot be fetched
+# again, because a key is shown only when it is created.
 make_hosts_key() {
   if [ -s access/hosts.key ] && callboard_as hosts access whoami >/dev/null 2>&1; then return; fi
   callboard_as admin keys revoke hosts 2>/dev/null || true

@@ -1,5 +1,5 @@
-//! Measures the cost of authentication and authorization in isolation. It is too small to measure end to end, because
-//! two nodes on one machine differ by more than that.
+//! Measures the cost of authentication and authorization in isolation. An end-to-end measurement cannot show this cost,
+//! because it is smaller than the difference in speed between two identical nodes on one machine.
 
 use std::{convert::Infallible, future::ready, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! The benchmark driver. Measures rows one at a time, each with its own processes, and prints them as a table.
+//! The benchmark driver. Takes one measurement at a time, each with its own processes, and prints the results as a
+//! table. A measurement is therefore called a row.
 
 mod cluster;
 mod counted;
@@ -27,7 +28,7 @@ use crate::{
     measure::{self, Event, Report},
 };
 
-/// The number of calls in a fixed-count load for each second of a timed load.
+/// Sizes the loads that make a fixed number of calls. They make this many calls for each second in `Scale::seconds`.
 const CALLS_PER_SECOND: u64 = 10_000;
 
 /// The durations and sizes of the measurements.
@@ -39,12 +40,12 @@ struct Scale {
     seconds: u64,
     /// The duration of each baseline, in seconds.
     baseline: u64,
-    /// The duration of the durable throughput row, in seconds. A full run lasts longer than the ten minutes for which
-    /// outcomes are kept, so that it includes outcome expiry at its full rate.
+    /// The duration of the durable throughput row, in seconds. A node deletes stored call results after ten minutes.
+    /// Without `--quick`, the row runs for longer than that, so that it includes the full cost of those deletions.
     durable: u64,
     /// The duration of the fixed-rate row, in seconds.
     paced: u64,
-    /// The number of actors in the cold and idle rows.
+    /// The number of actors in the rows that measure cold activation and the memory use of idle actors.
     actors: u64,
     /// The number of pending schedules.
     pending: u64,

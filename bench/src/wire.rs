@@ -24,9 +24,9 @@ pub(crate) mod echo {
     include!(concat!(env!("OUT_DIR"), "/callboard.bench.v1.rs"));
 }
 
-/// The HTTP/2 flow-control window of streams and connections. The budget for small frames depends on the window, so
-/// thousands of in-flight calls need a large one. The adaptive window is not used, because it makes h2 close busy
-/// connections.
+/// The HTTP/2 flow-control window of streams and connections. The number of small frames that h2 accepts depends on the
+/// window, so thousands of in-flight calls need a large window. The adaptive window is not used, because it makes h2
+/// close busy connections.
 pub(crate) const WINDOW_BYTES: u32 = 16 << 20;
 
 /// The maximum message size on both sides. A batch of 8,192 turns of about 500 bytes is 4 MiB.

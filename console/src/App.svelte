@@ -29,7 +29,7 @@
   const detail = $derived(DETAILS.find(({ path }) => path === route.page));
   const section = $derived(PAGES.find(({ path }) => path === (detail?.under ?? route.page)));
   const Page = $derived((detail ?? section)?.view);
-  /** Identifies the page's subject. The page is remounted when this changes. */
+  /** Identifies the system, page, type and key that are shown. The page is remounted when this value changes. */
   const subject = $derived(JSON.stringify([route.system, route.page, detail && [route.get("type"), route.get("key")]]));
   const title = $derived(detail ? plain([route.get("type"), route.get("key")].filter(Boolean).join("/")) : (section?.title ?? "No such page"));
 
@@ -49,7 +49,7 @@
     document.documentElement.style.colorScheme = session.theme;
     document.title = `${title} · Callboard`;
   });
-  // On a phone the menu is wider than the screen.
+  // Scroll the current menu entry into view, because on a phone the menu is wider than the screen.
   $effect(() => {
     if (section) document.querySelector("nav [aria-current]")?.scrollIntoView({ inline: "center", block: "nearest" });
   });

@@ -167,7 +167,7 @@ const ORDER_SCHEMA = {
   $defs: { size: { enum: ["small", "large"] } },
 };
 
-/** A Standard Schema with a JSON Schema, as Zod makes them. */
+/** A validator that implements the Standard Schema interface and provides a JSON Schema, as Zod's validators do. */
 const order = {
   "~standard": {
     version: 1 as const,

@@ -80,7 +80,7 @@ story("the playground's call is the same in curl, grpcurl, TypeScript, Python an
     await button(page, language).click();
     await page.getByRole("button", { name: language, exact: true, pressed: true }).waitFor();
     const text = await panel(page, "The same call").locator("pre").textContent();
-    // A proxy that serves dist/ does not speak gRPC.
+    // Point the snippet directly at the node, because the test proxy that serves dist/ does not support gRPC.
     return text!.replaceAll(new URL(site).host, node.address);
   };
   const { default: ts } = await import("typescript");

@@ -1,4 +1,4 @@
-// The built files are committed, so that cargo needs no Node.
+// Checks the built files in dist/. They are committed, so that a cargo build does not need Node.js.
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";

@@ -50,7 +50,7 @@ async function started(program: string, words: string[], signal?: NodeJS.Signals
   const stop = (): unknown => (signal ? child.kill(signal) : child.stdin?.end());
   const end = async (): Promise<void> => void (stop(), await exited);
   atEnd(end);
-  // A file that fails before its first test runs no `after`.
+  // Also stop the program on exit, because `after` hooks do not run if a file fails before its first test.
   process.on("exit", stop);
   const failed = exited.then(() => Promise.reject(new Error(`${program} has ended:\n${log}`)));
   return [(await Promise.race([once(createInterface(child.stdout!), "line"), failed]))[0], end];
@@ -68,7 +68,8 @@ export class Node {
 
   static async start(settings: Record<string, string> = {}, data = folder()): Promise<Node> {
     const any = "127.0.0.1:0";
-    // The hosts run in this process, so they cannot reply to pings while it loads the TypeScript compiler.
+    // Use a long ping interval. The hosts run in this process, and cannot reply to pings while the process is busy
+    // loading the TypeScript compiler.
     const usual = { "node.workers": "1", "node.host_ping_ms": String(TIMEOUT_MS) };
     const sets = Object.entries({ ...usual, ...settings }).flatMap(([name, value]) => ["--set", `${name}=${value}`]);
     const words = ["-o", "jsonl", "serve", "--listen", any, "--admin", any, "--peer-listen", any, "--data", data, ...sets];

@@ -114,7 +114,7 @@ story("every page shows the cluster, in light and dark and on a phone", async (p
     await page.emulateMedia({ colorScheme: "light" });
     await page.setViewportSize({ width: 375, height: 700 });
     await picture(page, `${path}-phone`);
-    // Charts take their new width a frame later.
+    // Poll, because charts adjust to the new width one animation frame later.
     await until(`${path} fits a phone`, () => page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
     await page.setViewportSize({ width: 1280, height: 800 });
   }
@@ -124,7 +124,7 @@ const README_PICTURE = process.env.CALLBOARD_CONSOLE_README_PICTURE;
 if (README_PICTURE) {
   story("the overview is pictured for the README", async (page) => {
     await open(page, site, "overview");
-    // Charts need a minute to have something to show.
+    // Generate load for about a minute, so that the charts have data for the screenshot.
     const rush = (round: number) => {
       const currency = (at: number) => (round > 180 && round < 240 && at === 0 ? "CHF" : "EUR");
       const charge = (_: unknown, at: number) => client.ref(Payment, `order-${100 + at}`).charge({ cents: 900, currency: currency(at) });
@@ -148,7 +148,7 @@ story("an error in a host is found in three steps from the overview", async (pag
 test("the same error is found in three steps on the command line", async () => {
   const top = () => first.cli("top", "--every", "1s", "--count", "1");
   await during(failing, () => until("top shows failures", async () => /Payment\s+charge\s+[\d.]+\s+[\d.]*[1-9]/.test(await top())));
-  // Empty if the actor's node has not answered in time.
+  // Poll, because the output is empty if the actor's node does not respond in time.
   const told = await until("a failure is told", () => first.cli("failures", "Payment", "--limit", "1"));
   assert.match(told, /Payment\/order-17[^]*reading 'cents'[^]*at feeOf \(.*actors\.[jt]s:\d+/);
   assert.match(await first.cli("actors", "get", "Payment/order-17"), /order-17/);
@@ -231,7 +231,7 @@ story("dead letters are tried again and dropped", async (page) => {
 story("the keyboard reaches pages, their search and the other theme", async (page) => {
   await open(page, site, "overview");
   await panel(page, "Alerts").waitFor();
-  // The page forgets the first key after five seconds.
+  // Retry the shortcut, because the page ignores it if more than five seconds pass between the two keys.
   await until("g t leads on", () => page.keyboard.type("gt").then(() => page.evaluate(() => location.hash === "#/types")));
   await page.locator("h1:focus", { hasText: "Types" }).waitFor();
   await page.keyboard.type("/stoc");

@@ -85,7 +85,7 @@ story("dead letters raise an alert, and are retried and dropped by filter", asyn
   await counts(rows(letters), 25);
   await button(page, "Drop all matching").click();
   await sees(confirmation, "cannot be recovered");
-  // The open confirmation was for another filter.
+  // Changing the filter must close the confirmation.
   await page.getByLabel("To type").selectOption("Mailer");
   await confirmation.waitFor({ state: "detached" });
 

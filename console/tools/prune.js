@@ -1,5 +1,6 @@
-// Reduces a descriptor set to the methods that the console calls and the messages that they use. Descriptors are part
-// of the bundle, so unused ones would add size and make every protocol change alter it.
+// Reduces a descriptor set to the methods that the console calls and the messages that they use. The descriptors are
+// part of the JavaScript bundle. Without pruning, the bundle would be larger, and would have to be rebuilt after every
+// change to the protocol.
 import { readFileSync, writeFileSync } from "node:fs";
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";

@@ -84,7 +84,7 @@ impl<A: Fn(Turn, Context<'_>) -> Done + Send + Sync + 'static> Host<A> {
                 node = nodes.recv() => new.extend(node),
             }
         }
-        // Signals shutdown to all sessions. Sessions that have already ended can ignore it.
+        // Tell all sessions to shut down. Sending fails only if all of them have already ended.
         let _ = leaving.send(true);
         let all = async { while sessions.join_next().await.is_some() {} };
         // The timeout keeps an unresponsive node from blocking shutdown.

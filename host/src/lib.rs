@@ -1,5 +1,5 @@
-//! A low-level host library in Rust: the layer that an SDK has below its typed actors. The actors of the tests and
-//! benchmarks run on it.
+//! A low-level Rust library for writing hosts. It implements the host protocol, but unlike an SDK it has no typed
+//! actors. The actors of the tests and benchmarks run on it.
 //!
 //! An actor is a function that takes a turn and the current state, and returns the turn's result. [`Host`] runs that
 //! function for every node of a cluster, reconnects when a session breaks, and shuts down gracefully:
@@ -47,6 +47,6 @@ pub enum Error {
     #[error("the node closed the session")]
     Closed,
     /// The node rejected the actor types.
-    #[error("the node refused the types: {}: {}", .0.reason, .0.message)]
+    #[error("the node rejected the registration of the actor types: {}: {}", .0.reason, .0.message)]
     Refused(Box<callboard_proto::types::v1::CallError>),
 }

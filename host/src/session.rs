@@ -13,8 +13,8 @@ use tonic::{Request, Status, Streaming, transport::Channel};
 
 use crate::{Context, Done, Error, streams::Streams, turns};
 
-/// Capacity of the send buffer, in messages. One message holds the responses to all frames received before it was
-/// built.
+/// The capacity of the send buffer, in gRPC messages. Each message holds a batch of frames: the responses to the frames
+/// that have arrived since the previous batch.
 const SEND_BUFFER_MESSAGES: usize = 16;
 
 /// The maximum number of received messages whose responses are batched together.
@@ -119,7 +119,7 @@ impl Session {
                     self.send(vec![Frame::Pong(Pong { nonce: ping.nonce })]).await?;
                 }
                 Some(NodeFrame { frame: Some(frame) }) => return Ok(frame),
-                // A frame from a newer protocol version.
+                // Ignore an unknown frame, which comes from a newer protocol version.
                 Some(NodeFrame { frame: None }) => {}
                 None => self.received = frames(self.inbox.message().await)?,
             }
@@ -134,8 +134,8 @@ impl Session {
         self.sender.send(message(frames)).await.map_err(|_| Error::Closed)
     }
 
-    /// Runs turns until the node sends a frame that is not about a turn or a ping, and returns that frame. The results
-    /// of turns that arrived together are sent together.
+    /// Runs turns and replies to pings. When the node sends any other kind of frame, returns that frame. If several
+    /// turns arrive together, their results are sent in one batch.
     ///
     /// # Errors
     /// Fails if the session has ended.

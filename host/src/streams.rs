@@ -1,4 +1,7 @@
-//! Flow control for streaming turns whose action has returned but whose messages are not all sent yet.
+//! Flow control for streaming turns.
+//!
+//! An action returns all its messages at once. The node limits how many bytes of them the host may send (the window),
+//! so the remaining messages wait here until the node increases the window.
 
 use std::{collections::HashMap, vec::IntoIter};
 
@@ -7,7 +10,7 @@ use callboard_proto::{
     types::v1::Payload,
 };
 
-/// The number of window bytes that the protocol charges for each message, in addition to its data.
+/// Each message reduces the flow-control window by the size of its data plus this number of bytes.
 const OVERHEAD_BYTES: i64 = 64;
 
 /// The unsent messages and the result of a streaming turn.
@@ -24,7 +27,7 @@ impl StreamingTurn {
     }
 }
 
-/// A session's streaming turns that are waiting for more window, by turn id.
+/// A session's streaming turns that have used up their flow-control window, by turn id.
 #[derive(Debug, Default)]
 pub(crate) struct Streams(HashMap<u64, StreamingTurn>);
 
@@ -54,8 +57,8 @@ impl Streams {
         }
     }
 
-    /// Cancels a waiting streaming turn. Any other turn has finished before the next frame is read, so its result is
-    /// already being sent.
+    /// Cancels a streaming turn that still has unsent messages. Does nothing for other turns: they finish before the
+    /// host reads the next frame, so it is too late to cancel them.
     pub(crate) fn cancel(&mut self, turn_id: u64, send: impl FnOnce(Frame)) {
         if self.0.remove(&turn_id).is_some() {
             let outcome = Some(Outcome::Cancelled(Default::default()));

@@ -64,10 +64,11 @@ impl Done {
     }
 }
 
-/// Executes the turns of a run in order, passing each turn's state on to the next.
+/// Executes a run, which is a batch of consecutive turns of one actor. Each turn starts from the state that the
+/// previous turn left, and its result is passed to the callback `result`.
 ///
-/// A streaming turn is always alone in its run. It is returned with its messages and result, instead of being passed to
-/// `result`.
+/// A streaming turn is always the only turn in its run. The function returns such a turn, with its messages and result,
+/// and does not call `result` for it.
 pub(crate) fn run(
     run: TurnRun,
     act: &impl Fn(Turn, Context<'_>) -> Done,

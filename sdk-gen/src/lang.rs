@@ -1,9 +1,11 @@
 //! The back end trait and the list of back ends.
 //!
-//! A back end turns each target proto file into separate output files that are named after it. Output is never shared
-//! between protos, because buf runs the plugin once per directory and several runs would write the same file. A back
-//! end does not repeat the checks of [`crate::validate`]. Its output does not depend on the machine, the time or the
-//! front end.
+//! Every back end follows these rules:
+//!
+//! - Each output file is generated from one proto file and is named after it. buf runs the plugin once per directory,
+//!   so an output file that covered several protos would be written several times.
+//! - The back end does not repeat the checks of [`crate::validate`].
+//! - The output does not depend on the machine, the time or the front end.
 
 pub mod java;
 pub mod python;
@@ -39,14 +41,15 @@ pub trait Language: Sync {
     /// actor service get the same name.
     fn action_name(&self, rpc: &str) -> String;
 
-    /// Returns the names that the SDK's base classes use, each with a short description. [`Language::action_name`] must
-    /// not produce them.
+    /// Returns the names that the SDK's base classes use, each with a short description. Validation rejects an rpc if
+    /// [`Language::action_name`] maps it to one of these names.
     fn reserved_action_names(&self) -> &'static [(&'static str, &'static str)];
 
     /// Returns the generated name of a field. No two fields of a message may get the same name.
     fn field_name(&self, field: &str) -> String;
 
-    /// Returns the name of the constant for a field, if the language has such constants and they must be unique.
+    /// Returns the name of the constant that is generated for a field, so that validation can detect collisions.
+    /// Returns `None` if the language has no such constants, or does not need them to be unique.
     fn field_constant(&self, _field: &str) -> Option<String> {
         None
     }
@@ -107,8 +110,8 @@ pub fn language(name: &str) -> Result<&'static dyn Language, Error> {
 /// The part of the code to generate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Layer {
-    /// Messages and enums, and the method names and types of services. The SDKs are built on this layer of
-    /// Callboard's own protos.
+    /// Messages and enums, and the method names and types of services. The SDKs use this layer to generate their code
+    /// for Callboard's own protocol.
     Messages,
     /// The code that users import for actor services: client, base class and registration constants.
     Actor,

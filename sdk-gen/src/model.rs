@@ -26,8 +26,8 @@ pub struct Model {
     types: BTreeMap<String, TypeLocation>,
 }
 
-/// The location of a type: a file index and a path of indexes into `messages`. For an enum, the last index is into
-/// `enums`.
+/// The location of a message or enum in the model: the index of its file, and then one index into `messages` for each
+/// level of nesting. For an enum, the last index is into `enums`.
 #[derive(Debug, Clone)]
 struct TypeLocation {
     file: usize,
@@ -64,7 +64,8 @@ impl Model {
         self
     }
 
-    /// Returns the files that targets import but that are neither generated nor provided by a runtime.
+    /// Returns the imports of the target files for which no code exists: they are not targets themselves, and no
+    /// runtime or SDK provides their code.
     pub fn missing_imports(&self) -> impl Iterator<Item = &File> {
         let imports: BTreeSet<&String> =
             self.targets().flat_map(|file| &file.descriptor_dependencies).collect();
@@ -116,7 +117,7 @@ pub struct File {
     pub path: String,
     /// The package, or empty if the file has none.
     pub package: String,
-    /// True if the file is a target; false if it is only imported by another file.
+    /// True if the file is a target, which means that code is generated for it. False if it is only imported.
     pub generate: bool,
     /// True for the built-in `google.api` files, whose code ships with the SDKs.
     pub is_google_api: bool,

@@ -75,8 +75,8 @@ fn capital(word: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Returns the path of `to` relative to the directory of `from`. Both must be relative to the same root. From
-/// `acme/v1/a`, `acme/b` is `../b` and `acme/v1/c` is `./c`.
+/// Returns the path of `to` relative to the directory of `from`. Both must be relative to the same root. For example,
+/// if `from` is `acme/v1/a`, then `acme/b` becomes `../b`, and `acme/v1/c` becomes `./c`.
 pub fn relative_path(from: &str, to: &str) -> String {
     let mut from: Vec<&str> = from.split('/').collect();
     from.pop();

@@ -103,7 +103,7 @@ fn check_fields(message: &Message, language: &dyn Language, diagnostics: &mut Ve
         diagnostics.push(Diagnostic::new(
             &second.position,
             format!("fields '{}' and '{}' are both marked as actor_id", first.name, second.name),
-            "mark one field; an actor has one key",
+            "remove actor_id from one of them; an actor has only one key",
         ));
     }
     for field in message.fields.iter().filter(|field| field.actor_id) {
@@ -130,14 +130,14 @@ fn check_actor(
         diagnostics.push(Diagnostic::new(
             position,
             format!("actor type name \"{name}\" cannot be used"),
-            format!("use at most {TYPE_NAME_BYTES_MAX} bytes without '/' and NUL"),
+            format!("use at most {TYPE_NAME_BYTES_MAX} bytes, and no '/' or NUL characters"),
         ));
     }
     if settings.durability != Durability::Snapshot && settings.snapshot_interval_ms != 0 {
         diagnostics.push(Diagnostic::new(
             position,
-            "snapshot_interval_ms has no meaning without durability DURABILITY_SNAPSHOT",
-            "set the durability, or remove the interval",
+            "snapshot_interval_ms applies only to actor types with snapshot durability",
+            "set durability to DURABILITY_SNAPSHOT, or remove snapshot_interval_ms",
         ));
     }
     if service.methods.is_empty() {
@@ -153,7 +153,7 @@ fn check_actor(
         diagnostics.push(Diagnostic::new(
             position,
             format!("state_type {state} is a map entry, not a message"),
-            "name a message that is written in a proto file",
+            "set state_type to a message that a proto file declares",
         ));
     }
 }
@@ -174,7 +174,7 @@ fn check_actions(service: &Service, language: &dyn Language, diagnostics: &mut V
             diagnostics.push(Diagnostic::new(
                 &method.position,
                 format!(
-                    "action {} would be called {name} in {}, which is {what}",
+                    "action {} would be called {name} in {}, but that name is reserved for {what}",
                     method.name,
                     language.name()
                 ),
@@ -196,7 +196,7 @@ fn check_type_names(model: &Model, diagnostics: &mut Vec<Diagnostic>) {
             diagnostics.push(Diagnostic::new(
                 &service.position,
                 format!(
-                    "services {} and {} ({}) are both the actor type \"{}\"",
+                    "services {} and {} ({}) both define the actor type \"{}\"",
                     service.full_name, first.full_name, first.position, settings.type_name
                 ),
                 "give one of them another name with (callboard.options.v1.actor).name",

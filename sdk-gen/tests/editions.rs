@@ -1,5 +1,5 @@
-//! Tests edition 2023 support against protoc: which files the generator accepts and rejects, and how nodes lower
-//! protoc's descriptors.
+//! Tests edition 2023 support against protoc: which files the generator accepts and rejects, and how nodes convert
+//! ("lower") protoc's edition descriptors to proto2 or proto3.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -61,7 +61,7 @@ fn one_type_name_is_one_service() {
         "service A { option (callboard.options.v1.actor).name = \"X\"; rpc Do(M) returns (M); }
 service B { option (callboard.options.v1.actor).name = \"X\"; rpc Do(M) returns (M); }";
     insta::assert_snapshot!(faults(text), @r#"
-    t.proto:4:1: services t.B and t.A (t.proto:3:1) are both the actor type "X"
+    t.proto:4:1: services t.B and t.A (t.proto:3:1) both define the actor type "X"
       help: give one of them another name with (callboard.options.v1.actor).name
     "#);
 }
@@ -72,7 +72,7 @@ fn type_names_fit_the_server() {
         "service A { option (callboard.options.v1.actor).name = \"a/b\"; rpc Do(M) returns (M); }";
     insta::assert_snapshot!(faults(text), @r#"
     t.proto:3:1: actor type name "a/b" cannot be used
-      help: use at most 128 bytes without '/' and NUL
+      help: use at most 128 bytes, and no '/' or NUL characters
     "#);
 }
 
@@ -88,7 +88,7 @@ message Number {
 }";
     insta::assert_snapshot!(faults(text), @r#"
     t.proto:5:3: fields 'a' and 'b' are both marked as actor_id
-      help: mark one field; an actor has one key
+      help: remove actor_id from one of them; an actor has only one key
     t.proto:8:3: field 'id' is marked as actor_id but is not a string
       help: make it a string; actor keys are text
     "#);
@@ -98,8 +98,8 @@ message Number {
 fn snapshot_intervals_need_snapshots() {
     let text = "service A { option (callboard.options.v1.actor).snapshot_interval_ms = 5; rpc Do(M) returns (M); }";
     insta::assert_snapshot!(faults(text), @r#"
-    t.proto:3:1: snapshot_interval_ms has no meaning without durability DURABILITY_SNAPSHOT
-      help: set the durability, or remove the interval
+    t.proto:3:1: snapshot_interval_ms applies only to actor types with snapshot durability
+      help: set durability to DURABILITY_SNAPSHOT, or remove snapshot_interval_ms
     "#);
 }
 
@@ -114,14 +114,14 @@ fn pools_have_bounds_and_no_state() {
 service B { option (callboard.options.v1.actor).pool_max = 4; rpc Do(M) returns (M); }
 service C { option (callboard.options.v1.actor).kind = KIND_POOLED; rpc Do(M) returns (M); }";
     insta::assert_snapshot!(faults(text), @r#"
-    t.proto:3:1: instances of a pool have no state, so 'durability' has no meaning
+    t.proto:3:1: a pooled actor has no state, so 'durability' cannot be set
       help: remove 'durability', or use another kind
-    t.proto:3:1: instances of a pool have no state, so 'state_type' has no meaning
+    t.proto:3:1: a pooled actor has no state, so 'state_type' cannot be set
       help: remove 'state_type', or use another kind
     t.proto:3:1: pool_min 5 is above pool_max 4
       help: raise pool_max or lower pool_min
-    t.proto:9:1: pool_min and pool_max have no meaning without kind KIND_POOLED
-      help: set the kind, or remove the bounds
+    t.proto:9:1: pool_min and pool_max apply only to pooled actor types
+      help: set kind to KIND_POOLED, or remove pool_min and pool_max
     "#);
 }
 
@@ -147,13 +147,13 @@ service A {
   rpc All(M) returns (M) { option (spawn.actors.view) = { query: \"SELECT 1\" }; }
 }";
     insta::assert_snapshot!(faults(text), @r#"
-    t.proto:4:1: 'sourceable' belongs to projections, which are not supported
+    t.proto:4:1: 'sourceable' is for Spawn projections, which Callboard does not support
       help: remove 'sourceable' from (spawn.actors.actor)
-    t.proto:4:1: 'subjects' belongs to projections, which are not supported
+    t.proto:4:1: 'subjects' is for Spawn projections, which Callboard does not support
       help: remove 'subjects' from (spawn.actors.actor)
     t.proto:4:1: kind PROJECTION is not supported
       help: use NAMED, UNNAMED or POOLED
-    t.proto:6:3: method 'All' is a view of a projection, which is not supported
+    t.proto:6:3: method 'All' queries a Spawn projection, which Callboard does not support
       help: remove the option (spawn.actors.view)
     "#);
 }

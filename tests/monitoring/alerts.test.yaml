@@ -1,4 +1,5 @@
-# For `promtool test rules`. Each alert has a case that must fire beside one that looks alike and must not; a sample a minute.
+# Test cases for `promtool test rules`. Each alert has one case that must fire, and a similar case that must not. The
+# input series have one sample per minute.
 rule_files: [../../monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:

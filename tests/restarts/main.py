@@ -21,7 +21,7 @@ from pathlib import Path
 from cluster import Cluster, wait_until
 
 TYPES = ("python", "typescript", "java")
-# Batches for each type between two faults.
+# The number of batches of calls that must complete for each actor type between two faults.
 BATCHES_BETWEEN_FAULTS = 8
 FAILURES_SHOWN = 10
 
@@ -88,7 +88,8 @@ def run(options: argparse.Namespace, folder: Path, stack: ExitStack) -> list[Wor
         for worker in workers:
             worker.wait_for_progress()
         end()
-        # Some nodes return within their lease, and the others only after their shards have moved.
+        # Keep one of the nodes down until its shards have moved. The other nodes restart
+        # immediately, to cover a restart before the lease expires.
         if node is cluster.nodes[1]:
             workers[0].wait_for_progress()
         node.start()

@@ -16,7 +16,8 @@ from pathlib import Path
 
 from .results import Case, Status
 
-# The same selection as the manifest's setup step, so that nothing is compiled twice.
+# Must build the same targets as the setup step in tests/suites.toml, so that nothing is compiled
+# twice.
 _BUILD = ("cargo", "build", "--locked", "--workspace", "--bins", "--tests")
 _SUMMARY = re.compile(r"^test result: \w+\. (\d+) passed; (\d+) failed; (\d+) ignored;", re.M)
 
@@ -35,7 +36,10 @@ class Binary:
 
 
 def run(filters: Mapping[str, Sequence[str]], name: str, words: Sequence[str]) -> list[Case]:
-    """Runs the tests of a filter. With `words`, only those whose ids contain one of them."""
+    """Runs the Rust tests that belong to the filter `name`.
+
+    If `words` is not empty, runs only the tests whose id contains one of the words.
+    """
     tests = {
         f"{binary.label}/{test}": (binary, test) for binary in _build() for test in _list(binary)
     }
@@ -74,11 +78,15 @@ def choose(
 
 
 def interpret(label: str, tests: Sequence[str], output: str, exit_code: int) -> list[Case]:
-    """Turns libtest's output into cases. Tests pass only if libtest's own totals agree."""
+    """Parses the output of a Rust test binary into test cases.
+
+    Reports a failure if the parsed cases disagree with the binary's summary line or exit code.
+    """
     summaries = list(_SUMMARY.finditer(output))
     if not summaries:
         return [Case(label, Status.FAILED, f"the test binary ended early, with code {exit_code}")]
-    # Child processes can write into the line of a running test, but not into the closing list.
+    # Read the failed tests from the list at the end of the output. The line of each test is
+    # unreliable, because child processes can write into the middle of it.
     closing = output[: summaries[-1].start()].rpartition("\nfailures:\n")
     failed = set(closing[2].split()) if closing[1] else set()
     ignored = dict(re.findall(r"^test (\S+) \.\.\. ignored(?:, (.*))?$", output, re.M))
@@ -135,7 +143,8 @@ def _run(binary: Binary, tests: list[str]) -> list[Case]:
         for line in child.stdout or ():
             sys.stdout.write(line)
             lines.append(line)
-            # A process that a test left behind may keep the pipe open.
+            # Stop at the summary line instead of waiting for the end of the output. A process that
+            # a test left behind may keep the pipe open.
             if _SUMMARY.match(line) and sum(map(int, re.findall(r"\d+", line)[:3])) == len(tests):
                 break
         exit_code = child.wait()

@@ -20,8 +20,9 @@ from .results import Result, Status
 from .scheduler import Budget
 from .selection import Candidate, select
 
-# CI has 90 minutes. No heavy suite starts if it is expected to end after the first limit.
-# One that still runs at the second limit has hung. It fails, so that CI can report its results.
+# A CI run is limited to 90 minutes. A heavy suite starts only if it is expected to finish within
+# CI_START_MINUTES_MAX. A suite that is still running after CI_RUN_MINUTES_MAX is assumed to hang.
+# It is stopped and fails, which leaves CI time to report the results.
 CI_START_MINUTES_MAX = 70
 CI_RUN_MINUTES_MAX = 85
 
@@ -32,10 +33,10 @@ def main(root: Path) -> int:
     """Runs the command in `sys.argv` on the repository at `root`. Returns the exit code."""
     arguments = _parser().parse_args()
     os.chdir(root)
-    # SIGINT is set too, because a shell starts background jobs with it ignored.
+    # Install a handler for SIGINT too, because a shell starts background jobs with SIGINT ignored.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
-    # Commands in the manifest use this variable, also after they change the folder.
+    # Make CARGO_TARGET_DIR absolute, because suite commands use it after changing directory.
     target = Path(os.environ.get("CARGO_TARGET_DIR") or "target").absolute()
     os.environ["CARGO_TARGET_DIR"] = str(target)
     try:
@@ -153,19 +154,24 @@ def _candidates(suites: Manifest, context: str) -> list[Candidate]:
 
 
 def _estimates(suites: Manifest, slowdown: float) -> dict[str, float]:
-    """Seconds for each job on this machine. Many suites mostly wait, so none is scaled down."""
+    """Returns the expected duration of each job on this machine, in seconds.
+
+    The manifest's times are increased on a slow machine. They are not reduced on a fast machine,
+    because many suites spend most of their time waiting.
+    """
     estimates = {}
     for job in (*suites.setups.values(), *suites.group("heavy")):
         passes = _cache().passes(job.name)
         scaled = job.expected_seconds * max(slowdown, 1.0)
-        # The cap keeps one long run, such as an hour of chaos, from deferring a suite for good.
+        # Use the duration of the last successful run, but cap it. Otherwise, after one very long
+        # run such as an hour of chaos testing, the suite would never fit CI's time budget again.
         estimates[job.name] = min(passes[-1].seconds, 2 * scaled) if passes else scaled
     # CI has run the core suites already, so their setup steps have nothing left to do.
     return estimates | {step: 0.0 for suite in suites.group("core") for step in suite.setup}
 
 
 def _cache() -> PassCache:
-    """The location must match the one in .ci/run."""
+    """Returns the cache of successful suite runs. .ci/run must use the same directory."""
     user_cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     return PassCache(Path(os.environ.get("CALLBOARD_CACHE") or user_cache / "callboard") / "passes")
 

@@ -1,4 +1,4 @@
-"""Runs a list of suites: starts what the scheduler picks, prints results, and records passes."""
+"""Runs suites in the order that the scheduler picks, prints results, and records successes."""
 
 import sys
 import time
@@ -14,7 +14,8 @@ from .passes import Pass, PassCache
 from .results import Result, Status
 from .scheduler import Budget, Scheduler
 
-# Every suite is parallel in itself. A second one fills the time that the first spends waiting.
+# The minimum number of job slots. Each suite already runs its own tests in parallel, but a second
+# suite can use the processors while the first one waits.
 SLOTS_MIN = 2
 SLOTS_MAX = 4
 
@@ -58,7 +59,8 @@ class Driver:
                         results[job.name] = result
                         self._print(job, result)
             except BaseException:
-                # Jobs run in sessions of their own, so Ctrl-C does not reach them.
+                # Stop the jobs explicitly. Each runs in its own process session, so Ctrl-C does not
+                # reach it.
                 self.executor.interrupted.set()
                 raise
         return [results[suite.name] for suite in suites]
@@ -68,7 +70,8 @@ class Driver:
             return self.executor.run(job)
         input_hash = self.repository.input_hash(job, self.context)
         result = self.executor.run(job)
-        # If a file was edited during the run, the result is valid for neither version.
+        # Do not record the result if an input file changed during the run. The suite may have
+        # tested a mix of the old and the new files.
         is_valid = input_hash == self.repository.input_hash(job, self.context)
         if is_valid and not self.executor.interrupted.is_set():
             self._record(result, input_hash)

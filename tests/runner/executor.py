@@ -21,7 +21,8 @@ class Executor:
     """Runs jobs in the current folder. Logs and reports go to `output`."""
 
     output: Path
-    # How many times slower this machine is than the one that the manifest's times are from.
+    # How many times slower this machine is than the reference machine, on which the expected
+    # durations in the manifest were measured.
     slowdown: float = 1.0
     # The `time.monotonic()` at which running jobs are stopped and fail.
     stop_at: float = math.inf
@@ -83,13 +84,14 @@ def _shell(job: Job, command: str) -> list[str]:
 
 def _environment(job: Job, reports: Path) -> dict[str, str]:
     return {
-        # Many tests wait for leases or processes, so more of them run than there are processors.
+        # Run two tests per processor, because many tests mostly wait for leases or processes.
         "RUST_TEST_THREADS": str(2 * machine.processors()),
         **os.environ,
         "PATH": f"{_SCRIPTS / 'path'}:{os.environ['PATH']}",
         # Tests that start a node use this binary, and do not wait for cargo's lock.
         "CALLBOARD": f"{os.environ['CARGO_TARGET_DIR']}/debug/callboard",
-        # Tests start Python hundreds of times. Without bytecode files, each start compiles the SDK.
+        # Allow bytecode caching. Tests start Python hundreds of times, and each start would
+        # otherwise compile the SDK again.
         "PYTHONDONTWRITEBYTECODE": "",
         "CALLBOARD_REPORTS": str(reports),
         "CALLBOARD_SUITE_GROUP": job.group,

@@ -1,4 +1,4 @@
-"""The files that suites depend on: their hash, their age, and which belong to no suite."""
+"""Tracks the input files of suites: hashes them, dates them, and finds files with no suite."""
 
 import hashlib
 import os
@@ -12,19 +12,22 @@ _TOOLCHAIN = (("rustc", "-V"), ("node", "-v"), ("python3", "-V"), ("javac", "-ve
 
 
 class Repository:
-    """A working tree. Uncommitted and new files count, and ignored files do not."""
+    """A git working tree. Includes modified and untracked files, but not ignored files."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
 
     def files(self, pathspecs: Iterable[str] = ()) -> list[str]:
-        """The files that match any of the git pathspecs, or all files if there is none."""
+        """Returns the files that match any of the git pathspecs. Without any, returns all files."""
         listing = self._git("ls-files", "-z", "-co", "--exclude-standard", "--", *pathspecs)
         # git still lists a deleted file until the deletion is staged.
         return sorted({path for path in listing.split("\0") if (self.root / path).is_file()})
 
     def input_hash(self, suite: Job, context: str) -> str:
-        """Hashes everything that a pass of the suite is valid for."""
+        """Hashes the suite's definition, its input files and `context`.
+
+        A recorded success of the suite is valid only while this hash stays the same.
+        """
         definition = (suite.commands, suite.inputs, suite.packages, suite.rust_filters)
         digest = hashlib.sha256(repr((definition, context)).encode())
         for path in self.files(suite.inputs):
@@ -34,7 +37,10 @@ class Repository:
         return digest.hexdigest()
 
     def commits_since_change(self, suite: Job) -> int:
-        """The number of commits after the last change to an input; -1 if it is uncommitted."""
+        """Returns the number of commits since an input file of the suite last changed.
+
+        Returns -1 if an input file has uncommitted changes.
+        """
         if self._git("status", "--porcelain", "--", *suite.inputs):
             return -1
         commit = self._git("log", "-1", "--format=%H", "--", *suite.inputs).strip()
@@ -60,10 +66,10 @@ class Repository:
 
 
 def context(environment: Mapping[str, str]) -> str:
-    """Returns the inputs of a pass other than files: tool versions, and variables that change
-    tests.
+    """Returns the tool versions and environment variables that can affect a suite's result.
 
-    A pass with CALLBOARD_CHAOS_MINUTES=0.1 must not count as a pass of the full suite.
+    They are part of the input hash. For example, a short run with CALLBOARD_CHAOS_MINUTES=0.1 must
+    not count as a successful run of the full suite.
     """
     variables = [
         f"{name}={value}"

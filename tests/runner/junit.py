@@ -7,7 +7,8 @@ from xml.etree import ElementTree
 
 from .results import Case, Result, Status
 
-# XML cannot hold these characters, but test names and messages can, and Node writes them as is.
+# Characters that are invalid in XML. Test names and messages can contain them, and Node.js writes
+# them into its reports unescaped.
 _NOT_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 _DEFERRED = "deferred"
 

@@ -26,7 +26,10 @@ def unmet_need(suite: Job) -> str | None:
 
 
 def installable_packages(suite: Job) -> tuple[str, ...]:
-    """The suite's Debian packages. On other systems, its scripts look for programs themselves."""
+    """Returns the Debian packages that the suite needs, or none on a system without dpkg.
+
+    On such a system, the suite's scripts look for the programs that they need.
+    """
     return suite.packages if shutil.which("dpkg-query") else ()
 
 
@@ -35,7 +38,10 @@ def processors() -> int:
 
 
 def calibration_seconds() -> float:
-    """The time to add up 30 million squares, from a sample. Machines differ fourfold."""
+    """Measures this machine's speed, which can differ between machines by a factor of four.
+
+    Returns the seconds needed to add up 30 million squares, extrapolated from a shorter loop.
+    """
     times = timeit.repeat("sum(n * n for n in range(300_000))", number=1, repeat=5)
     return 100 * min(times)
 

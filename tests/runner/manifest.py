@@ -33,7 +33,8 @@ class Job:
     packages: tuple[str, ...] = ()
     setup: tuple[str, ...] = ()
     locks: tuple[str, ...] = ()
-    # The manifest's Rust filters, if the job runs Rust tests. They decide which tests those are.
+    # The manifest's Rust test filters as text, if the job runs Rust tests. They determine which
+    # tests the job runs, so they are part of its input hash.
     rust_filters: str = ""
 
     @property
@@ -54,7 +55,7 @@ class Manifest:
         return [suite for suite in self.suites.values() if suite.group == group]
 
     def named(self, names: Iterable[str]) -> list[Job]:
-        """Looks up suites by name. Commas separate names as spaces do."""
+        """Looks up suites by name. Names can be separated by commas or spaces."""
         wanted = dict.fromkeys(" ".join(names).replace(",", " ").split())
         for name in wanted:
             if name not in self.suites:

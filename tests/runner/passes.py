@@ -1,11 +1,12 @@
-"""Records which inputs each suite has passed with, in a cache outside the clone."""
+"""A cache of successful suite runs ("passes") and their input hashes, outside the repository."""
 
 import json
 import os
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-# Passes kept per suite. More than one, so that a revert or a branch switch finds its pass.
+# The number of successful runs that are kept per suite. Keeping older runs avoids running a suite
+# again after a revert or a branch switch.
 PASSES_MAX = 32
 
 
@@ -38,7 +39,7 @@ class PassCache:
         self._write(suite, [*self._except(suite, new.input_hash), new][-PASSES_MAX:])
 
     def revoke(self, suite: str, input_hash: str) -> None:
-        """Removes the pass for inputs that have now failed, so that the suite is due again."""
+        """Forgets the successful run with this input hash, so that a failed suite runs again."""
         self._write(suite, self._except(suite, input_hash))
 
     def _except(self, suite: str, input_hash: str) -> list[Pass]:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
-# Time for scripts to stop their database servers and containers before the next signal.
+# How long to wait after each signal, so that scripts can stop their databases and containers.
 CLEANUP_SECONDS_MAX = 30
 _POLL_SECONDS = 0.05
 
@@ -32,7 +32,8 @@ def run(
     interrupted: threading.Event,
 ) -> Exit:
     """Runs the command until it exits or `time.monotonic()` reaches the deadline."""
-    # A session, not a process group: test scripts put their children into groups of their own.
+    # Start a new session, so that all descendants can be found later. A process group is not
+    # enough, because test scripts create their own groups for their children.
     child = subprocess.Popen(
         command,
         env=environment,
@@ -49,7 +50,8 @@ def run(
         time.sleep(_POLL_SECONDS)
     _, status, usage = ended
     child.returncode = os.waitstatus_to_exitcode(status)
-    # Signal 0 only waits: database scripts are still removing their folders at this point.
+    # Start with signal 0, which has no effect. The wait that follows it gives database scripts time
+    # to finish removing their directories.
     _end_session(child.pid, [0, signal.SIGTERM, signal.SIGKILL])
     return Exit(None if was_stopped else child.returncode, usage.ru_utime + usage.ru_stime)
 

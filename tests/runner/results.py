@@ -1,4 +1,4 @@
-"""The results of tests and suites, and the rules that turn one into the other."""
+"""The result types of tests and suites, and how a suite's result follows from its tests."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -49,7 +49,11 @@ class Result:
 
 
 def judge(command: str, exit_code: int, reported: Sequence[Case], last_line: str) -> list[Case]:
-    """Combines what a command reported with its exit code. Each can fail it alone."""
+    """Combines the test cases that a command reported with its exit code.
+
+    The command fails if a case failed, if the exit code indicates an error, or if no test passed.
+    SKIP_EXIT_CODE adds a skipped case instead, unless a case failed.
+    """
     cases = list(reported)
     if any(case.status is Status.FAILED for case in cases):
         return cases

@@ -9,14 +9,20 @@ from .results import Result, Status
 
 @dataclass(frozen=True)
 class Budget:
-    """No suite starts if its estimate, in seconds by job name, would end after the deadline."""
+    """A time limit. A suite does not start if it is expected to finish after `deadline`.
+
+    `estimates` maps each job's name to its expected duration in seconds.
+    """
 
     deadline: float
     estimates: Mapping[str, float]
 
 
 class Scheduler:
-    """Starts suites in the given order, as far as slots, locks and setup steps allow."""
+    """Starts suites in the given order.
+
+    A suite waits until a job slot is free, its locks are free, and its setup steps have succeeded.
+    """
 
     def __init__(
         self, suites: Iterable[Job], setups: Mapping[str, Job], slots: int, budget: Budget | None
@@ -44,7 +50,8 @@ class Scheduler:
             ready = [job for job in (*steps, suite) if not self._missing_setup(job)]
             for job in ready:
                 if _is_exclusive(job) and self._running:
-                    # Later suites wait too. Otherwise the machine would never become free.
+                    # This job must run alone. Start no later suite either, because the job could
+                    # otherwise wait indefinitely for an idle machine.
                     return None
                 if job not in self._running and not self._is_locked(job):
                     if job is suite:
@@ -58,7 +65,7 @@ class Scheduler:
         self._finished[job.name] = status
 
     def _missing_setup(self, job: Job) -> list[Job]:
-        """The steps that the job needs, directly or not, and that have not succeeded."""
+        """Returns the job's direct and indirect setup steps that have not succeeded yet."""
         steps: list[Job] = []
         for name in job.setup:
             if self._finished.get(name) is not Status.PASSED:

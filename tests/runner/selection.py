@@ -6,14 +6,15 @@ from dataclasses import dataclass
 from .manifest import Job
 from .passes import Pass
 
-# Input paths name direct dependencies only. Repeating old passes finds indirect breakage.
-# Without a minimum age, every CI run would use its whole time budget.
+# A suite runs again this long after it passed, even if its inputs have not changed. The inputs list
+# only direct dependencies, so a change elsewhere can still break the suite. Without this delay,
+# every CI run would repeat suites until its time budget was used up.
 REPEAT_AFTER_SECONDS = 24 * 60 * 60
 
 
 @dataclass(frozen=True)
 class Candidate:
-    """A heavy suite, with the state of its inputs and its recorded passes, oldest first."""
+    """A heavy suite, the state of its input files, and its successful runs, oldest first."""
 
     suite: Job
     input_hash: str
@@ -31,7 +32,12 @@ class Candidate:
 
 @dataclass(frozen=True)
 class Selection:
-    """The suites to run are `due` and then `repeated`, each in order."""
+    """The heavy suites in three groups. CI runs `due` and then `repeated`.
+
+    - `due`: suites that have not passed with their current inputs.
+    - `repeated`: suites that passed with these inputs at least REPEAT_AFTER_SECONDS ago.
+    - `unchanged`: suites that passed with these inputs more recently.
+    """
 
     due: list[Job]
     repeated: list[Job]
@@ -39,7 +45,11 @@ class Selection:
 
 
 def select(candidates: Iterable[Candidate], now: float) -> Selection:
-    """Due suites come first, by their latest change. Old passes follow, oldest first."""
+    """Sorts the suites into the groups of `Selection`.
+
+    Among due suites, the most recently changed suite comes first. Among repeated suites, the suite
+    that passed longest ago comes first.
+    """
     due: list[Candidate] = []
     passed: list[tuple[float, Job]] = []
     for candidate in candidates:

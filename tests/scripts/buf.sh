@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Lints the protocol and compares it with the released one (proto/baseline.binpb). Installs buf into target/tools.
 #
-#   tests/scripts/buf.sh            lint and breaking
+#   tests/scripts/buf.sh            checks for lint errors and breaking changes
 #   tests/scripts/buf.sh path       installs buf if needed and prints where it is
-#   tests/scripts/buf.sh baseline   replaces the baseline by the present protocol; part of a release, never of a change
+#   tests/scripts/buf.sh baseline   replaces the baseline with the current protocol; run this only for a release
 set -euo pipefail
 
 VERSION=1.75.0

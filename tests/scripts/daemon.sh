@@ -18,7 +18,8 @@ as_owner() {
     fi
 }
 
-# Prints a port below the ephemeral range that is not in use. Tests reserve a port by binding its UDP counterpart.
+# Prints an unused port below the ephemeral range. Also checks UDP, because tests reserve a TCP port by binding the UDP
+# port with the same number.
 free_port() {
     local port
     while :; do
@@ -27,7 +28,8 @@ free_port() {
     done
 }
 
-# Checks every thread: an exited process stays listed until it is reaped, and its last thread may still hold its files.
+# Succeeds if any thread of the process is alive. Checking only the process is not enough: it stays listed after it
+# exits until it is reaped, and its last thread may still have files open.
 is_running() { [[ $(ps -L -o stat= -p "$1") =~ [DRST] ]]; }
 
 # end_process SIGNAL PID_FILE

@@ -95,8 +95,9 @@ bits = bits & ~(0xF << 76) & ~(3 << 62) | 7 << 76 | 2 << 62
 print(uuid.UUID(int=bits))'
 }
 
-# Scales a measured clean run by this machine's speed and processors. Only part of the work is parallel.
-# The result is a range, because the speed of a shared machine can halve or double during the run.
+# Prints an estimate of how many minutes the demo takes on this machine if nothing is built yet. Scales a reference
+# measurement by the machine's speed, and divides its parallel part by the number of processors. The result is a range,
+# because the speed of a shared machine can halve or double during the run.
 clean_run_minutes() {
   (cd tests && python3 -B -c '
 from runner import machine

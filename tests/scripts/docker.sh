@@ -135,7 +135,8 @@ walk_through() {
   inside bash "$target/walk-through.sh"
 }
 
-# Like debian:bookworm-slim, the nodes' base trusts no CA. The engine has no network for apt, so the bundle comes from the full base.
+# Builds the nodes' base image, which has no CA certificates, like debian:bookworm-slim. The test's Docker engine has no
+# network for apt, so the Dockerfile copies the CA bundle from the full base image.
 make_slim_base() {
   printf 'FROM callboard-base\nRUN rm -rf /etc/ssl/certs /usr/lib/ssl /usr/share/ca-certificates\n' |
     inside docker build --quiet --tag callboard-slim - >/dev/null
@@ -145,7 +146,7 @@ check_image() {
   [ "$(inside docker image inspect --format '{{.Config.User}}' callboard)" = 65532:65532 ] || fail "a node runs as root"
   inside docker run --rm --entrypoint grep callboard -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt ||
     fail "the image trusts no CA"
-  # compose.yaml replaces the image's own admin address, so the walk-through does not check it.
+  # Check the image's default admin address here. The walk-through does not use it, because compose.yaml overrides it.
   inside docker run --rm --env CALLBOARD__LISTEN__TLS_CERT=/certs/server.pem --env CALLBOARD__ACCESS__REQUIRED=true \
     callboard config view >/dev/null || fail "the image's settings are invalid with TLS and authentication enabled"
 }

@@ -56,7 +56,7 @@ SETTINGS
 
 create() {
     local folder=$1 how=${2:-} beside=${3:-}
-    # A new member receives its data through rsync, which does not write it as root.
+    # Do not run Galera as root. A new member receives its data through rsync, which does not write files as root.
     if [ "$how" = galera ] && [ "$(id -u)" -eq 0 ]; then OWNER=mysql; chown mysql "$folder"; fi
     cat >"$folder/settings" <<SETTINGS
 [mysqld]
@@ -69,7 +69,7 @@ skip_name_resolve
 max_connections = 200
 innodb_flush_log_at_trx_commit = 1
 sync_binlog = 1
-# Tests make thousands of tables.
+# Use one file for all tables, because tests create thousands of them.
 innodb_file_per_table = OFF
 performance_schema = OFF
 loose_mysqlx = OFF

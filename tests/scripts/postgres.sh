@@ -58,7 +58,7 @@ create() {
 listen_addresses = '127.0.0.1'
 unix_socket_directories = '$folder'
 max_connections = 300
-# A standby that replays does not cancel a test's statement.
+# Keep WAL replay on a standby from cancelling a test's statement.
 max_standby_archive_delay = -1
 max_standby_streaming_delay = -1
 password_encryption = scram-sha-256

@@ -47,9 +47,9 @@ python_tool() {
 # maven_tests ARGUMENT...: runs Maven on the Java SDK and its modules.
 maven_tests() {
   local code=0 reports=("$report_root/sdks/java" "$report_root/examples")
-  # Other suites reinstall node_modules meanwhile, which would make find fail.
+  # Skip node_modules. Other suites may reinstall it during the search, which would make find fail.
   reports+=(-name node_modules -prune -o -path '*/target/surefire-reports/TEST-*.xml')
-  # Surefire keeps the reports of tests that no longer exist.
+  # Delete the old reports, because Surefire keeps the reports of tests that no longer exist.
   find "${reports[@]}" -exec rm {} +
   mvn -B --no-transfer-progress -Dstyle.color=never -f "$report_root/sdks/java/pom.xml" "$@" || code=$?
   [ -z "${CALLBOARD_REPORTS:-}" ] || find "${reports[@]}" -exec cp -t "$CALLBOARD_REPORTS" {} +

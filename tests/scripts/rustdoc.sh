@@ -25,7 +25,8 @@ while [ $# -gt 0 ]; do
   shift
 done
 
-# Cargo rewrites the crate's library whenever its sources, its dependencies or the toolchain change.
+# Skip the documentation build if the crate's .rlib has not changed since the last successful one. Cargo rewrites that
+# file whenever the sources, the dependencies or the toolchain change.
 for argument in "${arguments[@]}"; do
   case $argument in "$crate"=*.rlib) library=${argument#*=} ;; esac
 done

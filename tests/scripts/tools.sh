@@ -3,9 +3,9 @@
 #
 #   tests/scripts/tools.sh grpcurl            the gRPC command line, built from source with Go
 #   tests/scripts/tools.sh venv NAME PATH...  a Python environment with the given projects or requirement files
-#   tests/scripts/tools.sh node FOLDER        the packages of a Node program there, and the program built; prints nothing
-#   tests/scripts/tools.sh debian PACKAGE...  packages of the system unless they are there, which takes root or sudo; prints nothing
-#   tests/scripts/tools.sh mysql              the programs of MySQL 8, which Debian does not have; takes micromamba
+#   tests/scripts/tools.sh node FOLDER        installs and builds the Node.js project in FOLDER; prints nothing
+#   tests/scripts/tools.sh debian PACKAGE...  Debian packages, if they are missing (needs root or sudo); prints nothing
+#   tests/scripts/tools.sh mysql              the programs of MySQL 8, which Debian does not have; needs micromamba
 #   tests/scripts/tools.sh heavy-only WHAT    fails if a core suite or a check of `make verify` is running
 set -euo pipefail
 
@@ -48,7 +48,8 @@ venv() {
   shift
   local folder=$tools/venv-$name inputs
   inputs=$(for path in "$@"; do
-    # An editable install points to its source folder, which differs between clones that share a target folder.
+    # Include the project path in the hash. An editable install points to its source directory, and several clones may
+    # share one target directory.
     if [ -d "$path" ]; then realpath "$path" && cat "$path/pyproject.toml"; else cat "$path"; fi
   done | sha256sum)
   one_at_a_time "venv-$name"
@@ -86,7 +87,8 @@ mysql() {
   echo "$folder/bin"
 }
 
-# Fails in a core suite even if the package is installed, so that a misplaced test fails on every machine.
+# Fails if the current suite is in the group core or verify, because only heavy suites may need system packages. It
+# fails even if the package is already installed, so that a test in the wrong suite fails on every machine.
 heavy_only() {
   [[ ! ${CALLBOARD_SUITE_GROUP:-} =~ ^(core|verify)$ ]] ||
     fail "a $CALLBOARD_SUITE_GROUP suite may not use $*: move this test to a heavy suite in tests/suites.toml"
@@ -103,7 +105,7 @@ debian() {
   fi
   local apt=("${as_root[@]}" apt-get -y -qq -o DPkg::Lock::Timeout=600) had_prometheus
   one_at_a_time debian
-  # Tests start their own servers. This policy keeps the packages from starting theirs.
+  # Keep the packages from starting their services during installation. Tests start their own servers.
   if [ ! -e $SERVICE_POLICY ]; then
     printf '#!/bin/sh\nexit 101\n' | "${as_root[@]}" install -m 755 /dev/stdin $SERVICE_POLICY
     trap '"${as_root[@]}" rm -f $SERVICE_POLICY' EXIT
@@ -111,7 +113,8 @@ debian() {
   had_prometheus=$(command -v prometheus || true)
   "${apt[@]}" update || true
   "${apt[@]}" install --no-install-recommends "$@" || fail "installing $* failed"
-  # Prometheus would listen on all addresses at every boot. A policy that existed before may also have let it start.
+  # Disable a newly installed Prometheus service, which would start at every boot and listen on all addresses. Also stop
+  # it, because the machine's own policy-rc.d may have allowed it to start.
   if [ -z "$had_prometheus" ] && [[ " $* " == *" prometheus "* ]]; then
     "${as_root[@]}" /usr/sbin/update-rc.d prometheus disable
     [ ! -d /run/systemd/system ] || "${as_root[@]}" systemctl stop prometheus

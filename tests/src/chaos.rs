@@ -51,7 +51,7 @@ pub struct Options {
     pub seed: u64,
     /// How long to inject faults.
     pub duration: Duration,
-    /// The initial number of nodes. A single node uses SQLite, and only the faults that apply to one node.
+    /// The initial number of nodes. With one node, the run uses SQLite and skips the faults that need a cluster.
     pub nodes: u8,
     /// The shared database, if there are several nodes.
     pub database: database::Engine,
@@ -63,7 +63,8 @@ pub struct Options {
     pub rate: u32,
     /// The percentage of calls that trigger side effects.
     pub side_effect_percent: u32,
-    /// True to send all calls without side effects to counters, which most directly reveal two owners of one actor.
+    /// If true, every call without side effects goes to a counter actor. Counters are the most direct way to detect
+    /// that two nodes own the same actor.
     pub counters_only: bool,
     /// The kinds of faults to inject.
     pub kinds: Vec<plan::Kind>,
@@ -103,6 +104,8 @@ impl HostCommand {
 /// The time within which the cluster must serve again after all faults are healed.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(30);
 
-/// How long a client retries one call. This exceeds the duration of a test suite's faults, because a node that starts
-/// slowly may not stay up long enough to complete a chain of calls until the faults stop.
+/// How long a client retries one call.
+///
+/// This is longer than the test suites inject faults for. A node that starts slowly may be killed again before it
+/// completes a chain of calls, so some calls can succeed only after the faults have stopped.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(120);

@@ -1,7 +1,9 @@
-//! Checks a history of unique adds to ledgers. Each ledger keeps the ordered list of the adds that it applied.
+//! Checks a history of `add` calls to ledger actors. Each add has a unique number, and each ledger stores the ordered
+//! list of the adds that it applied.
 //!
-//! That list makes a search unnecessary: one pass over it decides every guarantee, regardless of how many calls got no
-//! reply. All times come from the monotonic clock of the process that made the calls.
+//! Because the order is known, the checker does not have to search for a valid order. One pass over the list checks
+//! every guarantee, however many calls got no reply. All times come from the monotonic clock of the process that made
+//! the calls.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -258,7 +260,8 @@ fn check_order(history: &History, ledger: &Ledger, violations: &mut Vec<Violatio
         let Some(add) = history.adds.get(&entry.add) else {
             continue;
         };
-        // Acceptance guarantees that an add is applied, but not that it precedes later adds.
+        // Ignore replies that only accept an asynchronous add. They promise that the add will be applied, but not that
+        // it precedes later adds.
         let applied = |answer: &&Answer| matches!(answer.outcome, Outcome::Applied(_));
         let acknowledged =
             add.answers.iter().filter(applied).map(|answer| answer.returned_ns).min();
@@ -315,7 +318,7 @@ impl<'a> Timelines<'a> {
             });
             acknowledged.entry(&add.ledger).or_default().extend(receipts);
         }
-        // A completed read constrains later reads just as an acknowledgement does.
+        // Treat a completed read like an acknowledgement: later reads must see at least as many adds.
         for read in &history.reads {
             let shown = (read.returned_ns, read.seen.count);
             acknowledged.entry(&read.ledger).or_default().push(shown);

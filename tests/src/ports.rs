@@ -7,14 +7,14 @@ use std::{
 
 use rand::Rng as _;
 
-/// A range below the ephemeral ports. While a node is down, a client therefore cannot take its port or connect to
-/// itself on it.
+/// The range to choose ports from. It is below the ephemeral range, from which the kernel picks the source ports of
+/// outgoing connections. Otherwise a client could get the port of a stopped node, and even connect to itself.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// Attempts before giving up.
 const ATTEMPTS: usize = 1_000;
 
-/// The reservations. Binding the UDP port with the same number, which no node uses, keeps other test processes from
-/// choosing a port.
+/// The sockets that hold this process's reservations. A test process reserves a TCP port by binding the UDP port with
+/// the same number, and other test processes then skip that number. Nodes do not use UDP, so they are not affected.
 static TAKEN: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
 
 /// Returns a free TCP port, and reserves it against other callers until this process exits.

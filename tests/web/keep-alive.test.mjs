@@ -25,7 +25,10 @@ const slow = defineActor({
 });
 await host({ actors: [slow] });
 
-/** The action continues only after the response has begun, so this hangs without a keep-alive. */
+/**
+ * Reads a whole stream. The action waits until the client has received its first bytes, so this function hangs unless
+ * the node sends a keep-alive.
+ */
 async function read(key, accept) {
   const response = await send(`POST /v1/default/Slow/${key}/rows`, undefined, { accept, "callboard-timeout": "2m" });
   let text = "";

@@ -1,5 +1,5 @@
-//! Loads whose callers do not wait for the work to run. Such a load is complete when the host has counted its last
-//! call.
+//! Loads whose callers do not wait for their calls to run. Instead, the host counts the calls that it runs (its tally),
+//! and the driver polls that count to find out when the load is complete.
 
 use std::time::Duration;
 

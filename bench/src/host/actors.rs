@@ -53,8 +53,8 @@ pub(crate) const PIPE_ON: &str = "PipeOn";
 /// The number of actors in each key range that one-way calls and pipe steps target.
 const OTHERS: u64 = 1_000;
 
-/// The first keys of the target ranges: one for one-way calls and the second pipe step, and one for the third step. The
-/// ranges are disjoint, so that no call chain forms a cycle.
+/// The first keys of two ranges of target actors. One-way calls and the second step of a pipe use the first range, and
+/// the third step uses the second range. The ranges do not overlap, so that no call chain forms a cycle.
 const OTHERS_START: [u64; 2] = [1_000_000, 2_000_000];
 
 /// The mailbox limit of each actor. It is large because a generator may send all its in-flight calls to one key.

@@ -20,7 +20,7 @@ pub(crate) struct Tally {
     pub(crate) last_ms: i64,
 }
 
-/// Counts a turn. A host runs its turns on one thread.
+/// Counts a turn. Relaxed ordering is enough, because the host runs all its turns on one thread.
 pub(crate) fn count() {
     COUNT.fetch_add(1, Ordering::Relaxed);
     LAST_MS.store(payload::now_ms(), Ordering::Relaxed);

@@ -25,8 +25,8 @@ pub(crate) struct Calls {
     mode: InvokeMode,
     delay_ms: u64,
     due_at_ms: i64,
-    /// The step between key numbers when each key is visited once, so that consecutive calls do not hit adjacent rows
-    /// in the store.
+    /// The difference between consecutive key numbers with `--key-order once`. A large step keeps consecutive calls
+    /// from using adjacent rows in the store.
     stride: u64,
     taken: u64,
 }

@@ -65,7 +65,8 @@ async fn join(streams: &mut JoinSet<()>) {
     while streams.join_next().await.is_some() {}
 }
 
-/// One stream and the calls in flight on it. A call's stream id is its slot.
+/// One stream and the calls in flight on it. Each call occupies a slot in `started`, and uses the slot's index as its
+/// stream id.
 struct Caller {
     calls: Calls,
     shared: Shared,
@@ -148,7 +149,7 @@ impl Caller {
         self.started.len() - self.free.len()
     }
 
-    /// Sends one message with a call for each due time.
+    /// Sends one call for each item of `due`, all in one message. A call's latency is measured from its time in `due`.
     async fn send(&mut self, due: impl Iterator<Item = Instant>) -> Result<(), Error> {
         let now_ms = payload::now_ms();
         let mut message = InvokeStreamRequest::default();

@@ -1,5 +1,7 @@
-//! Imitates the data plane's writes for durable adds: one row per actor and transaction that contains the latest
-//! outcomes, and occasionally a pack of older outcomes.
+//! Imitates the data plane's writes for durable adds.
+//!
+//! A transaction writes one row for each changed actor, which includes the actor's latest outcomes (call results). When
+//! the row is full, its outcomes move to a separate record, called a pack.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +74,7 @@ impl Actor {
         let previous = self.revision;
         let mut leaving = 0;
         for _ in 0..adds {
-            // As in the data plane, a full row spills all its outcomes into one pack.
+            // When the actor's row is full, move all its outcomes into one pack, as the data plane does.
             if self.inline == limits::INLINE_OUTCOMES_MAX {
                 leaving += self.inline;
                 self.inline = 0;

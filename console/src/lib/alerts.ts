@@ -21,7 +21,10 @@ export interface Sources {
   letters: Polled<ListDeadLettersResponse>;
 }
 
-/** The maximum number of failures that a node returns. With a lower limit, declared errors could crowd out crashes. */
+/**
+ * The number of failures to request, which is the most that a node returns. A shorter list could fill up with errors
+ * that actions return on purpose, and so omit the crashes.
+ */
 export const FAILURES_MAX = 200;
 /** How long a failure stays an alert. */
 const RECENT_MS = 15 * 60_000;
@@ -30,8 +33,10 @@ const ALERTS_MAX = 50;
 export const UNCONFIRMED = "The leader did not answer, or cannot reach a majority of the voters.";
 
 /**
- * Returns true if the leader cannot confirm node states. Every node is then marked unresponsive, regardless of its
- * health. A leader that has lost its majority still responds, but cannot renew even its own lease.
+ * Returns true if the leader cannot confirm the states of the nodes, because it did not respond or has lost its
+ * majority. The status then shows even healthy nodes as unresponsive.
+ *
+ * A leader without a majority cannot renew its own lease, so it reports itself as unresponsive too.
  */
 export const isUnconfirmed = ({ leaderAnswered, leaderId, nodes }: GetClusterStatusResponse): boolean =>
   nodes.some(({ nodeId, unresponsive }) => unresponsive && (!leaderAnswered || nodeId === leaderId));
@@ -71,10 +76,11 @@ export function alertsOf(sources: Sources): Alert[] {
   }
   if (activity?.silentNodes.length) add("warn", "Metrics are incomplete", unresponsiveNote(activity.silentNodes), link("cluster"));
   for (const { actor, action, error } of recentFailures(sources)) {
-    // An error that the action declares, such as a bid that is too low, is a normal result.
+    // Raise no alert for an error that the action returns on purpose, such as a bid that is too low.
     if (error?.fromActor && !error.crashed) continue;
     const type = actor?.type ?? "";
-    // Any caller can send an invalid argument. It is still shown, because it may come from an incompatible deploy.
+    // An invalid argument is only a warning, because any caller can send one. It is not ignored, because the cause may
+    // be an incompatible deployment.
     const refused = !error?.fromActor && error?.reason === "INVALID_ARGUMENT_PAYLOAD";
     const title = `${type}.${action} ${refused ? "refused an argument" : "fails"}`;
     add(refused ? "warn" : "bad", title, gist(error), link("type", { type, action }));

@@ -5,7 +5,7 @@ import type { Schedule, ScheduleSpec } from "../gen/callboard/control/v1/schedul
 import { api, problemOf } from "./api";
 import { counted, millis, moment } from "./format";
 
-/** The maximum number of marks per schedule. More would overlap. */
+/** The maximum number of firing times that the calendar shows for one schedule. More would overlap. */
 export const TIMES_MAX = 200;
 
 export function ruleOf({ when }: ScheduleSpec): string {
@@ -16,8 +16,8 @@ export function ruleOf({ when }: ScheduleSpec): string {
 }
 
 /**
- * Returns a schedule's next firing times. The node evaluates cron expressions and time zones; returns null if it
- * rejects that request.
+ * Returns a schedule's next firing times. For a cron schedule, asks the node to evaluate the expression and time zone,
+ * and returns null if the node rejects that request.
  */
 export async function timesOf({ system, spec, nextMs, createdMs, fired }: Schedule, options: CallOptions): Promise<number[] | null> {
   if (!spec || !nextMs) return [];
@@ -25,7 +25,7 @@ export async function timesOf({ system, spec, nextMs, createdMs, fired }: Schedu
   const count = maxFirings ? Math.max(1, Math.min(TIMES_MAX, Number(maxFirings - fired))) : TIMES_MAX;
   if (when.case === "intervalMs") {
     const every = Number(when.value);
-    // The next time of a paused schedule may have passed.
+    // Skip the intervals that have already passed. If the schedule is paused, `nextMs` can be in the past.
     const passed = Math.max(0, Math.ceil((Date.now() - Number(nextMs)) / every));
     const times = Array.from({ length: count }, (_, step) => Number(nextMs) + (passed + step) * every);
     return times.filter((time) => !endsAtMs || time <= endsAtMs);

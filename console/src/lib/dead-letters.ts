@@ -2,7 +2,7 @@
 import { moment } from "./format";
 import type { route } from "./route.svelte";
 
-/** A positive number of hours selects newer letters, a negative one older letters. */
+/** The choices of the time filter. N selects dead letters from the last N hours, and -N selects older ones. */
 export const PERIODS: [hours: string, label: string][] = [
   ["", "Any time"],
   ["1", "In the last hour"],
@@ -16,7 +16,8 @@ export type Selection = ReturnType<typeof selectionOf>;
 export function selectionOf(from: typeof route) {
   const [sourceType, targetType, action, channel, reason] = ["type", "target", "action", "channel", "reason"].map((name) => from.get(name));
   const hours = Number(/^-?\d{1,5}$/.exec(from.get("hours"))?.[0] ?? 0);
-  // A fixed time, so that a bulk operation covers the same period as the list and the confirmation.
+  // Convert the period to an absolute time once. A bulk retry or drop then covers the same period that the user saw in
+  // the list and confirmed.
   const boundary = BigInt(Date.now() - Math.abs(hours) * 3_600_000);
   const [diedSinceMs, diedBeforeMs] = [hours > 0 ? boundary : 0n, hours < 0 ? boundary : 0n];
   const named = { "from type": sourceType, "to type": targetType, action, channel, "error reason": reason };

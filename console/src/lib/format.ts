@@ -68,7 +68,7 @@ export const sdkName = (sdk: string): string => sdk.replace(/^callboard-/, "");
 export const hostName = (host?: HostRef): string =>
   host ? [instance(host.instanceId), host.version, sdkName(host.sdk), host.remoteAddress].filter(Boolean).join(" · ") : NOTHING;
 
-/** Returns an error's message without its common prefix, for narrow columns. */
+/** Returns an error's message without the prefix "The action failed: ", for narrow columns. */
 export const gist = (error?: { message: string }): string => error?.message.replace(/^The action failed: /i, "") ?? "";
 
 export const unresponsiveNote = (nodes: bigint[] = []): string => (nodes.length ? `No answer from node ${nodes.join(", ")}: its data is missing.` : "");

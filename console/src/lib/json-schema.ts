@@ -17,7 +17,10 @@ interface Schema {
 const DEPTH_MAX = 6;
 const VALUES_MAX = 500;
 
-/** Indented JSON with the shape of the schema, to be filled in. Empty if the schema gives no shape. */
+/**
+ * Returns indented JSON in the shape of the schema, for the user to fill in. Returns an empty string if the schema
+ * describes no shape.
+ */
 export function sampleOf(text: string): string {
   let root: Schema;
   let values = 0;

@@ -9,7 +9,10 @@ import { session } from "./session.svelte";
 
 const TIMEOUT_MS = 30_000;
 const RETRY_MS = 2_000;
-/** A node that hangs causes no error before the timeout, so a refresh this late counts as failed. */
+/**
+ * If a refresh takes this long, the displayed data is marked as stale. Otherwise the user would not notice a hanging
+ * node until the request times out.
+ */
 const LATE_MS = 10_000;
 /**
  * The retry delay after a denied request. It is long, because permissions rarely change and the node counts each
@@ -51,7 +54,10 @@ export interface Polled<T> {
   refresh(): void;
 }
 
-/** Sends the request whenever it changes, and again after each pause. Sends nothing while it is undefined. */
+/**
+ * Polls the node by passing the value of `request()` to `ask`. Sends the request whenever that value changes, and again
+ * `pauseMs` after each response, unless the pause is 0. Sends nothing while the value is undefined.
+ */
 export function poll<R, T>(
   request: () => R | undefined,
   ask: (request: NoInfer<R>, options: CallOptions) => Promise<T>,

@@ -37,7 +37,7 @@ function readable(schema: DescMessage, message: Fields): unknown {
       if (value instanceof Uint8Array) return base64Encode(value);
       if (typeof value === "bigint" || (typeof value === "number" && !Number.isFinite(value))) return String(value);
       if (field.enum) return field.enum.value[value as number]?.name ?? value;
-      // Structs and wrapped values come as JSON already.
+      // protobuf-es already represents Struct and wrapper fields as plain values, so they need no conversion.
       return field.message && isMessage(value) ? readable(field.message, value) : value;
     };
     const choice = field.oneof && (message[field.oneof.localName] as Fields);
@@ -59,7 +59,8 @@ export async function textOf(payload: Payload | undefined, types: ActorType[] = 
   if (contentType.startsWith("text/")) return new TextDecoder().decode(data);
   const uses = ({ definition: it }: ActorType): boolean =>
     !!it && (it.stateType === typeUrl || it.actions.some(({ inputType, outputType }) => [inputType, outputType].includes(typeUrl)));
-  // A channel message can be defined in any type's protos, even if no action uses it.
+  // Look for the message's descriptor in the actor types that use it, and then in the others. A channel message can be
+  // defined in any type's protos, even if no action uses it.
   for (const type of typeUrl ? [...types.filter(uses), ...types.filter((it) => it.descriptorHash)].slice(0, 8) : []) {
     const schema = (await protosOf(type))?.getMessage(typeUrl);
     try {
@@ -71,7 +72,7 @@ export async function textOf(payload: Payload | undefined, types: ActorType[] = 
   return `${typeUrl || contentType}, in base64:\n${base64Encode(data)}`;
 }
 
-/** A message with every field at its default, to be filled in. */
+/** Returns a message as JSON with every field at its default value, for the user to fill in. */
 export function blankOf(message: DescMessage, depth = 0): JsonValue {
   const blank = (field: DescField): JsonValue => {
     if (field.fieldKind === "list") return [];

@@ -27,7 +27,7 @@ class Session {
   reachable = $state(true);
   /** True if the node checks access rules. It then silently omits list items that the user may not view. */
   restricted = $state(false);
-  /** When the oldest answer arrived that the page still shows after a failed refresh; 0 if there is none. */
+  /** After a failed refresh, the time at which the oldest stale data on the page was received. Otherwise 0. */
   staleSince = $state(0);
   readonly #stale = new Map<symbol, number>();
 

@@ -28,7 +28,9 @@ export interface Call {
  */
 const quoted = (text: string): string => plain(JSON.stringify(text));
 
-/** Python does not join the halves of a surrogate pair. */
+/**
+ * Like `quoted`, but writes an escaped surrogate pair as one `\U` escape. Python would read the pair as two characters.
+ */
 const pythonQuoted = (text: string): string =>
   quoted(text).replace(/\\\\|\\ud[89ab]..\\ud[c-f]../g, (escape) =>
     escape.length > 2 ? `\\U${(JSON.parse(`"${escape}"`) as string).codePointAt(0)?.toString(16).padStart(8, "0")}` : escape,
@@ -74,7 +76,7 @@ function grpcurl(call: Call): string {
   const { address, tls } = addressOf(call);
   const actor = `{"system": ${quoted(call.system)}, "type": ${quoted(call.type)}, "key": ${quoted(call.key)}}`;
   const json = literal(call.argument);
-  // The field `json` holds numbers as doubles.
+  // Send long numbers in the field `jsonText`, because the field `json` would round them to doubles.
   const argument = /[\d.]{16}/.test(json) ? `, "jsonText": ${quoted(json)}` : json && `, "json": ${json}`;
   const request = `{"actor": ${actor}, "action": ${quoted(call.action)}${argument}}`;
   return continued(
@@ -154,7 +156,7 @@ function java(call: Call): string {
   const { proto, streaming } = call;
   const json = quoted(literal(call.argument));
   const [input, output] = proto ? [nested(proto.input, "."), nested(proto.output, ".")] : [];
-  // By default, Jackson parses decimals as doubles.
+  // If the argument has decimals, make Jackson parse them as BigDecimal. By default, it rounds them to doubles.
   const exact = /\d[.e]/i.test(json)
     ? `
     .enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)

@@ -17,7 +17,7 @@
   import Text from "../parts/Text.svelte";
   import Value from "../parts/Value.svelte";
 
-  /** A larger state is reloaded only on request. */
+  /** The size of the largest state that is reloaded automatically. The user must reload a larger state manually. */
   const FOLLOWED_BYTES_MAX = 256_000;
   const [type, key] = [route.get("type"), route.get("key")];
   const actor = { system: route.system, type, key };
@@ -27,7 +27,8 @@
   const stored = poll(
     () => (described.loading ? undefined : large || (it?.revision ?? 0)),
     (_, options) => api.gateway.getState({ actor }, options),
-    // A state that is never committed changes without a revision.
+    // The state is normally reloaded when its revision changes. A state that is never committed has no revision, so
+    // poll it instead.
     ({ state }) => (it?.revision || (state?.data.length ?? 0) > FOLLOWED_BYTES_MAX ? 0 : 5_000),
   );
   const stateless = $derived(!!stored.data && !stored.data.state?.contentType && !large);

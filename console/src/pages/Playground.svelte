@@ -1,4 +1,4 @@
-<!-- Makes a call, and shows how programs make the same one. -->
+<!-- Lets the user call an action, and shows code snippets that make the same call. -->
 <script lang="ts">
   import type { CallOptions } from "@connectrpc/connect";
   import { untrack } from "svelte";
@@ -30,7 +30,7 @@
   const actions = $derived(registered?.definition?.actions.filter(({ internal }) => !internal));
   const action = $derived(route.get("action") || (actions?.[0]?.name ?? ""));
   const declared = $derived(actions?.find(({ name }) => name === action));
-  // A link can still name an internal action.
+  // The list of actions omits internal ones, but the page's URL can still select one.
   const internal = $derived(!!registered?.definition?.actions.some((it) => it.name === action && it.internal));
   const schema = $derived(declared?.inputJsonSchema ?? "");
   const keyless = $derived([Kind.NAMED, Kind.POOLED].includes(registered?.definition?.kind ?? Kind.UNNAMED));
@@ -39,7 +39,8 @@
   const input = $derived(protos.data?.getMessage(declared?.inputType ?? ""));
   const output = $derived(protos.data?.getMessage(declared?.outputType ?? ""));
   const service = $derived(protos.data?.getService(registered?.definition?.service ?? ""));
-  // A user who may not list types selects streaming manually.
+  // Detect a streaming action from the type's definition. A user without permission to list types has no definition,
+  // and must select streaming manually.
   const streams = $derived(declared?.streaming || service?.methods.find(({ name }) => name === action)?.methodKind === "server_streaming");
   const streaming = $derived(streams || route.get("reply") === "stream");
 

@@ -30,7 +30,7 @@
   const filtered = $derived(route.get("prefix") || pages.number > 1 || listed.data?.nextPageToken);
   const operation = new Operation(listed.refresh);
 
-  /** In percent of the strip. */
+  /** Returns the horizontal position of a time, as a percentage of the calendar's width. */
   const place = (time: number): number => (time - now) / span.hours / 36_000;
 
   function strip({ name, nextMs }: Schedule): { marks: number[]; goesOnFrom: number } {

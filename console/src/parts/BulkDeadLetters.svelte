@@ -20,14 +20,14 @@
   }
 
   const FAILURES_SHOWN_MAX = 100;
-  /** A batch of retries waits for targets that may be slow. */
+  /** The timeout of one batch. It is long, because a retry waits for its target actor, which may be slow. */
   const BATCH_TIMEOUT_MS = 120_000;
   const { selection, done }: { selection: Selection; done: () => void } = $props();
   let asking = $state<Verb>();
   let run = $state<Run>();
   let stopped = false;
 
-  // A confirmation is valid only for the filter that it was opened with.
+  // Close the confirmation when the filter changes, because it was opened for the previous filter.
   $effect(() => {
     void selection;
     asking = undefined;

@@ -1,4 +1,4 @@
-<!-- Lines over time. The legend has the values under the pointer, or the newest. -->
+<!-- A time series chart. The legend shows the values under the pointer, or else the newest values. -->
 <script lang="ts">
   import type { Point } from "../lib/activity.svelte";
   import { clock } from "../lib/format";
@@ -40,7 +40,10 @@
     return points.toSorted((a, b) => distance(a) - distance(b))[0];
   });
 
-  /** An unknown value breaks the line. With `dots`, each point stands alone, so that a lone one is visible too. */
+  /**
+   * Returns the SVG path of one field, with a gap at each unknown value. With `dots`, the path has a dot for each point
+   * instead of a line, so that a point between two gaps is visible too.
+   */
   function path(field: keyof Point, dots = false): string {
     const segments = points.map((point, at) => {
       const value = point[field];

@@ -37,7 +37,7 @@
       <td><Text text={action} /></td>
       <td class="num">{dueAtMs ? moment(dueAtMs) : "now"}</td>
       <td class="num dim">{moment(createdAtMs)}</td>
-      <!-- A call without a delay is already being delivered. -->
+      <!-- Only a delayed call can be cancelled. A call without a delay is already being delivered. -->
       <td class="do">{#if dueAtMs}<Confirm label="Cancel" run={() => cancel(requestId)} />{/if}</td>
     {/snippet}
   </Table>

@@ -7,7 +7,7 @@
   import Refusal from "./Refusal.svelte";
 
   const { type, nodes, view }: { type: string; nodes: bigint[]; view: bigint } = $props();
-  // Shard owners change only when the cluster view does.
+  // Reload only when the cluster view changes, because shard owners cannot change at any other time.
   const described = poll(() => view, (_, options) => api.types.getActorType({ system: route.system, type }, options));
   const shards = $derived(described.data?.shards ?? []);
   const orphans = $derived(shards.filter(({ nodeId }) => !nodeId).length);

@@ -6,7 +6,7 @@
   import Refusal from "./Refusal.svelte";
 
   interface Props {
-    /** Names with widths in rem; columns without one share the rest. */
+    /** Each column's name, width in rem, and alignment. Columns without a width share the remaining space. */
     columns: [name: string, width?: number, align?: "num"][];
     rows: Row[] | undefined;
     key: (row: Row) => unknown;

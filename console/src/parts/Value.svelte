@@ -1,4 +1,4 @@
-<!-- An argument, a reply, a message or a state. -->
+<!-- Shows a payload: an argument, a reply, a message or a state. -->
 <script lang="ts">
   import { untrack } from "svelte";
 

@@ -51,7 +51,8 @@ async function watch(user) {
   // One connection carries both channels. EventSource cannot set a header, so the token goes in the query.
   const query = new URLSearchParams([["channel", `lot-${lotKey}`], ["channel", `wallet-${user}`], ["access_token", token]]);
   const events = new EventSource(`${(await config).node}/v1/channels?${query}`);
-  // Reading after the subscription has begun leaves no gap in which a bid could be lost.
+  // Load the state only after the subscription has started. In the opposite order, the page would miss a bid that is
+  // placed between the two steps.
   const load = () => {
     call("Lot", lotKey, "show").then(showLot, showError);
     call("Wallet", user, "show").then(showWallet, showError);

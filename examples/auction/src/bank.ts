@@ -1,4 +1,4 @@
-/** A stand-in for a payment service. A real one can fail with an exception whose text users must not see. */
+/** A fake payment service. A real service can throw exceptions whose messages must not be shown to users. */
 export const bank = {
   async openingBalance(_user: string): Promise<number> {
     return 1_000;

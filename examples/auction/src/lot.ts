@@ -65,7 +65,8 @@ export const Lot = defineActor({
       const lot = ctx.self.key;
       const now = ctx.now().getTime();
       const [highest] = ctx.state.bids;
-      // The timer runs late if no host was connected at the closing time.
+      // Check the time as well as the status. The timer that closes the lot runs late if no host was connected when it
+      // was due.
       if (ctx.state.status !== "open" || now >= ctx.state.closesAtMs) {
         throw new ActorError(Code.FAILED_PRECONDITION, "NOT_OPEN", "This lot is not open.");
       }

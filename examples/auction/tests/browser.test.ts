@@ -154,7 +154,8 @@ test("a bidder cannot close the lot: directly, by a delayed call or by a schedul
   await fay.isRefused("/v1/default/Lot/rug/close", null, { prefer: "respond-async" });
 
   const [OK, PERMISSION_DENIED] = [0, 7];
-  // The field numbers are those of InvokeRequest, CreateScheduleRequest and ScheduleSpec; 10 and 7 are delay_ms.
+  // Encode InvokeRequest, CreateScheduleRequest and ScheduleSpec by field number. `delay_ms` is field 10 of
+  // InvokeRequest and field 7 of ScheduleSpec.
   const actor = field(1, [...field(2, "Lot"), ...field(3, "rug")]);
   const invoke = (action: string, delayMs: number) =>
     fay.grpcWeb("callboard.gateway.v1.GatewayService/Invoke", [...actor, ...field(2, action), ...field(10, delayMs)]);
@@ -196,7 +197,7 @@ test("the text of an uncaught exception does not reach the page", async (context
   await openLot("harp");
   context.mock.method(bank, "openingBalance", () => Promise.reject(new Error("cannot reach postgres://bank:hunter2@db")));
   const hal = await User.signIn(context, "hal", "harp");
-  // The wallet throws: once called by the page, and once called by the lot.
+  // Make the wallet throw twice: first when the page calls it directly, and then when the lot calls it.
   for (const [path, argument] of [["Wallet/hal/show", null], ["Lot/harp/bid", { amount: 5 }]] as const) {
     const { status, text } = await hal.fetch(`/v1/default/${path}`, argument, { "idempotency-key": "quote-me" });
     assert.equal(status, 500, text);
@@ -224,7 +225,7 @@ test("a bidder's name stays text", async (context) => {
 
 test("the timer closes the lot, and a late bid extends it", async (context) => {
   const joe = await User.signIn(context, "joe", "ring");
-  // The extension is longer than the lot's duration, so any bid is a late one.
+  // The extension is longer than the lot's duration, so any bid postpones the closing time.
   const [opened] = await Promise.all([openLot("ring", 10_000, 13_000), openLot("unsold", 10_000)]);
   await joe.bid(40);
   await joe.sees("40 by joe");

@@ -32,7 +32,7 @@
   <build>
     <finalName>incrementor</finalName>
     <plugins>
-      <!-- Messages, from the proto, by protoc. -->
+      <!-- Generates the message classes from the proto file with protoc. -->
       <plugin>
         <groupId>io.github.ascopes</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
@@ -54,7 +54,7 @@
           </execution>
         </executions>
       </plugin>
-      <!-- Client, actor class and definition, from the proto, by callboard gen. -->
+      <!-- Generates the client, the actor base class and the type definition with callboard gen. -->
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
         <artifactId>build-helper-maven-plugin</artifactId>

@@ -60,7 +60,7 @@ struct Rewriter<'a> {
     text: &'a str,
     /// The offset at which each line of `text` starts.
     lines: Vec<usize>,
-    /// For each line, the columns at which the rewrite made it longer, and by how many bytes.
+    /// The places where the rewrite lengthened each line, as pairs of a column and the number of added bytes.
     growth: Vec<Vec<(usize, usize)>>,
     proto2: String,
     /// The number of bytes of `text` that have been copied to `proto2`.

@@ -19,14 +19,15 @@ use prost_types::{DescriptorProto, FileDescriptorProto};
 use super::embedded;
 use crate::{error::Error, model::Syntax};
 
-/// The suffix that makes a field name unique for the reflection library. It is not valid in a proto name.
+/// The suffix that is appended to a field name if the reflection library would reject the name as a duplicate. The
+/// character is not valid in a proto name, so it can be removed again safely.
 const MARK: char = '\'';
 
-/// All files of one run.
+/// The descriptors of all proto files that one invocation of the generator reads.
 #[derive(Debug, Default)]
 pub(crate) struct Pool {
     descriptors: DescriptorPool,
-    /// The original number of imports of each file whose import list was extended.
+    /// The number of imports that a file itself declares. Recorded only for files to which this pool added imports.
     imports: BTreeMap<String, usize>,
     /// The files of edition 2023.
     editions: BTreeSet<String>,
@@ -73,7 +74,8 @@ impl Pool {
         let mut bytes = bytes.to_vec();
         if file.syntax() == editions::SYNTAX {
             self.editions.insert(file.name().to_owned());
-            // When a field is encoded twice, the last value wins.
+            // Change the syntax to proto2 by appending a second `syntax` field to the encoded file. When a field is
+            // encoded twice, decoders use the last value.
             let proto2 =
                 FileDescriptorProto { syntax: Some("proto2".to_owned()), ..Default::default() };
             bytes.extend(proto2.encode_to_vec());
@@ -95,7 +97,8 @@ impl Pool {
         Ok(())
     }
 
-    /// Adds Callboard's options if any file uses Spawn's options, which are translated to Callboard's.
+    /// Adds the files that define Callboard's options if any file uses the options of the Spawn actor framework. The
+    /// generator needs them to translate Spawn's options.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
         if self.descriptors.get_extension_by_name("spawn.actors.actor").is_some() {
             for file in embedded::option_files()? {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto};
 
-/// The kind of a declaration, to the extent that name lookup depends on it.
+/// The kind of a declaration. Kinds that name lookup treats alike share a variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Symbol {
     /// A message or enum.
@@ -96,7 +96,7 @@ impl Names {
 pub(super) enum LookupKind {
     /// Only messages and enums. Other declarations with the same name are skipped.
     Type,
-    /// The first declaration with the name.
+    /// Declarations of any kind. The lookup stops at the first declaration with the name.
     Anything,
 }
 
@@ -121,7 +121,8 @@ pub(super) fn find(
             Some(_) if first == name && wanted == LookupKind::Anything => {
                 return Some(join(scope, name));
             }
-            // The search stops at the first match of the name's first part, which shadows outer scopes.
+            // For a dotted name such as `a.B`, the innermost `a` hides any `a` in an outer scope. The search therefore
+            // stops here, even if this `a` contains no `B`.
             Some(Symbol::Type | Symbol::Scope) if first != name => {
                 let full_name = join(scope, name);
                 return look(&full_name).map(|_| full_name);

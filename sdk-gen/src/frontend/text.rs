@@ -21,7 +21,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
     let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(other("UTF-32")),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => return Err(other("UTF-16")),
-        // A proto file starts with an ASCII character, which has a zero byte in UTF-16.
+        // Detect UTF-16 without a byte-order mark. A proto file starts with an ASCII character, and UTF-16 encodes such
+        // a character with one zero byte.
         [0, letter, ..] | [letter, 0, ..] if *letter != 0 => {
             return Err(other("UTF-16 without a byte-order mark"));
         }
@@ -97,13 +98,13 @@ pub(super) fn tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Returns whether each rpc in the file, in order, is followed by a block, even an empty one. protoc records this in
-/// descriptors, but the parser does not.
+/// Returns one flag for each rpc in the file, in order. The flag is true if the rpc ends with a `{ … }` block, even an
+/// empty one. protoc records this in descriptors, but the parser does not.
 pub(super) fn rpc_blocks(text: &str) -> Vec<bool> {
     let mut blocks = Vec::new();
     let mut pieces = tokens(text).map(|(_, piece)| piece).peekable();
     while let Some(word) = pieces.next() {
-        // `rpc` can also be a field name or type. In that case no parenthesis follows the next token.
+        // Match `rpc NAME (`, because the word `rpc` alone can also be the name or type of a field.
         if word == "rpc" && pieces.next().is_some() && pieces.peek() == Some(&"(") {
             blocks.push(pieces.by_ref().find(|piece| matches!(*piece, ";" | "{")) == Some("{"));
         }

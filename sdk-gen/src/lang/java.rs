@@ -35,8 +35,8 @@ impl Language for Java {
     }
 
     fn reserved_action_names(&self) -> &'static [(&'static str, &'static str)] {
-        // The base classes have only methods without parameters. An action always has a parameter, so it overloads them
-        // without a conflict.
+        // No names are reserved. The methods of the base classes have no parameters, and an action always has one. An
+        // action with the same name is therefore just an overload.
         &[]
     }
 
@@ -78,8 +78,8 @@ impl Language for Java {
     }
 }
 
-/// Reports a conflict between `addAsync`, generated for rpc `Add`, and the method for an rpc `AddAsync` that has the
-/// same request type.
+/// Reports rpcs that collide with the async method of another rpc. For example, the rpcs `Add` and `AddAsync` both
+/// produce a method `addAsync`, which is an error if they have the same request type.
 fn check_async_names(service: &Service, diagnostics: &mut Vec<Diagnostic>) {
     for method in &service.methods {
         let clash = service.methods.iter().find(|other| {

@@ -29,7 +29,7 @@ use crate::{
 pub(crate) fn build(mut pool: Pool, targets: &BTreeSet<String>) -> Result<Model, Error> {
     for target in targets {
         if !pool.has(target) {
-            return Err(Error::Usage(format!("{target} is not among the given descriptors")));
+            return Err(Error::Usage(format!("cannot generate {target}: it is not in the descriptor set")));
         }
     }
     pool.complete()?;
@@ -326,7 +326,7 @@ impl Builder<'_> {
             self.diagnostics.push(Diagnostic::new(
                 &position,
                 format!(
-                    "method '{}' is a view of a projection, which is not supported",
+                    "method '{}' queries a Spawn projection, which Callboard does not support",
                     raw.name()
                 ),
                 "remove the option (spawn.actors.view)",

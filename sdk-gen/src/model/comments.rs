@@ -1,11 +1,12 @@
-//! Collects the comments that a host registers with an actor type. They are passed separately because protobuf runtimes
-//! omit comments from descriptors.
+//! Collects the proto comments that a host sends to the node when it registers an actor type. The generated code lists
+//! them separately, because protobuf runtimes omit comments from descriptors.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{ActorSettings, Comments, File, Model, Service, Shape, ValueType};
 
-/// The maximum number of comments per actor type. One Java method lists them all, and is limited to 64 KiB of bytecode.
+/// The maximum number of comments per actor type. The generated Java code lists all of them in one method, and Java
+/// limits a method to 64 KiB of bytecode.
 const COMMENTS_MAX: usize = 2048;
 /// The maximum length of a comment in bytes. A Java string constant is limited to 64 KiB in Java's modified UTF-8.
 const COMMENT_BYTES_MAX: usize = 16 * 1024;
@@ -30,7 +31,7 @@ impl Model {
         waiting.extend(&settings.state_type);
         let mut seen = BTreeSet::new();
         while let Some(name) = waiting.pop_front() {
-            // Skip built-in files: their comments vary between compilers, and the output must not.
+            // Skip built-in files. Their comments differ between compilers, but the output must be the same for all.
             if !seen.insert(name) || self.file_of(name).is_none_or(File::is_provided) {
                 continue;
             }

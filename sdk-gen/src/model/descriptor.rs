@@ -78,7 +78,7 @@ impl Canonicalizer {
         if built.syntax == Syntax::Edition2023 {
             message.set_field_by_name("syntax", Value::String(editions::SYNTAX.to_owned()));
             message.try_set_field_by_name("edition", Value::EnumNumber(editions::EDITION_2023)).map_err(|_| {
-                Error::Descriptors("the given google/protobuf/descriptor.proto is older than editions; remove it".to_owned())
+                Error::Descriptors("your copy of google/protobuf/descriptor.proto is too old for editions; remove it".to_owned())
             })?;
         }
         if self.spawn_file.as_deref() != Some(file.name()) {
@@ -98,7 +98,8 @@ impl Canonicalizer {
     fn normalize(&self, message: &mut DynamicMessage) {
         match message.descriptor().full_name() {
             "google.protobuf.FieldDescriptorProto" => normalize_names(message),
-            // Only authors of extensions need these options, and some compilers drop them.
+            // Remove the options of extension ranges. Only authors of extensions need them, and some compilers drop
+            // them.
             "google.protobuf.DescriptorProto.ExtensionRange" => {
                 message.clear_field_by_name("options");
             }

@@ -1,6 +1,7 @@
-//! Resolves the edition 2023 features of a declaration, and checks that they are set only where allowed. protoc
-//! performs this check on the files that it reads. For files compiled from source, a violation would otherwise surface
-//! only when a runtime rejects the generated code.
+//! Resolves the edition 2023 features of a declaration, and checks that they are set only where allowed.
+//!
+//! protoc makes the same check, but it is not involved when `callboard gen` compiles source files. Without the check
+//! here, the user would see the mistake only when a protobuf runtime rejects the generated code.
 
 use callboard_schema::editions::{Features, Presence};
 use prost_reflect::{
@@ -19,8 +20,8 @@ const OF_FIELDS: [&str; 4] =
     ["field_presence", "repeated_field_encoding", "utf8_validation", "message_encoding"];
 const OF_ENUMS: [&str; 2] = ["enum_type", "json_format"];
 
-/// Returns the features of a field, extension or enum. Only the file's options and the declaration's own options apply,
-/// because no relevant feature can be set on the scopes between them.
+/// Returns the features of a field, extension or enum, from the file's options and the declaration's own options.
+/// Enclosing messages and oneofs are ignored, because none of the relevant features can be set on them.
 fn resolve(file: &FileDescriptor, options: &DynamicMessage) -> Features {
     Features::EDITION_2023.with(&file.options()).with(options)
 }
@@ -74,8 +75,8 @@ pub(super) fn check(pool: &Pool, file: &FileDescriptor, source: &Source) -> Vec<
     if Features::EDITION_2023.with(&file.options()).presence == Presence::Required {
         checker.report(
             &[8],
-            "a whole file cannot be LEGACY_REQUIRED",
-            "set it on each field instead",
+            "features.field_presence = LEGACY_REQUIRED cannot be set for a whole file",
+            "set it on each required field instead",
         );
     }
     file.messages().for_each(|message| checker.message(&message));
@@ -147,11 +148,11 @@ impl Checker<'_> {
         item.values().for_each(|value| self.allow_only(&[], &value.options(), value.path()));
         let first = item.enum_descriptor_proto().value.first();
         if !is_closed(self.pool, item) && first.is_some_and(|value| value.number() != 0) {
-            let message = format!("the open enum {} does not begin with 0", item.name());
+            let message = format!("the open enum {} must have 0 as its first value", item.name());
             self.report(
                 item.path(),
                 &message,
-                "add a first value 0, or option features.enum_type = CLOSED;",
+                "add a first value with the number 0, or set features.enum_type = CLOSED",
             );
         }
     }
@@ -181,7 +182,7 @@ impl Checker<'_> {
             _ => is_message,
         };
         self.allow_only(&OF_FIELDS.into_iter().filter(applies).collect::<Vec<_>>(), options, path);
-        let explicit = "write [features.field_presence = EXPLICIT]";
+        let explicit = "add [features.field_presence = EXPLICIT] to the field";
         let (what, help) = if is_message && features.delimited {
             ("message_encoding = DELIMITED, which is not supported", "use LENGTH_PREFIXED")
         } else if options.has_field_by_name("packed") {
@@ -190,9 +191,9 @@ impl Checker<'_> {
                 "use features.repeated_field_encoding",
             )
         } else if is_implicit && raw.default_value.is_some() {
-            ("a default and implicit presence", explicit)
+            ("a default value, which implicit presence does not allow", explicit)
         } else if is_implicit && kind.as_enum().is_some_and(|item| is_closed(self.pool, item)) {
-            ("a closed enum and implicit presence", explicit)
+            ("a closed enum type, which implicit presence does not allow", explicit)
         } else {
             return;
         };

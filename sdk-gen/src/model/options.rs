@@ -143,15 +143,16 @@ fn own_settings(
     settings
 }
 
-/// Checks that a pooled type has no state and valid bounds, and that other kinds have no bounds.
+/// Checks the pool settings. A pooled type must have no state type, and its `pool_min` must not exceed its `pool_max`.
+/// Other kinds must not set either bound.
 fn check_pool(settings: &ActorSettings, position: &Position, diagnostics: &mut Vec<Diagnostic>) {
     let (min, max) = (settings.pool_min, settings.pool_max);
     if settings.kind != ActorKind::Pooled {
         if (min, max) != (0, 0) {
             diagnostics.push(Diagnostic::new(
                 position,
-                "pool_min and pool_max have no meaning without kind KIND_POOLED",
-                "set the kind, or remove the bounds",
+                "pool_min and pool_max apply only to pooled actor types",
+                "set kind to KIND_POOLED, or remove pool_min and pool_max",
             ));
         }
         return;
@@ -171,13 +172,16 @@ fn check_pool(settings: &ActorSettings, position: &Position, diagnostics: &mut V
 fn stateful_pool(position: &Position, option: &str) -> Diagnostic {
     Diagnostic::new(
         position,
-        format!("instances of a pool have no state, so '{option}' has no meaning"),
+        format!("a pooled actor has no state, so '{option}' cannot be set"),
         format!("remove '{option}', or use another kind"),
     )
 }
 
-/// Translates Spawn's options to Callboard's settings. The kind defaults to NAMED. An actor with `stateful` or a
-/// `state_type` uses snapshots if an interval is given, and is durable otherwise. Any other actor is volatile.
+/// Translates Spawn's options to Callboard's settings. The kind defaults to NAMED. The durability is:
+///
+/// - volatile, if neither `stateful` nor `state_type` is set;
+/// - otherwise snapshot, if `snapshot_interval` is set;
+/// - otherwise durable.
 fn spawn_settings(
     message: &DynamicMessage,
     service: &ServiceDescriptor,
@@ -203,7 +207,7 @@ fn spawn_settings(
         if fields.is_set(name) {
             diagnostics.push(Diagnostic::new(
                 position,
-                format!("'{name}' belongs to projections, which are not supported"),
+                format!("'{name}' is for Spawn projections, which Callboard does not support"),
                 format!("remove '{name}' from ({SPAWN_ACTOR})"),
             ));
         }

@@ -1,5 +1,7 @@
-//! Determines which protos still exist. The output of a deleted proto is removed, while the output of a run for other
-//! protos is kept.
+//! Decides whether a file from an earlier run of the generator is stale.
+//!
+//! Users may generate different protos into one directory with separate commands. So the output of a proto that the
+//! current command does not name is removed only if that proto no longer exists.
 
 use std::{
     collections::BTreeSet,
@@ -9,18 +11,21 @@ use std::{
 
 use crate::{frontend::descriptor_set, lang::HEADER_FROM};
 
-/// The sources of a run's protos.
+/// The proto files of the current run of the generator, and where they were read from.
 #[derive(Debug, Clone, Default)]
 pub struct Origins {
-    /// The import paths of the protos that this run generated. The run contains all of their output.
+    /// The import paths of the protos that this run generated code for. Any older output of these protos that the run
+    /// did not produce again is stale.
     pub generated: BTreeSet<String>,
     /// The include directories and descriptor sets.
     pub roots: Vec<PathBuf>,
 }
 
 impl Origins {
-    /// Returns true if the proto that `text` was generated from has been deleted, or has been regenerated without this
-    /// file. `recorded` lists the roots of earlier runs, relative to `folder`.
+    /// Returns true if a file from an earlier run should be removed. `text` is the file's content, whose header names
+    /// its proto. The file is stale if that proto was deleted, or if the proto no longer produces this file.
+    ///
+    /// `recorded` lists the include directories and descriptor sets of earlier runs, relative to `folder`.
     pub(super) fn is_stale(&self, text: &str, folder: &Path, recorded: &BTreeSet<String>) -> bool {
         let Some(proto) = proto_of(text) else {
             return true;

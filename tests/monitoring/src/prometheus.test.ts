@@ -101,7 +101,7 @@ test("every query of the dashboard is accepted, and has numbers and the labels o
   const shown = queries.filter(({ expr }) => !seriesOf(expr).some((name) => ELSEWHERE.has(name)) && !expr.includes('end="dead"'));
   for (const { title, expr, legendFormat } of shown) {
     await eventually(async () => {
-      // A rate needs calls between two scrapes.
+      // Keep making calls, because a rate is above zero only if calls happen between two scrapes.
       await someCalls();
       const samples = (await prometheus.query(filled(expr))).filter(({ value }) => Number.isFinite(Number(value[1])));
       assert.notDeepEqual(samples, [], `${title}: ${expr}`);

@@ -1,4 +1,4 @@
-"""CI runs the heavy suites that are due, and its cache only saves time."""
+"""Tests which heavy suites CI runs, and that its cache affects only how long CI takes."""
 
 import re
 import shutil

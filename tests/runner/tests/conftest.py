@@ -31,7 +31,7 @@ class Project:
         (self.root / path).write_text(text)
 
     def manifest(self, **suites):
-        # No machine is slower than this calibration, so that times are not scaled.
+        # Declare a very slow reference machine, so that the runner never scales up durations.
         lines = ["calibration_seconds = 1000"]
         for name, keys in suites.items():
             defaults = {"group": "heavy", "description": name, "command": "check it true"}

@@ -6,8 +6,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 
-# The binary's whole environment. Inherited settings, keys or terminal widths would appear in the
-# pages.
+# The binary runs with only these environment variables. Otherwise the developer's settings, keys or
+# terminal width would affect the generated pages.
 ENVIRONMENT = {"COLUMNS": "100", "NO_COLOR": "1"}
 
 

@@ -26,8 +26,8 @@ use super::{
 pub const AMOUNT: u32 = 3;
 /// The maximum number of concurrent schedule tasks.
 const ALARMS_MAX: usize = 16;
-/// The pause between two new schedules, in milliseconds. It is multiplied by the percentage of calls without side
-/// effects.
+/// The range of the base pause between two new schedules, in milliseconds. The actual pause is this value times the
+/// percentage of calls without side effects, so a run with more side effects also creates more schedules.
 const PAUSE_MS: std::ops::Range<u64> = 3..9;
 /// The delay until the first occurrence, in milliseconds.
 const AHEAD_MS: std::ops::Range<i64> = 300..3_000;

@@ -49,7 +49,7 @@ const LEDGERS: u32 = 32;
 const REGISTERS: u32 = 12;
 const COUNTERS: u32 = 16;
 
-/// The random draws that choose a call to a counter.
+/// A client picks each operation with a random number. A number in this range selects a call to a counter.
 const COUNTER_DRAWS: std::ops::Range<u32> = 64..82;
 
 /// Returns the id of the ledger that receives the most calls at the given time.
@@ -193,8 +193,8 @@ impl Client {
                     Err(error) if error.retry() == Retry::Never => {
                         let reason = error.reason().to_owned();
                         let reply = match reason.as_str() {
-                            // An earlier attempt may have been applied: the client's own, or one that the
-                            // gateway repeated at another owner.
+                            // The outcome is unknown, because an earlier attempt may have been applied. That attempt
+                            // may have come from this client, or from a gateway that resent the call to another owner.
                             EXPIRED | NOT_KEPT => Reply::Unknown { reason },
                             _ => Reply::Refused { reason: format!("{reason}: {}", error.message) },
                         };

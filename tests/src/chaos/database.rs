@@ -222,7 +222,7 @@ impl Database {
                  AND client_addr = '{address}'"
             )
         } else {
-            // InnoDB refreshes this table only if it has not been read for 0.1 s.
+            // Sleep first, because InnoDB refreshes `innodb_trx` only if the table has not been read for 0.1 s.
             format!(
                 "DO SLEEP(0.1); SELECT count(*) FROM information_schema.innodb_trx \
                  JOIN information_schema.processlist ON id = trx_mysql_thread_id \

@@ -34,9 +34,10 @@ struct Kill {
     silent: bool,
     /// The time from the kill until another member acknowledged a write.
     outage: Duration,
-    /// The additional time until all writes that were sent to the nodes right after the kill were acknowledged.
+    /// The time from the end of the outage until the nodes had acknowledged all probe writes. The test sends these
+    /// writes right after the kill.
     service: Duration,
-    /// The number of those writes that a node rejected instead of queueing, so that they were resent.
+    /// The number of probe writes that had to be resent, because a node rejected them instead of queueing them.
     resent: usize,
     /// The number of client calls that failed before the next kill.
     failed: usize,
@@ -151,7 +152,8 @@ fn moves(seed: u64, kill: u64) -> Round {
     Round { tracks }
 }
 
-/// Restarts the node whose URL lists `member` first. Otherwise all nodes would soon write to the same member.
+/// Restarts the node whose store URL lists `member` first, so that the node connects to that member again. Without
+/// this, all nodes would write to the same member after a few failovers.
 async fn reconnect_to(member: Port, cast: &Testbed, nemesis: &Nemesis<'_>) -> Result<(), Error> {
     let port = member - DATABASE + 1;
     let mut node = cast.node(port)?.lock().await;

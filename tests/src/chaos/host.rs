@@ -27,8 +27,8 @@ pub const SAVE_MS: u64 = 1_000;
 /// The upper bound of a counter's random `life` id. Every language can represent such numbers exactly.
 const INCARNATION_ID_MAX: u64 = 1 << 52;
 
-/// One in this many attempts at a one-way call fails with an error that asks for a retry. Deliveries wait out the faults of
-/// a run, so without these errors their retries would not be tested.
+/// On average, one in this many deliveries of a one-way call fails on purpose with a retryable error. The injected
+/// faults only delay deliveries, so without these errors the code that retries them would not be tested.
 const DELIVERIES_PER_FAILURE: u32 = 32;
 
 /// Hosts the chaos actors for the given nodes until SIGTERM. `ledgers` sets the durability of the ledgers. Values other

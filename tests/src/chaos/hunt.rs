@@ -1,5 +1,5 @@
-//! Tests the chaos test itself, by running nodes with a planted bug under faults that expose it. If a planted bug is
-//! not found in time, a similar real bug would be missed too.
+//! Tests the chaos test itself. Runs nodes with a deliberately added ("planted") bug, under faults that expose it. If
+//! the chaos test does not find a planted bug in time, it would miss a similar real bug too.
 
 use std::time::Duration;
 
@@ -35,17 +35,19 @@ fn options_to_expose(bug: Bug, options: &Options) -> Options {
     match bug {
         Bug::NoStoredOutcome => with(&[Kind::KillHost, Kind::Reset]),
         Bug::ReplyBeforeCommit => with(&lost_commits),
-        // A client stops at its first write that cannot commit, and others must remain to read that write.
+        // Use many clients. Each client blocks on its first write that cannot commit, and the bug shows only if another
+        // client is still free to read that write.
         Bug::ReadUncommitted => {
             Options { side_effect_percent: 0, clients: 128, ..with(&lost_commits) }
         }
-        // The sender cannot know whether an attempt ran.
+        // These faults lose replies, so that the sender cannot know whether a delivery ran.
         Bug::DeliveryNotKept => with_workflows(&[Kind::Reset, Kind::KillNode, Kind::PairPartition]),
         Bug::RowDeletedEarly | Bug::ScanDoneEarly | Bug::FiringEndedEarly => {
             with_workflows(&lost_commits)
         }
         Bug::LinkNotStored => with_workflows(&[Kind::Reset]),
-        // The old and the new owner must both answer soon after the partition. With few clients, all are blocked by then.
+        // These bugs show only if both the old and the new owner serve a call soon after a partition. Use many clients,
+        // so that some are not yet blocked by the partition at that time.
         Bug::LeaseNotChecked | Bug::NoTakeoverWait => Options {
             side_effect_percent: 0,
             counters_only: true,
@@ -73,7 +75,8 @@ pub async fn hunt(options: &Options, bug: Bug) -> Result<Option<Detection>, Erro
         };
         let mut round = Plan::new(options.seed, options.nodes, &options.kinds).round(ATTEMPT_MS);
         if matches!(bug, Bug::LeaseNotChecked | Bug::NoTakeoverWait) {
-            // Two partitions at once leave no majority, and without one no shard gets a second owner.
+            // Inject one fault at a time. Two partitions at once leave no majority, so no shard could be assigned to a
+            // second owner.
             round.tracks[1..].iter_mut().for_each(Vec::clear);
         }
         let summary =

@@ -61,7 +61,8 @@ pub async fn create_subscribers(options: &Options, shared: &Shared) -> Result<()
     Ok(())
 }
 
-/// Polls the target of every side effect until no mark is missing or the time is up, then records the final marks.
+/// Polls the target actors until they have a record (a mark) of every expected side effect, or until the time is up.
+/// Then writes each actor's marks to the history.
 ///
 /// # Errors
 /// Fails if an actor cannot be read.

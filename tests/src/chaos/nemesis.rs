@@ -23,7 +23,8 @@ use super::{
 };
 use crate::net::Port;
 
-/// The number of calls that a single node must complete between two faults. The range covers cold and warm nodes.
+/// The number of calls that a single node must complete between two faults. The range is wide, so that faults hit both
+/// a node that has just started and a node that has warmed up.
 const BETWEEN_FAULTS: std::ops::Range<u64> = 5..120;
 
 /// The polling interval.

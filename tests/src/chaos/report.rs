@@ -29,7 +29,8 @@ pub struct Report {
     pub unknown: usize,
     /// The number of faults, by kind.
     pub faults: BTreeMap<String, usize>,
-    /// The number of ownership changes that clients observed, counted as additional epochs per counter.
+    /// The number of ownership changes that clients observed. In a counter's replies, each epoch after the first counts
+    /// as one change.
     pub moves: usize,
     /// Counts of side effects.
     pub side_effects: SideEffectCounts,
@@ -114,8 +115,8 @@ fn count_calls(calls: &BTreeMap<u64, Call<'_>>, report: &mut Report) {
     for (number, call) in calls {
         match call.answers.first().map(|(_, reply)| *reply) {
             None => report.unknown += 1,
-            // This is a violation, because the clients' clock is correct and one wrong node clock must not shift
-            // cluster time.
+            // A node rejected the call because of its timestamp. This is a violation: the clients' clock is correct,
+            // and one node with a wrong clock must not shift cluster time.
             Some(Reply::Unknown { reason }) => {
                 report.unknown += 1;
                 report.findings.push(format!(
@@ -216,7 +217,7 @@ fn check_registers(calls: &BTreeMap<u64, Call<'_>>, report: &mut Report) {
                     _ => None,
                 },
             },
-            // A read without a reply constrains nothing.
+            // Skip a read without a reply, because it gives the checker no information.
             _ => continue,
         };
         let returned_ns = answer.map(|(at, _)| *at);

@@ -183,8 +183,8 @@ pub(super) async fn run_with_faults(
     let (found, recoveries) = nemesis.report().await;
     findings.extend(found);
     let mut report = report::check_history(&entries);
-    // The run retries dead letters, so the history hides a delivery that was abandoned too early. Add those findings
-    // here.
+    // Add the dead letters that had an unexpected reason. The history does not show that their delivery was abandoned
+    // too early, because the run retried them.
     report.findings.extend(retried_dead_letters.findings);
     check_coverage(options, &report, &mut findings);
     findings.extend(report.failures());
@@ -267,7 +267,8 @@ fn check_coverage(options: &Options, report: &Report, findings: &mut Vec<String>
             report.answered, report.calls
         ));
     }
-    // Parts of a cluster may be unreachable for a long time, but a single node restarts immediately.
+    // With a single node, every call must get a reply, because the node restarts immediately. In a cluster, some nodes
+    // may be unreachable for a long time.
     if options.nodes == 1 && report.unknown > 0 {
         findings.push(format!("{} calls had no reply after {CALL_TIMEOUT:?}", report.unknown));
     }

@@ -1,8 +1,10 @@
 //! Checks single activation: two owners must never serve the same actor at the same time.
 //!
-//! The test's actors count their calls. Each reply contains the shard's epoch, the count, and an incarnation id, which
-//! the actor generates randomly when it starts from an empty state. The checks use only what callers observed: a turn
-//! took effect between its call and its reply, by the clock of the process that made all calls.
+//! The test's actors count their calls. Each reply contains the shard's epoch, the count, and an incarnation id. The
+//! actor picks a new random incarnation id whenever it starts from an empty state.
+//!
+//! The checks use only what callers observed. They assume that a turn took effect at some time between its call and its
+//! reply. One process makes all calls, so all times come from the same clock.
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,5 +1,8 @@
-//! Checks that side effects happen exactly once. Each one-way call, hop of a call chain, channel message and schedule
-//! firing must leave one mark (a record of the turn) in its target's state. Every mark must have a cause.
+//! Checks that side effects happen exactly once.
+//!
+//! The test's actors record each turn in their state. Such a record is called a mark, and the client call or schedule
+//! that led to the turn is its cause. Each one-way call, hop of a call chain, channel message and schedule firing must
+//! leave exactly one mark in its target. Every mark must have a cause.
 
 use std::{
     collections::{BTreeMap, HashMap},

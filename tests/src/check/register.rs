@@ -209,8 +209,9 @@ impl<'a> Search<'a> {
         Step { candidates: open, tried: None }
     }
 
-    /// Returns false if an operation without a reply is irrelevant here: no operation observed the value that it
-    /// writes, and no swap failed on the value that it replaces.
+    /// Returns true if an operation that got no reply is worth trying as the next step. It must change the register's
+    /// value in a way that could explain another result: either some operation observed the new value, or a swap that
+    /// expected the current value failed.
     fn can_matter(&self, index: usize) -> bool {
         let after = self.operations[index].act.apply(self.value);
         let changes = after.filter(|after| *after != self.value);

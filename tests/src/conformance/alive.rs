@@ -54,8 +54,8 @@ async fn heartbeat(stage: Stage) -> Check {
 
 async fn waiting(stage: Stage) -> Check {
     const TIMEOUT: Duration = Duration::from_secs(3);
-    // Enough turns that queueing for a small host's thread pool exceeds the timeout. In a single-threaded runtime the
-    // turns interleave instead, and each finishes in time.
+    // With this many turns, a host with a small thread pool queues some turns for longer than their timeout, and must
+    // send heartbeats for them. In a single-threaded runtime the turns interleave instead, and each finishes in time.
     const TURNS: u64 = 60;
     let mut host = stage.host().await?;
     let (hello, _) = host.session.handshake().await?;

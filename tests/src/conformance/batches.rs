@@ -14,7 +14,8 @@ use super::{
 
 const ACTORS: u64 = 100;
 const TURNS_OF_ACTOR: u64 = 10;
-/// One message for every five results. A host that flushes once per event-loop tick needs far fewer.
+/// The maximum number of gRPC messages in which the host may send its results: one message for every five results. A
+/// host that flushes once per event-loop tick needs far fewer.
 const MESSAGES_MAX: usize = (ACTORS * TURNS_OF_ACTOR / 5) as usize;
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["batches":

@@ -276,7 +276,7 @@ async fn moved(stage: Stage) -> Check {
     let mut expected = String::new();
     for round in 0..4 {
         let [one, two] = &mut servers;
-        // A killed server yields no events, so its branch is disabled.
+        // A killed server's event channel is closed, so `select!` waits only for the other server.
         let (at, event) = tokio::select! {
             Some(event) = one.events.recv() => (0, event),
             Some(event) = two.events.recv() => (1, event),

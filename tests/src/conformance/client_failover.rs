@@ -82,7 +82,7 @@ impl Failover {
         let [one, two] = &mut self.servers;
         let either = async {
             loop {
-                // A killed node's channel is closed, which must not hide the other node's events.
+                // A killed node's channel returns `None`. Match only `Some`, to keep waiting for the other node.
                 let (node, event) = tokio::select! {
                     Some(event) = one.events.recv() => (0, event),
                     Some(event) = two.events.recv() => (1, event),

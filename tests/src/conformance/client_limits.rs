@@ -45,8 +45,8 @@ async fn error_after_deadline(stage: Stage) -> Check {
         let id = client.invoke(transport, json!({})).await?;
         client.call().await?.reply(&json!(1)).await;
         client.ok(id).await?;
-        // Take the maximum of several calls. A stall lowers the timeout of one call, but a safety margin would lower
-        // all of them.
+        // The client must send its full timeout, without subtracting a safety margin. Check the highest value of
+        // several calls, because a stall on a busy machine can also lower the timeout of a single call.
         let mut highest_timeout_ms = 0;
         for _ in 0..5 {
             let id = client.invoke(transport, json!({"timeout_ms": 10_000})).await?;

@@ -128,7 +128,7 @@ async fn backs_off(stage: Stage) -> Check {
 async fn deadline(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
-        // The first call also waits for the program to start, which takes seconds on a busy machine.
+        // Warm up with one call, because the program takes seconds to start on a busy machine.
         let id = client.invoke(transport, json!({})).await?;
         // Skip a late attempt from the previous round.
         let first = loop {
@@ -174,7 +174,7 @@ async fn deadline(stage: Stage) -> Check {
 async fn beyond_deadline(stage: Stage) -> Check {
     let mut client = Client::start(&stage).await?;
     for transport in BOTH {
-        // The first call also waits for the program to start.
+        // Warm up with one call, so that the program's startup time does not affect the next call.
         let id = client.invoke(transport, json!({})).await?;
         client.call().await?.reply(&json!(1)).await;
         client.ok(id).await?;
@@ -241,7 +241,7 @@ async fn unreachable(stage: Stage) -> Check {
         same("reason", failure["reason"].as_str(), Some("DEADLINE_EXCEEDED"))?;
         same("code", failure["code"].as_i64(), Some(4))?;
         let waited = start.elapsed();
-        // The first command also waits for the program to start.
+        // The limit is generous, because the first command's time includes the program's startup.
         ensure(waited < Duration::from_secs(12), format!("ended after {waited:?}"))?;
         ensure(waited >= Duration::from_millis(1400), format!("gave up after {waited:?}"))?;
     }

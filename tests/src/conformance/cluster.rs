@@ -313,7 +313,8 @@ async fn credits(stage: Stage) -> Check {
 
 async fn independent(stage: Stage) -> Check {
     let mut cluster = Cluster::start(&stage, 2).await?;
-    // An isolated node may still wait for a turn of an actor that another node has taken over.
+    // Send turns of the same actor from two nodes. This happens when an isolated node still waits for a turn after
+    // another node has taken over the actor. The first turn must not block the second.
     start_waiting(&mut cluster.sessions[0], "works-2", 1).await?;
     cluster.sessions[1].check_works(2).await?;
     let_finish(&mut cluster.sessions[0], 1).await

@@ -100,7 +100,8 @@ async fn turns_of_broken_session(stage: Stage) -> Check {
     host.session.run(run("waiting", None, [turn(2, "wait", &json!({}))])).await;
     host.session.send_message(Err(Status::unavailable("gone"))).await;
     host.reconnected().await?;
-    // Use the same actors with different states, as if another host had run them, and both old and new turn ids.
+    // Call the same actors again with different states, as if another host had run them in the meantime. Reuse some
+    // turn ids from the previous session, and add some new ones.
     for (id, key) in [(1, "k"), (2, "waiting"), (3, "k"), (4, "waiting")] {
         let add = turn(id, "add", &json!({"amount": 1}));
         let result = host.session.run_turn(key, Some(&json!({"total": id})), add).await?;

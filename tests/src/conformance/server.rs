@@ -92,8 +92,8 @@ impl FakeServer {
             .await
             .map_err(io::Error::other)
             .and_then(|bound| bound);
-        // Build the server before checking `bound`. Its `Drop` shuts the runtime down in the background, because a
-        // runtime must not be dropped inside another.
+        // Build the `FakeServer` before checking `bound`, so that on an error its `Drop` shuts the runtime down in the
+        // background. Dropping the runtime directly inside another runtime would panic.
         let mut server =
             FakeServer { runtime: Some(runtime), address, sessions, frozen: None, events };
         server.address = bound.map_err(|error| Failure::of("a port for the fake server", error))?;
@@ -148,7 +148,7 @@ impl FakeServer {
     /// Fails if the port cannot be bound.
     pub async fn restart(&mut self) -> Result<(), Failure> {
         self.kill();
-        // The old runtime closes the listener in the background.
+        // Retry the bind, because the old runtime closes its listener in the background.
         for _ in 0..200 {
             if let Ok(server) = FakeServer::start(self.address).await {
                 *self = server;

@@ -27,7 +27,7 @@ use super::{
 
 /// The timeout for an expected frame.
 pub const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
-/// The epoch of all runs.
+/// The shard epoch that the fake server sends with every turn.
 pub const EPOCH: u64 = 7;
 const READ_ONLY: [&str; 8] =
     ["read", "mutate_read", "tags", "tell_read", "look", "meddle", "differ", "$check"];
@@ -339,7 +339,7 @@ pub fn actor(key: &str) -> ActorId {
     ActorId { system: "default".to_owned(), r#type: "Conformance".to_owned(), key: key.to_owned() }
 }
 
-/// Builds a run of turns for the Conformance actor with this key.
+/// Builds a run (a batch of consecutive turns) for the Conformance actor with this key.
 pub fn run(key: &str, state: Option<&Value>, turns: impl IntoIterator<Item = Turn>) -> TurnRun {
     TurnRun {
         actor: Some(actor(key)),

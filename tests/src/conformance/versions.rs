@@ -114,8 +114,8 @@ async fn moved(stage: Stage) -> Check {
     Ok(())
 }
 
-/// Returns states that the program must reject: truncated, of another content type, rejected by `migrate`, and of a
-/// future version.
+/// Returns four states that the program must reject: a truncated state, a state with another content type, a state that
+/// `migrate` rejects, and a state with a future version.
 fn bad_states() -> [(&'static str, Payload); 4] {
     let protobuf = Payload { content_type: "application/protobuf".to_owned(), ..stored(0, "") };
     [

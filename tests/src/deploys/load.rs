@@ -99,8 +99,8 @@ impl Shared {
         self.replies.get(version).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
-    /// Calls each actor once and waits for the replies. Every actor needs a state before version 3 starts, or that
-    /// version would create one.
+    /// Calls each actor once and waits for the replies. Every actor must have a state before the broken version 3
+    /// starts. For an actor without a state, version 3 would create a new state instead of failing.
     pub async fn create_actors(self: &Arc<Self>) {
         use futures::StreamExt as _;
         let calls = (0..self.actors).map(|actor| async move {

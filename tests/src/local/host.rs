@@ -97,7 +97,7 @@ impl ScriptedHost {
         }
     }
 
-    /// Returns the next frame, which must be a run.
+    /// Returns the next frame, which must be a `TurnRun`: a batch of turns for one actor.
     pub async fn run(&mut self) -> TurnRun {
         match self.next().await {
             Some(node_frame::Frame::Run(run)) => run,
@@ -105,7 +105,7 @@ impl ScriptedHost {
         }
     }
 
-    /// Returns the turn of the next run, which must have exactly one.
+    /// Waits for the next `TurnRun`, which must contain exactly one turn, and returns that turn.
     pub async fn turn(&mut self) -> Turn {
         let mut run = self.run().await;
         assert_eq!(run.turns.len(), 1, "expected a run of one turn: {run:?}");

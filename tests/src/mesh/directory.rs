@@ -17,8 +17,8 @@ use tokio::sync::{Notify, watch};
 
 use super::schedules::ScriptedSchedules;
 
-/// The cluster metadata of a mesh. Each change creates a new cluster view, which is sent to every node that is not held
-/// back.
+/// The cluster metadata of a mesh. Each change creates a new cluster view and sends it to the nodes. A test can stop
+/// the updates to a node with `hold`.
 #[derive(Debug, Default)]
 pub struct Script {
     metadata: Mutex<Metadata>,

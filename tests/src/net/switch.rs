@@ -27,7 +27,7 @@ const FRAME_MAX: usize = 65_536 + 64;
 /// The maximum number of delayed frames. Further frames are dropped, as in a real switch.
 const DELAYED_MAX: usize = 16_384;
 
-/// The maximum number of frames to read from one cable before serving the others.
+/// The maximum number of frames to read from one switch port before serving the others.
 const BURST: usize = 64;
 
 /// The longest sleep of the thread, so that it notices a shutdown request.
@@ -135,7 +135,7 @@ fn open_all(ports: &[Port]) -> Result<Vec<Cable>, Error> {
         .collect()
 }
 
-/// Opens a packet socket on a cable's end in the calling thread's namespace.
+/// Opens a packet socket on the network interface of a switch port, in the calling thread's namespace.
 fn open(port: Port) -> std::io::Result<OwnedFd> {
     let name = std::ffi::CString::new(format!("p{port}"))?;
     let every = (libc::ETH_P_ALL as u16).to_be();
@@ -154,7 +154,8 @@ fn open(port: Port) -> std::io::Result<OwnedFd> {
         let socket = OwnedFd::from_raw_fd(socket);
         set(&socket, libc::SOL_PACKET, libc::PACKET_VNET_HDR, 1)?;
         set(&socket, libc::SOL_PACKET, libc::PACKET_IGNORE_OUTGOING, 1)?;
-        // Exceed the system's buffer limit if permitted. Otherwise the capped buffer drops more frames under load.
+        // Try to set a receive buffer above the system's limit, which needs privileges. Without them, fall back to a
+        // smaller buffer, which drops more frames under load.
         if set(&socket, libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, BUFFER_BYTES).is_err() {
             set(&socket, libc::SOL_SOCKET, libc::SO_RCVBUF, BUFFER_BYTES)?;
         }

@@ -324,7 +324,8 @@ async fn a_node_gets_one_copy_for_all_its_shards() {
     let padded = format!("1{}", " ".repeat(200_000));
     publish(&mesh, 1, news(&padded)).await.expect("said");
     let sent = mesh.bytes_to(2) - before;
-    // On a busy machine, an attempt that gets no response within two seconds is retried.
+    // Allow one more copy for every two seconds that passed. On a busy machine, the node resends the message if it gets
+    // no response within that time.
     let attempts = 1 + Tick::now().micros_since(begun) / 2_000_000;
     let most = 100_000 + attempts * 200_000;
     assert!((200_000..most).contains(&sent), "one copy for 32 shards: {sent} bytes");

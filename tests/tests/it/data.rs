@@ -111,7 +111,7 @@ async fn shop(store: &str, keys: &str) -> (LocalNode, Operator) {
     let node = LocalNode::start_with(|config| {
         store.clone_into(&mut config.store.url);
         config.store.encryption_keys = Secret(keys.to_owned());
-        // Use a long lease, because statements on a shared store time out after two fifths of it.
+        // Use a long lease, because the statement timeout of a shared store is two fifths of the lease.
         (config.cluster.lease_ms, config.cluster.lease_margin_ms) = (20_000, 1_000);
     })
     .await;

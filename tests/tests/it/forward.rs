@@ -223,8 +223,8 @@ async fn calls_wait_for_an_owner_with_a_stale_view() {
     let caller = mesh.caller(1).await;
     let request = call("Counter", &key, "add", "1");
     let mut answer = tokio::spawn(async move { caller.invoke(request).await });
-    // Wait longer than a receiver waits to catch up with the sender's view, so that the call is returned and forwarded
-    // again.
+    // Node 3 waits only a short time for the newer cluster view, and then returns the call to node 1. Wait longer than
+    // that, so that node 1 has to forward the call again.
     let early = tokio::time::timeout(Duration::from_millis(700), &mut answer).await;
     assert!(early.is_err(), "{early:?}");
     mesh.script().hold(3, false);

@@ -51,7 +51,7 @@ async fn a_run_of_a_hot_actor_is_one_frame_and_its_replies_come_in_order() {
     stream.send(vec![(0, add("hot"))]).await;
     let first = host.turn().await;
     stream.send((1..=20).map(|n| (n, add("hot"))).collect()).await;
-    // Reply to the first turn only after the other calls are queued, so that they must arrive as one run.
+    // Reply to the first turn only after the other calls are queued, so that they reach the host in one batch.
     stream.send(vec![(99, call("Counter", "other", "add", "1"))]).await;
     let other = host.turn().await;
     host.reply(&other, "1", Some("1")).await;
@@ -119,7 +119,7 @@ async fn a_turn_that_kills_each_of_its_hosts_ends_with_a_stored_error() {
 async fn a_turn_that_takes_too_long_is_run_elsewhere_and_the_late_answer_is_dropped() {
     let node = LocalNode::start().await;
     let mut hasty = counter_type();
-    // The timeout applies to the second host too, so it must not be too short.
+    // The first host must exceed this timeout, but the second host must have enough time to reply within it.
     hasty.turn_timeout_ms = 4_000;
     let mut slow = node.host(hasty.clone()).await;
     let caller = node.caller().await;

@@ -5,7 +5,7 @@
 //!
 //! | archive | written by | also holds |
 //! |---|---|---|
-//! | `26fb2f1-*` | that release | a history, and a key beyond ASCII |
+//! | `26fb2f1-*` | that release | a state history, and a non-ASCII key |
 //! | `d9b5258e-*` | that release, with `upgrade/write.sh` | the same, API keys, a quota, a policy and a rollout |
 //! | `commands-4`, `commands-5` | a build with that command version | in 5, a removed type and a replaced reminder |
 //! | `commands-10`, `commands-11` | the same | API keys and a quota; in 11, a policy and a rollout |
@@ -142,7 +142,8 @@ async fn is_whole(shell: &Shell) {
     let counters = definition("Counter", Durability::Durable, &["add", "total?"]);
     shell.host(counters).await.answer_all(counter);
     let total = shell.json(&["invoke", "Counter/a", "total"])["reply"].clone();
-    // `nightly` adds 1 at 03:00 in Berlin, which is 01:00 or 02:00 UTC.
+    // Allow a total that is 1 higher if the schedule `nightly` has just fired. It adds 1 at 03:00 in Berlin, which is
+    // 01:00 or 02:00 UTC.
     let minute = callboard_tests::local::caller::now_ms() / 60_000 % 1_440;
     let is_due = [60, 120].iter().any(|at| (*at..at + 10).contains(&minute));
     assert!(total == json!(15) || (is_due && total == json!(16)), "{total}");

@@ -1,4 +1,5 @@
-# What users' services offer. The limit on messages is not the suite's to set; TLS is the listener's, and tested there.
+# The features that a node supports for user-defined services. The message size limit is not tested, because the suite
+# cannot set it. TLS is covered by the tests of the node's listener.
 features:
   versions: [HTTP_VERSION_1, HTTP_VERSION_2]
   protocols: [PROTOCOL_CONNECT, PROTOCOL_GRPC, PROTOCOL_GRPC_WEB]

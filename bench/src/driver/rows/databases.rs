@@ -88,7 +88,8 @@ impl Sum {
         let line = adds(bench, CALLERS / nodes.len());
         let parts = nodes.iter().map(|at| cluster_load(bench, cluster, *at, &line));
         let parts = try_join_all(parts).await?;
-        // Each part divides the CPU time of all nodes by only its own calls, so sum the reciprocals.
+        // Each result has the CPU time of all nodes divided by the calls of only one load generator. Its reciprocal is
+        // that generator's calls per microsecond of CPU time, and those rates can be added.
         let calls_per_us: f64 = parts.iter().filter_map(|part| part.node_us).map(f64::recip).sum();
         self.node_us += calls_per_us.recip();
         self.per_second += parts.iter().map(|part| part.report.per_second).sum::<f64>();

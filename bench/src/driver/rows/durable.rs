@@ -15,7 +15,8 @@ use crate::{
 /// The target throughput for one hot key, in adds per second.
 const HOT_KEY_PER_SECOND_MIN: f64 = 20_000.0;
 
-/// Measures throughput with 256 calls in flight over 1,000 keys. A full run lasts longer than outcomes are kept.
+/// Measures throughput with 256 calls in flight over 1,000 keys. Without `--quick`, the measurement lasts long enough
+/// to include the deletion of expired call results.
 pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(256).await?;
     let store = store_alone(bench, 256, 1_000).await?;
@@ -79,7 +80,7 @@ pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// Measures 64 callers on one key, where the actor's turns share runs and commits.
+/// Measures 64 callers of one actor. The node can then send the actor's turns to the host, and commit them, in batches.
 pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(64).await?;
     let stage = bench.fixture(&bench.folder("durable-hot")).await?;

@@ -74,7 +74,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let after = stage.node.resident_bytes()?;
     rows.push(idle("volatile", actors, before, after));
 
-    // A stored state must not keep alive the whole message buffer that it arrived in.
+    // Update the actors and measure again. Memory use would grow if each state kept a reference to the whole message
+    // buffer that it arrived in.
     let churn = format!(
         "--mode stream --concurrency 256 --keys {actors} --type BenchVolatile --action Add --warmup 0 \
          --seconds {}",

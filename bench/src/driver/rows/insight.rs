@@ -1,5 +1,5 @@
-//! Measures the overhead of observability: live traces and sampled spans on volatile calls, which are the cheapest
-//! calls, and the time to list actors.
+//! Measures the overhead of live traces and of sampled spans, and the time to list actors. Tracing is measured on
+//! volatile calls, because they are the cheapest calls and so show the overhead most clearly.
 
 use std::process::Stdio;
 
@@ -23,8 +23,8 @@ use crate::{
 /// The number of times that each listing is requested. The median is reported.
 const ROUNDS: usize = 5;
 
-/// The number of measurements of each tracing mode. Many are needed, because the targets are a few per cent and two
-/// identical nodes differ by more.
+/// The number of measurements of each tracing mode. Many are needed, because the allowed overhead is only a few per
+/// cent, which is less than the difference in speed between two identical nodes.
 const TRACING_ROUNDS: usize = 30;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

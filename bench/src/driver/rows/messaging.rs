@@ -75,7 +75,7 @@ pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
     ])
 }
 
-/// Measures publishing to a channel whose messages every stored actor of a type receives exactly once.
+/// Measures publishing to a channel. Each message is delivered exactly once to every stored actor of a subscribed type.
 pub(crate) async fn measure_broadcast(bench: &Bench) -> Result<Vec<Row>, Error> {
     let messages = bench.scale.calls() / SUBSCRIBERS;
     let stage = bench.fixture(&bench.folder("broadcast")).await?;

@@ -36,8 +36,11 @@ struct SecuredNode {
     credentials: String,
 }
 
-/// Measures calls to nodes without authentication, with authentication, and with TLS as well. Of two identical nodes,
-/// the one started later is slower by more than the effect being measured, so each kind runs twice, in opposite orders.
+/// Measures calls to three kinds of nodes: without authentication, with authentication, and with both authentication
+/// and TLS.
+///
+/// A node that starts later is slower than an identical node that started earlier, and the difference exceeds the cost
+/// being measured. To cancel this out, the three kinds are started twice, in opposite orders.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let mut nodes = Vec::new();
     for (at, kind) in [OPEN, KEYS, TLS, TLS, KEYS, OPEN].into_iter().enumerate() {

@@ -37,7 +37,7 @@ pub(crate) use listeners::measure as measure_listeners;
 const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/orders.binpb"));
 const ORDER: &str = "shop.v1.Order";
 const METHOD: &str = "/shop.v1.Orders/Echo";
-/// The number of lines that makes an order 1 kB as JSON.
+/// The number of line items in the sample order, chosen so that the order is 1 kB as JSON.
 const LINES: usize = 12;
 const CALLERS: u64 = 64;
 /// The number of measurements of each protocol. The median is reported.

@@ -45,7 +45,8 @@ before(async () => {
   assert.ok(process.env.CALLBOARD_SERVER, "run this by `npm run test:hosts`, which starts a node for it");
   client = connect();
   NAMES.forEach(start);
-  // Wait for the first registration: calls to an unknown type are rejected, but later calls wait for a host.
+  // Wait until each type has been registered once. Before that, calls to the type are rejected. After that, they wait
+  // if no host is connected.
   for (const reading of [
     () => client.ref(sold.order, "none").status(),
     () => client.ref(shelf, "none").show(),

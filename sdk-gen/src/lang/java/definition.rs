@@ -153,8 +153,8 @@ fn steps(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>) -> Vec<String> {
     steps
 }
 
-/// Returns a single builder call with all comments. A chain of thousands of calls would overflow the Java compiler's
-/// stack.
+/// Returns one builder call that passes all of the type's proto comments. One call per comment could produce a chain of
+/// thousands of calls, which would overflow the Java compiler's stack.
 fn comments(unit: &ServiceGenerator<'_>) -> Vec<String> {
     let comments = unit.model.actor_comments(unit.service, unit.settings);
     if comments.is_empty() {
@@ -176,7 +176,8 @@ fn literal(text: &str) -> String {
                 result.push('\\');
                 result.push(c);
             }
-            // Java expands Unicode escapes before parsing, so a Unicode escape for these two would end the line.
+            // Do not write line breaks as Unicode escapes. Java expands those before parsing, which would put a real
+            // line break inside the literal.
             Some('\n') => result.push_str("\\n"),
             Some('\r') => result.push_str("\\r"),
             Some(c @ ' '..='~') => result.push(c),

@@ -7,8 +7,8 @@ use crate::model::{File, Model};
 
 const SDK: &str = "io.callboard.sdk";
 
-/// The simple names in one source file. A name that the file's package declares is never imported; a class with the
-/// same name from another package is written fully qualified.
+/// The unqualified class names in one source file. If a class from another package has the same name as a class in the
+/// file's own package, it is written with its fully qualified name instead of being imported.
 #[derive(Debug)]
 pub(super) struct Scope<'a> {
     model: &'a Model,

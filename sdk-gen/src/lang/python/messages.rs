@@ -9,7 +9,8 @@ use crate::{
 /// The maximum number of descriptor characters per output line.
 const CHUNK: usize = 88;
 
-/// Adds the API of protoc's enum wrappers to an enum. An enum value with the same name takes precedence.
+/// Python code that gives an enum the API of protoc's enum wrappers, such as `Name()` and `Value()`. It skips any name
+/// that the enum already uses for a value.
 const ENUM_API: &str = "\
 def _with_api(enumeration, descriptor):
     api = _enum_type_wrapper.EnumTypeWrapper(descriptor)
@@ -18,7 +19,8 @@ def _with_api(enumeration, descriptor):
             setattr(enumeration, name, getattr(api, name))
     return enumeration";
 
-/// A version check, because older protobuf runtimes reject an edition descriptor with an unhelpful error.
+/// Python code that checks whether the protobuf runtime supports editions. Without this check, an older runtime would
+/// reject the descriptor with an unhelpful error.
 const NEEDS_EDITIONS: &str = "\
 from google.protobuf import __version__ as _version
 

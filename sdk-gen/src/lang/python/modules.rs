@@ -40,7 +40,8 @@ pub(super) fn reexports(file: &File, model: &Model) -> Vec<String> {
         }
         for item in &imported.enums {
             add(&module, escaped(&item.name));
-            // Skip the values of well-known enums: protoc generates their stubs and does not escape names.
+            // Do not re-export the values of `google.protobuf` enums. Their stubs come from protoc, which does not
+            // escape names as this generator does.
             if !imported.is_well_known() {
                 item.values.iter().for_each(|value| add(&module, value_name(&value.name)));
             }
@@ -73,8 +74,8 @@ pub(super) struct ModuleImport {
     pub(super) from: String,
     /// The module within the package.
     pub(super) module: String,
-    /// The name in the importing file. It includes the full path to be unique, and starts with an underscore to avoid
-    /// proto names.
+    /// The module's name in the importing file. It contains the full path, which makes it unique. It starts with an
+    /// underscore, so that it does not collide with names from the proto file.
     pub(super) alias: String,
 }
 

@@ -133,7 +133,7 @@ impl<'a> Stub<'a> {
             let mut constants = BTreeSet::new();
             for field in &message.fields {
                 let name = number_constant(&field.name);
-                // Fields may differ in case only.
+                // Declare each constant only once. Fields whose names differ only in case have the same constant name.
                 if constants.insert(name.clone()) {
                     p.line(format!("{name}: _typing.Literal[{}]", field.number));
                 }
@@ -278,7 +278,7 @@ impl<'a> Stub<'a> {
         }
     }
 
-    /// Returns the type that reading a value produces.
+    /// Returns the Python type that a program gets when it reads a field of this value type.
     fn value(&mut self, value: &ValueType) -> String {
         match value {
             ValueType::Scalar(kind) => scalar(*kind).to_owned(),

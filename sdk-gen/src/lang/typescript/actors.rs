@@ -221,7 +221,8 @@ impl Writer<'_> {
             reply.push_str(" | void");
         }
         if !method.is_read_only() {
-            // The action may instead return a pipe or a forward, whose request and reply types must match its own.
+            // Instead of a reply, the action may return a pipe or a forward, which passes the call to another action.
+            // The request and reply types of the two actions must then be compatible.
             let next = self.sdk_type("Next");
             let answer = self.message_type(&method.output);
             reply.push_str(&format!(" | {next}<{request}, {answer}>"));

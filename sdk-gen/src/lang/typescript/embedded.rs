@@ -1,5 +1,5 @@
-//! Extracts data from a file's descriptor for the generated code: its base64 encoding, and the numeric fields that are
-//! strings in JavaScript.
+//! Extracts two things that the generated code needs from a file's descriptor: its base64 encoding, and the names of
+//! the numeric fields that JavaScript represents as strings.
 
 use std::collections::BTreeSet;
 

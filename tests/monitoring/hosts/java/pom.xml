@@ -24,7 +24,7 @@
       <groupId>io.opentelemetry</groupId>
       <artifactId>opentelemetry-exporter-otlp</artifactId>
       <version>${opentelemetry.version}</version>
-      <!-- The JDK's own HTTP client spares OkHttp and Kotlin. -->
+      <!-- Use the JDK's HTTP client, to avoid depending on OkHttp and Kotlin. -->
       <exclusions>
         <exclusion>
           <groupId>io.opentelemetry</groupId>

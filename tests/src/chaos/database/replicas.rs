@@ -27,7 +27,8 @@ impl Database {
             self.count_at_each(&status("'wsrep_local_state'")).await == [SYNCED; 3]
         } else {
             let standbys = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'";
-            // Patroni promotes only a standby that etcd lists as synchronous, and etcd lags behind PostgreSQL.
+            // Ask Patroni as well as PostgreSQL. Patroni promotes only a standby that etcd lists as synchronous, and
+            // etcd is updated later than PostgreSQL's own status.
             let named = join_all(self.servers.iter().map(Server::is_synchronous));
             self.count_at_each(standbys).await.contains(&2) && named.await.contains(&true)
         };

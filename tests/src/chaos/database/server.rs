@@ -32,8 +32,8 @@ pub(super) struct Server {
     engine: Engine,
     namespace: Namespace,
     folder: PathBuf,
-    /// An in-memory disk. A restarting member syncs thousands of files, which is slow on a real disk and irrelevant to
-    /// SIGKILL.
+    /// An in-memory disk for a member of a replicated database. A restarting member syncs thousands of files, which is
+    /// slow on a real disk. The test needs no real disk, because SIGKILL does not lose unsynced writes.
     _disk: Option<Disk>,
 }
 

@@ -58,10 +58,10 @@ postgresql:
     unix_socket_directories: ""
     shared_buffers: 32MB
     wal_retrieve_retry_interval: 200ms
-    # Goes with the IPC namespace.
+    # Use System V shared memory, which the kernel frees together with the IPC namespace.
     dynamic_shared_memory_type: sysv
 YAML
-  # In a new PID namespace, the old PID may belong to another process.
+  # Remove the stale PID file. In a new PID namespace, the old PID may belong to another process.
   rm -f "$data/postmaster.pid"
   # Do not use exec. As PID 1, Patroni logs in its SIGCHLD handler, and deadlocks if the signal interrupts another log
   # call.
@@ -69,8 +69,8 @@ YAML
   exit
 }
 
-# The socket path is relative to the data directory, because it is limited to 107 bytes. The high error limit keeps
-# clients whose connections often break from being blocked.
+# The socket path is relative to the data directory, because a socket path is limited to 107 bytes. The limit on
+# connection errors is high, so that the server does not block nodes whose connections the test keeps breaking.
 mysql_family=(
   --no-defaults "--datadir=$data" "--bind-address=$address" --socket=./socket --pid-file=pid --skip-name-resolve
   --max-connect-errors=1000000 --innodb-buffer-pool-size=64M --innodb-flush-log-at-trx-commit=1 --sync-binlog=1

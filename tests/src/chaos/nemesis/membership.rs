@@ -28,7 +28,7 @@ impl Nemesis<'_> {
         self.record_start(fault, format!("node {port} is drained"));
         let drained = self.request_change(port, cluster::Change::Drain).await;
         tokio::time::sleep(lasts).await;
-        // Healing does not undrain nodes, and a cluster of drained nodes would test little.
+        // Always undrain the node here, because `heal` does not. A cluster of drained nodes would test little.
         let undrained = self.request_change(port, cluster::Change::Undrain).await;
         self.record_end(
             fault,

@@ -35,14 +35,16 @@ impl Nemesis<'_> {
 
     /// Cuts the power of a node's disk, kills the node, and restarts it on the surviving data.
     ///
-    /// The node is frozen during the cut, because this machine survives the cut and a real one would not. An fdatasync
-    /// that is in progress when ext4 shuts down can report success for data that is then lost. (A minimal
-    /// write-and-sync program saw this in 33 of 346 cuts, always within 0.6 ms of the shutdown.) A real node could
-    /// never acknowledge such a write.
+    /// The node is paused during the cut, to avoid a false report of data loss. If ext4 shuts down during an fdatasync,
+    /// the call can report success for data that is then lost. (A minimal write-and-sync program saw this in 33 of 346
+    /// cuts, always within 0.6 ms of the shutdown.) A running node would acknowledge that write. In a real power cut it
+    /// could not, because the whole machine stops.
     ///
-    /// There are therefore two kinds of cuts. In the first, disk I/O may be in flight, and the process never resumes.
-    /// In the second, no I/O is in flight and the node continues without a disk. Every sync then fails, and the node
-    /// must not acknowledge any more writes.
+    /// There are therefore two kinds of cuts:
+    ///
+    /// - Disk I/O may be in flight, and the process never resumes.
+    /// - No I/O is in flight, and the node resumes without a disk. Every sync then fails, and the node must not
+    ///   acknowledge any more writes.
     pub(super) async fn cut_power(
         &self,
         fault: &PlannedFault,

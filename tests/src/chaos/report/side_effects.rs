@@ -45,7 +45,7 @@ struct ParsedHistory<'a> {
     actors: BTreeMap<String, Marks>,
 }
 
-/// Returns the expected side effects and the observed marks.
+/// Returns the expected side effects, and the turns that the actors actually recorded.
 #[must_use]
 pub fn observations(entries: &[Entry]) -> Observations {
     let told = ParsedHistory::read(entries);
@@ -149,7 +149,7 @@ impl<'a> ParsedHistory<'a> {
     fn cause(&self, call: &Call<'_>, reply: Option<&Reply>) -> Option<Cause> {
         let act = call.act;
         let known = match reply {
-            // A later actor on the route may have failed after earlier ones succeeded.
+            // A failed chain may still have had effects, because the actors before the failing one may have committed.
             Some(Reply::Refused { .. }) if matches!(act, CallKind::Relay { .. }) => {
                 CauseStatus::Unknown
             }

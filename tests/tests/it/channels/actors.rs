@@ -154,7 +154,7 @@ async fn a_subscriber_that_forwards_to_another_node_does_not_block_later_message
     for node in 1..=2 {
         let targets = targets.clone();
         mesh.host(node, relay.clone()).await.serve(move |_, state| {
-            // Alternates between the counters, so that one of them is on the other node.
+            // Forward to the two counters in turn, so that one of the forwarded calls goes to the other node.
             let count: usize = state.map_or(0, |state| state.parse().expect("a number"));
             let target = Some(actor("Counter", &targets[count % 2]));
             let next = Next::Forward(NextCall { target, action: "add".to_owned() });

@@ -16,7 +16,8 @@ fn run(folder: &Path, line: &str) -> (Option<i32>, String, String) {
 fn a_version_1_client_certificate_is_rejected_with_advice() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     assert_eq!(run(folder.path(), "certs . --client me").0, Some(0));
-    // Byte 12 of a certificate is its version, and the 18th base64 character has its low bits.
+    // Change the certificate from X.509 version 3 to version 1. The version is byte 12, whose low bits are in the 18th
+    // base64 character.
     let path = folder.path().join("me.pem");
     let mut pem = fs::read_to_string(&path).expect("it was written");
     let at = pem.find("MII").expect("a certificate") + 16;

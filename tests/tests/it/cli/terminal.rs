@@ -76,7 +76,8 @@ async fn every_listed_name_is_accepted_by_other_commands() {
     keys.sort_unstable();
     assert_eq!(states, keys);
 
-    // The second name equals the encoded form of the first, so it must itself be passed in encoded form.
+    // The CLI prints the first name in the encoded form `%%E2%80%8Fa`. The second schedule has exactly that text as its
+    // name, so the argument for it is encoded once more.
     for name in ["\u{200f}a", "%%25%25E2%2580%258Fa", "%41"] {
         shell.json(&["schedule", "create", name, "Box/b", "keep", "--in", "1h"]);
     }

@@ -92,8 +92,8 @@ async fn a_node_without_a_quorum_stops_quickly_and_releases_its_callers() {
     let took = Duration::from_micros(Tick::now().micros_since(begun));
     eprintln!("measured: a node without a quorum ended after {took:?}");
     assert_eq!(code, Some(0), "{}", fleet.member(2).log());
-    // The limit is a third of the time that a node with a quorum waits to drain. On an idle machine, this shutdown
-    // takes about a second.
+    // Without a quorum, the node must not wait for a drain. The limit here is a third of the drain timeout. On an idle
+    // machine, this shutdown takes about a second.
     assert!(took < Duration::from_secs(7), "{took:?}");
     let answers = tokio::time::timeout(Duration::from_secs(7), waiting).await;
     assert_eq!(answers.expect("no caller hangs").expect("no panic").len(), 24);

@@ -1,5 +1,5 @@
-//! Tests recovery of a cluster that lost all its data directories: from its database, with or without a backup, and
-//! from a full backup alone.
+//! Tests recovery of a cluster that lost all its data directories. The cluster is recovered from its database alone,
+//! from its database and a backup, or from a full backup alone.
 
 use std::{collections::BTreeMap, fs, process::Output};
 
@@ -136,7 +136,8 @@ async fn a_cluster_that_lost_its_database_too_comes_back_from_a_full_backup_take
     let mut fleet = Fleet::start(3).await;
     let gateways = fleet.gateways();
     let hosts = Hosts::start(&gateways).await;
-    // Import through every node, so that a state over the argument size limit is forwarded to its owner at least once.
+    // This state exceeds the size limit for arguments. Import it through every node, so that it is forwarded to its
+    // owner at least once.
     let large = line("Counter", "large", &state_of(1_500_000));
     for gateway in &gateways {
         Operator::at(gateway).import(&large).await;

@@ -55,7 +55,7 @@ impl Hosts {
         Self::start_working(addresses, Duration::ZERO).await
     }
 
-    /// Starts hosts that sleep for `work` before each run.
+    /// Starts hosts that sleep for `work` before each batch of turns.
     pub(super) async fn start_working(addresses: &[String], work: Duration) -> Self {
         let mut tasks = Vec::new();
         for address in addresses {

@@ -1,6 +1,7 @@
 //! A payment workload that runs during a backup. The payer, the payee and an audit actor each count every payment.
 //!
-//! The audit actor has no host until after the restore, so the backup contains its calls in outboxes and in its inbox.
+//! The audit actor has no host until after the restore. The calls to it are therefore still pending in the backup,
+//! either in the senders' outboxes or in the audit actor's inbox.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 

@@ -45,7 +45,7 @@ async fn a_bad_line_is_named_with_its_cause_and_nothing_of_its_file_is_imported(
         (cart(&state_of(limits::MESSAGE_BYTES_MAX)), 2, "too long"),
     ];
     for (bad, code, cause) in cases {
-        // A repeated key starts a second batch.
+        // Repeat the valid line. A repeated key starts a new batch, which puts the invalid line in the second batch.
         operator.write("in", format!("{good}{good}\n{bad}"));
         operator.fails("import in", code, &["in, line 4:", cause]).await;
     }

@@ -128,8 +128,8 @@ async fn combined_faults_lose_and_duplicate_no_call() {
         mesh.freeze(node, false);
         mesh.script().hold(node, false);
         step += 1;
-        // A slow machine needs longer to reconnect than these faults leave between two cuts. Without this wait, no call
-        // would ever get through there.
+        // Pause the faults regularly until the callers make progress. On a slow machine, the connections could
+        // otherwise break again before the nodes have reconnected, and no call would ever complete.
         if step.is_multiple_of(5) {
             load.finish_current_rounds().await;
         }

@@ -119,7 +119,8 @@ async fn a_protocol_violation_ends_only_the_offending_peers_stream() {
         assert_eq!(peer.refusal().await.kind, ErrorKind::InvalidArgument);
     }
     let mut greedy = ScriptedPeer::open(&mesh, 1, 2).await;
-    // Empty calls: on a busy machine, encoding this many full ones outlasts the connection's keep-alive timeout.
+    // Send empty calls. On a busy machine, encoding this many real calls takes longer than the connection's keep-alive
+    // timeout.
     greedy.send(vec![ForwardedCall::default(); limits::FORWARDS_IN_FLIGHT_MAX + 1]).await;
     let refusal = greedy.refusal().await;
     assert!(refusal.message.contains("more calls than it has credits for"), "{refusal}");

@@ -23,7 +23,7 @@ enum Step {
     Kill,
 }
 
-/// The steps of one story on one page.
+/// A story: the tagged code blocks of one page that run in sequence as one test.
 pub(super) struct Story {
     page: &'static str,
     name: &'static str,

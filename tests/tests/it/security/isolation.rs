@@ -261,7 +261,8 @@ async fn schedules_are_created_and_deleted_only_in_permitted_systems() {
     let before = snapshot_other_system(&channel, &all, &dead_letter).await;
     let mut schedules = SchedulesServiceClient::new(channel.clone());
     let mut denied = Vec::new();
-    // The key may make the scheduled call itself. It may not use a schedule name in another system or create a system.
+    // The API key is allowed to call the schedule's target. Even so, it must not be able to create the schedule in
+    // another system, or to create a new system that way.
     for system in [THEIRS, "nowhere", ""] {
         let (name, spec) = ("mine".to_owned(), hourly("shop", "Cart"));
         let system = system.to_owned();

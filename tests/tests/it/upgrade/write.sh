@@ -18,7 +18,7 @@ fill() {
   callboard schedule create hourly Counter/a add -d 1 --every 1h --paused
   callboard keys create shop --role caller
   callboard quotas set default --actors 1000
-  # The snapshot holds everything so far, and only the log holds the rest.
+  # Take a snapshot now, so that the archive has some cluster metadata in the snapshot and the rest only in the log.
   callboard cluster snapshot
   callboard schedule create nightly Counter/a add -d 1 --cron '0 3 * * *' --zone Europe/Berlin --from 2099-01-01T00:00:00Z
   callboard schedule create reminder Counter/a add -d 1 --at 2099-01-01T00:00:00Z
