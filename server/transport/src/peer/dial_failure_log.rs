@@ -54,7 +54,7 @@ impl DialFailureLog {
         } else if self.has_authenticated_peer.load(Ordering::Relaxed) {
             tracing::warn!(
                 "{to} has a different secret from this node and its peers; set cluster.secret (or \
-                     cluster.secret_file) of {to} to the cluster's secret, and restart that node"
+                     cluster.secret_file) of {to} to their secret, and restart that node"
             );
         } else {
             tracing::warn!(
