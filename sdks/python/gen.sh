@@ -1,6 +1,6 @@
 #!/bin/sh
-# Generates what this SDK and its examples commit. With --check it writes nothing and fails if something is out of date.
-# CALLBOARD names the command line to use.
+# Regenerates the checked-in generated code of this SDK and its examples. With --check, it writes nothing and fails if a
+# file is out of date. CALLBOARD selects the callboard binary.
 set -eu
 cd "$(dirname "$0")/../.."
 callboard=${CALLBOARD:-target/debug/callboard}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Every check of the Python SDK and its examples: format, lints, types, tests. Installs what it needs into .venv.
+# Runs all checks of the Python SDK and its examples: formatting, lints, types and tests. Installs the tools into .venv.
 set -eu
 cd "$(dirname "$0")"
 if [ ! -x .venv/bin/python ]; then

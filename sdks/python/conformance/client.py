@@ -118,7 +118,7 @@ def call_options(command: dict[str, Any]) -> CallOptions:
 
 
 async def invoke(client: Client, command: dict[str, Any]) -> Any:
-    """Calls, and waits for the reply."""
+    """Makes a call and waits for its reply."""
     argument = command.get("argument")
     if "pad" in command:
         argument = {**(argument or {}), "pad": "x" * command["pad"]}
@@ -142,7 +142,7 @@ async def stream(client: Client, command: dict[str, Any]) -> Any:
 
 
 async def send(client: Client, command: dict[str, Any]) -> Any:
-    """Calls, and waits only for acceptance."""
+    """Sends a one-way call and waits until the node has accepted it."""
     options = cast(SendOptions, call_options(command))
     if "delay_ms" in command:
         options["delay"] = timedelta(milliseconds=command["delay_ms"])

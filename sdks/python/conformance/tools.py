@@ -179,7 +179,7 @@ async def state_at(client: Client, command: Command) -> Any:
 
 
 async def restore_actor(client: Client, command: Command) -> Any:
-    """Goes back to a former state."""
+    """Restores an earlier state."""
     done = await client.actors.restore(
         command["type"],
         command["key"],
@@ -219,7 +219,7 @@ async def drop_dead_letter(client: Client, command: Command) -> None:
     await client.dead_letters.drop(command["letter"])
 
 
-#: By the command's name.
+#: The handler of each command, by command name.
 TOOLS: dict[str, Callable[[Client, Command], Awaitable[Any]]] = {
     tool.__name__: tool
     for tool in (

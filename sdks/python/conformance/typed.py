@@ -120,7 +120,7 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
 
     @action()
     async def edit(self, ctx: Context[State], edit: Edit) -> Any:
-        """Changes what the argument names."""
+        """Applies the changes that the argument specifies."""
         state = ctx.state
         state.count += edit.add
         if edit.city is not None:
@@ -144,14 +144,14 @@ class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_ver
 
     @action(retry=RetryPolicy(attempts=5, pause=2, max_pause=30, reasons=["BUSY"]))
     async def again(self, ctx: Context[State], argument: Again) -> None:
-        """Asks to be tried again."""
+        """Fails with an error that requests a retry."""
         ctx.state.count += 1000
         pause = timedelta(milliseconds=argument.pause_ms) if argument.pause_ms else True
         raise ActorError(Code.UNAVAILABLE, argument.reason, "try me again", try_again=pause)
 
     @action()
     async def usual(self, ctx: Context[State]) -> Usual:
-        """Keeps a value of each type."""
+        """Stores a value of each type in the state."""
         ctx.state.usual = usual_values()
         return usual_values()
 

@@ -175,7 +175,7 @@ async def a_host_whose_token_cannot_be_had_ends_with_the_reason() -> None:
         raise PermissionError("the vault is locked")
 
     async with Host(Cart, server=NOBODY, token=token) as host:
-        with pytest.raises(HostError, match="no token: PermissionError: the vault is locked"):
+        with pytest.raises(HostError, match="get its token: PermissionError: the vault is locked"):
             await host.ready()
 
 

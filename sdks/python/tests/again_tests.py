@@ -57,7 +57,7 @@ class Payer(JsonActor[Bill], outcomes=timedelta(days=1)):
 
     @action
     async def later(self, ctx: Context[Bill]) -> None:
-        """Asks to be tried again."""
+        """Fails with an error that requests a retry."""
         ctx.state.paid += 1
         if self._down(ctx):
             raise ActorError(Code.UNAVAILABLE, "CLOSED", try_again=timedelta(hours=1))

@@ -57,7 +57,7 @@ class Cart(JsonActor[CartState]):
 
     @action()
     async def order(self, ctx: Context[CartState], stock: str) -> str:
-        """Asks another actor for every item."""
+        """Calls the Stock actor once for each item."""
         target = ActorId("Stock", stock)
         for name, count in ctx.state.items.items():
             await ctx.call(target, "take", {"name": name, "count": count})
@@ -66,7 +66,7 @@ class Cart(JsonActor[CartState]):
 
     @action()
     def order_in_thread(self, ctx: Context[CartState], stock: str) -> int:
-        """Does the same from a plain function."""
+        """Calls the Stock actor from a plain (not async) action."""
         left: int = ctx.wait(ctx.call(ActorId("Stock", stock), "take", {"name": "pen", "count": 1}))
         return left
 
@@ -85,6 +85,6 @@ class Stock(JsonActor[dict[str, int]]):
 
     @action()
     async def call_back(self, ctx: Context[dict[str, int]]) -> None:
-        """Calls the caller, which waits for this call."""
+        """Calls back the actor that is waiting for this turn, which forms a cycle."""
         assert ctx.caller is not None
         await ctx.call(ctx.caller, "items")

@@ -32,7 +32,7 @@ def server() -> Iterator[str]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Any:
-    """Takes over coroutine functions; pytest runs the others."""
+    """Runs async test functions. Other tests are left to pytest."""
     function = pyfuncitem.obj
     if not inspect.iscoroutinefunction(function):
         return None

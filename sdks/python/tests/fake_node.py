@@ -42,7 +42,8 @@ _HELD.bind(("127.0.0.1", 0))
 #: An address that refuses connections: this process holds its port, and does not listen.
 NOBODY = f"127.0.0.1:{_HELD.getsockname()[1]}"
 
-#: With SO_REUSEPORT, gRPC's default, binding port 0 may pick another server's port.
+#: Disables SO_REUSEPORT, which gRPC enables by default. With it, binding port 0 may pick another
+#: server's port.
 OWN_PORT = [("grpc.so_reuseport", 0)]
 #: Frames that may arrive at any time. A host sends `alive` when a turn had to wait.
 _ASIDE = ("credit", "alive")
@@ -67,7 +68,7 @@ class FakeSession:
         return frame
 
     async def closed(self) -> None:
-        """Returns when the host closes its side, which must be what it does next."""
+        """Waits until the host closes its side of the stream. Fails on an unexpected frame."""
         assert await self._frame("") is None
 
     async def _frame(self, wanted: str) -> HostFrame | None:
@@ -155,7 +156,7 @@ class FakeNode:
         self.callers: list[tuple[str, str]] = []
         #: The rejected tokens.
         self.refused: asyncio.Queue[str] = asyncio.Queue()
-        #: Ends the streams of calls that are open, as when their token expires.
+        #: Set this event to end the open call streams, as a node does when their token expires.
         self.expired = asyncio.Event()
         self.sessions: asyncio.Queue[FakeSession] = asyncio.Queue()
         self.answer: Answer | None = None
@@ -283,7 +284,8 @@ class FakeNode:
     async def _invoke_stream(
         self, requests: AsyncIterator[InvokeStreamRequest], context: Any
     ) -> None:
-        # A client whose write meets the end of the stream may get gRPC's INTERNAL for the refusal.
+        # Read the first message before authenticating. If the stream ended while the client was
+        # writing, the client could get gRPC's INTERNAL instead of the authentication error.
         messages = aiter(requests)
         first = await anext(messages, None)
         token = await self._admit(context)

@@ -23,7 +23,7 @@ from callboard import (
 
 
 def preloaded() -> None:
-    """A client that was used before the fork works on both sides."""
+    """A client that was used before a fork works in both the parent and the child."""
     with BlockingClient() as client:
         print(client.call("T", "k", "a", "before"), flush=True)
         child = os.fork()
@@ -35,7 +35,7 @@ def preloaded() -> None:
 
 
 async def pool() -> None:
-    """Forked workers do not disturb a connection; they cannot have one of their own."""
+    """Forked workers do not disturb the parent's connection, and cannot open their own."""
     loop = asyncio.get_running_loop()
     async with Client() as client:
         print(await client.call("T", "k", "a", "before"))
@@ -103,7 +103,8 @@ def loops() -> None:
 
 
 if __name__ == "__main__":
-    # A client cuts off a node that is slow to end the stream, and gRPC may complain of that later.
+    # Give the node ample time to end the stream. Otherwise the client would abort the stream, and
+    # gRPC might log an error about that later.
     transport.CLOSE_SECONDS = 120
     {
         "pool": lambda: asyncio.run(pool()),

@@ -41,7 +41,7 @@ def read_prices(message: str, depth: int) -> None:
 
 
 def look_further(message: str, depth: int) -> None:
-    """Python prints a frame that repeats itself once."""
+    """Adds a distinct stack frame, because Python collapses repeated frames in a traceback."""
     read_prices(message, depth)
 
 

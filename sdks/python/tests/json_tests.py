@@ -20,7 +20,7 @@ from callboard.jsonvalue import dumps, dumps_reply, loads, reader
 
 
 class Colour(enum.Enum):
-    """Plain, so that it does not serialise by itself."""
+    """An enum that is not a str or int, so the `json` module cannot serialize it."""
 
     RED = "red"
 
@@ -163,7 +163,8 @@ print(JsonCodec().encode(tags), any_payload(tags).data)
 
 
 def a_set_in_a_model_is_written_the_same_by_every_process() -> None:
-    # Otherwise a call that is retried after a crash would have different bytes under the same key.
+    # If the order varied, a call that is retried after a crash would have different bytes under the
+    # same idempotency key.
     found = {
         subprocess.run(
             [sys.executable, "-c", _SET_ARGUMENT],

@@ -23,8 +23,8 @@ class SkippingLoop(asyncio.SelectorEventLoop):
         self._skipped += DEFAULT_TIMEOUT + 1
 
 
-#: Shared by all tests, because gRPC loses events of a new loop if events of a closed one arrive
-#: late.
+#: All tests share one loop. With a loop per test, late events for a closed loop would make gRPC
+#: lose events for the new loop.
 LOOP = SkippingLoop()
 
 

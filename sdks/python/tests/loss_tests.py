@@ -224,7 +224,7 @@ async def a_renamed_member_is_not_left_behind_where_migrate_was_forgotten(
     version: int, said: str
 ) -> None:
     kit = TestKit(Book, stored={"count": 4, "title": "T"}, stored_version=version)
-    with pytest.raises(CallError, match=rf"{said} and title, .* write migrate"):
+    with pytest.raises(CallError, match=rf"{said} and contains title, .* write migrate"):
         await kit.call("touch")
     assert (kit.stored, kit.stored_version) == ({"count": 4, "title": "T"}, version)
     assert await TestKit(Book, stored={"count": 4}, stored_version=version).call("touch") == 5

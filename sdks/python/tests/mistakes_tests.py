@@ -21,7 +21,7 @@ from fake_node import NOBODY
 
 @dataclass
 class Seat:
-    """A state that an actor need not have."""
+    """A minimal state."""
 
     row: int = 1
 

@@ -33,7 +33,7 @@ class Till(JsonActor[State]):
 
     @action(read_only=True)
     async def price(self, ctx: ReadContext[State]) -> State:
-        # Right only on the recorded state.
+        # This result is correct only if the turn runs on the recorded state.
         return {**ctx.state["lines"][0], "taxed": True if self.changed else 1}
 
     @action(read_only=True)

@@ -1,4 +1,6 @@
-"""Generated code on every major of protobuf that the SDK supports, and on the oldest version."""
+"""Tests generated code with each supported major version of protobuf, and with the oldest supported
+release.
+"""
 
 from __future__ import annotations
 
@@ -92,7 +94,7 @@ asyncio.run(main())
 print(google.protobuf.__version__)
 """
 
-# Imports the modules that are its arguments, in their order.
+# A script that imports the modules named by its arguments, in order.
 _IMPORT = """
 import importlib, sys
 sys.path.insert(0, "protoc")
@@ -100,7 +102,7 @@ for name in sys.argv[1:]:
     importlib.import_module(name)
 """
 
-# As the official file, but for a type that the official module does not know.
+# Imitates an official Google proto file, but adds a type that the official module lacks.
 _OFFICIAL = """
 syntax = "proto3";
 package google.type;

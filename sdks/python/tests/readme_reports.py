@@ -1,5 +1,7 @@
-"""Tries the README's reports.py, in the working directory. It forks workers, which a process with
-the threads and connections of other tests must not do.
+"""Tests the README's reports.py, in the working directory.
+
+This is a separate program because reports.py forks workers. Forking is unsafe in the pytest
+process, which has the threads and connections of other tests.
 """
 
 from __future__ import annotations
@@ -33,7 +35,8 @@ async def main(programs: Path) -> None:
     assert await reports.call("print", 3) == 3
     await reports.call("build", 1)
     with importlib.import_module("reports").Reports.workers as workers:
-        # A worker ignores SIGINT only from its initializer on, which it runs before its first job.
+        # Run a job on each worker before sending SIGINT. A worker ignores the signal only after its
+        # initializer has run, and a completed job proves that it has.
         (programs / "met").mkdir()
         for worker in list(workers.map(meet, [programs / "met"] * 2)):
             os.kill(worker, signal.SIGINT)  # as Ctrl-C does

@@ -27,7 +27,7 @@ def a_node_is_served_once_and_its_other_names_get_their_turn_when_that_is_lost()
     assert sorted(roster.wanted()) == ["b:1", "c:1", "public:1"]
     assert not roster.welcomed("a:1", 1, CLUSTER)
     roster.closed("public:1")
-    assert sorted(roster.wanted()) == ["b:1", "c:1", "public:1"]  # what worked is tried first
+    assert sorted(roster.wanted()) == ["b:1", "c:1", "public:1"]  # the last good address wins
     roster.failed("public:1")
     assert sorted(roster.wanted()) == ["a:1", "b:1", "c:1", "public:1"]
     assert roster.welcomed("a:1", 1, CLUSTER)
@@ -52,7 +52,7 @@ def a_topology_replaces_what_was_known_and_an_older_one_or_an_old_welcome_does_n
     roster.topology(6, CLUSTER)
     roster.welcomed("c:2", 3, CLUSTER)
     assert roster.wanted() == ["a:1", "c:2"]
-    roster.topology(8, CLUSTER)  # a session that works is not given up for a new name
+    roster.topology(8, CLUSTER)  # a working session is kept when its node changes address
     assert sorted(roster.wanted()) == ["a:1", "b:1", "c:2"]
 
 

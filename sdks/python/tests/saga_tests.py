@@ -150,7 +150,7 @@ def _totals(kit: TestKit[Order, Any]) -> list[int]:
 
 
 def _changes(kit: TestKit[Order, Any]) -> list[list[str]]:
-    """The ids of the changes, without that of the saga."""
+    """Returns the ids of each counter's changes, without the saga id prefix."""
     states = [kit.state_of(ActorId("Counter", name)) for name in STEPS]
     return [[one.partition("/")[2] for one in state.changes] for state in states]
 
@@ -319,7 +319,7 @@ class Bank(JsonActor[Count]):
 
 @dataclass
 class Money:
-    """An amount that no float holds."""
+    """An amount that a float cannot represent exactly."""
 
     cents: int
     rate: Decimal
@@ -425,7 +425,8 @@ async def a_turn_that_vanished_is_noticed_by_the_watch() -> None:
     kit = _kit()
     kit.inject(_at_turn(2, "crashed-host"))
     await kit.call("start", Work())
-    # The first watchdog call refers to the first turn, so it checks again a minute later.
+    # The watchdog call at 60 s checks turn 1, which completed. Only the call at 120 s detects that
+    # turn 2 was lost.
     await kit.clock.advance(119)
     assert (_progress(kit).status, _progress(kit).turn) == ("running", 2)
     await kit.clock.advance(1)

@@ -1,4 +1,4 @@
-"""Generated methods, called at an ordinary gRPC server."""
+"""Tests calls of generated methods against an ordinary gRPC server."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def served(
         context.add_done_callback(lambda _: over.set())
         for word in request.text.split():
             if word == "fail" and may_fail:
-                await may_fail.wait()  # gRPC may drop what was not read when an error comes
+                await may_fail.wait()  # gRPC may drop unread messages when an error arrives
                 await context.abort(grpc.StatusCode.NOT_FOUND, "no more")
             if word == "wait":
                 await over.wait()

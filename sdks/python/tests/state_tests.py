@@ -106,7 +106,7 @@ class Everything:
     groups: defaultdict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
     mode: Literal["a", "b"] = "a"
     number: int | float | str = 0
-    note: str = None  # type: ignore[assignment]  # people write this
+    note: str = None  # type: ignore[assignment]  # a common mistake
     anything: Any = None
     drawn: int = field(init=False, default=0)
 
@@ -136,7 +136,7 @@ class Keeper(JsonActor[Everything]):
 
     @action
     async def keep(self, ctx: Context[Everything], name: str) -> None:
-        """Takes one of the values above."""
+        """Copies one field of `_FULL` into the state."""
         setattr(ctx.state, name, getattr(_FULL, name))
 
     @action
@@ -228,7 +228,7 @@ async def a_state_that_its_own_class_refuses_is_never_committed() -> None:
 
 
 class Money:
-    """A type of the program's own."""
+    """An application-defined type."""
 
     def __init__(self, text: str) -> None:
         self.amount, self.currency = text.split()
@@ -386,7 +386,7 @@ async def a_new_line_gets_nothing_of_another_with_the_same_sku() -> None:
 
 
 async def a_turn_that_changed_nothing_writes_nothing() -> None:
-    kit = TestKit(Order, stored={"region": "eu"})  # the defaults of this version are not in it
+    kit = TestKit(Order, stored={"region": "eu"})  # lacks this version's fields with defaults
     await kit.call("look")
     assert kit.stored == {"region": "eu"}
 
@@ -403,12 +403,12 @@ class Person(JsonActor[Address], state_version=2):
 
     @staticmethod
     def migrate(state: Any, from_version: int) -> Any:
-        """Version 0 had a text, version 1 another name."""
+        """The city was stored as `address` in version 0, and as `town` in version 1."""
         return {"city": state["address"] if from_version == 0 else state["town"]}
 
     @action(read_only=True)
     async def city(self, ctx: ReadContext[Address]) -> str:
-        """Never sees an old shape."""
+        """Reads the state, which has always been migrated by this point."""
         return ctx.state.city
 
     @action

@@ -1,4 +1,6 @@
-"""Streaming actions and reply metadata in the test kit. The conformance suite has the wire."""
+"""Tests streaming actions and reply metadata in the test kit. The conformance suite tests them over
+the network.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,7 @@ class Ticker(JsonActor[list[int]]):
 
     @action
     async def nested(self, ctx: Context[list[int]], reads: bool) -> None:
-        """Tells a stream, or tries to read it."""
+        """Sends a one-way call to a streaming action, or tries to read its stream."""
         call = ctx.ref("Ticker", ctx.self.key).stream("count", 2)
         if reads:
             await anext(aiter(call))

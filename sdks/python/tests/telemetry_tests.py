@@ -1,4 +1,4 @@
-"""Hosts and clients in a program that has set OpenTelemetry up, at a real node."""
+"""Tests hosts and clients with OpenTelemetry enabled, against a real node."""
 
 from __future__ import annotations
 
@@ -65,7 +65,9 @@ def exported() -> None:
 
 @pytest.fixture
 def registered(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A global provider can be set once only, and would be that of all other tests too."""
+    """Patches the provider lookup instead of setting the global provider, which can be set only
+    once and would affect all other tests.
+    """
     monkeypatch.setattr(trace, "get_tracer_provider", lambda: PROVIDER)
 
 

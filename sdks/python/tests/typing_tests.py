@@ -1,4 +1,4 @@
-"""What type checkers say of code that uses the SDK and generated actors."""
+"""Runs type checkers on code that uses the SDK and generated actors."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EXAMPLE = HERE.parents[2] / "examples" / "incrementor" / "python"
 
 
 def _mypy(name: str, tmp_path: Path) -> subprocess.CompletedProcess[str]:
-    # A configuration of its own: that of the SDK leaves these files out.
+    # Use a separate configuration, because the SDK's configuration excludes these files.
     config = tmp_path / "mypy.ini"
     config.write_text(
         f"[mypy]\nmypy_path = {HERE.parent / 'src'}:{EXAMPLE}\nexplicit_package_bases = True\n"

@@ -60,7 +60,7 @@ class Teller(JsonActor[Log], channels=["news", Channel("all", "hear_all", Delive
 
     @action()
     async def tell(self, ctx: Context[Log], lines: list[str]) -> None:
-        """Tells each line to the audit."""
+        """Sends each line to the Audit actor as a one-way call."""
         for line in lines:
             ctx.tell(ctx.ref("Audit", "a").call("note", line, metadata={"from": ctx.self.key}))
 
@@ -209,7 +209,7 @@ async def a_pipe_and_a_forward_let_the_next_actor_answer() -> None:
     kit = _kit()
     assert await kit.call("pipe", "a", idempotency_key="k") == "noted piped a"
     assert kit.next == NextCall("pipe", AUDIT, "note", "piped a")
-    # A retry follows the link and gets the stored reply; nothing runs again.
+    # A retry follows the pipe to the next actor and gets its stored reply. No action runs again.
     assert await kit.call("pipe", "a", idempotency_key="k") == "noted piped a"
     assert kit.state.lines == ["a"]
     assert await kit.call("forward", "b") == "noted b"
@@ -255,7 +255,7 @@ class Ticker(JsonActor[Log]):
     @timer(every=timedelta(seconds=3))
     @action("Quick")
     async def quick(self, ctx: Context[Log]) -> None:
-        """Ticks quickly, under another name."""
+        """A timer whose action name differs from its method name."""
         ctx.state.lines.append(ctx.metadata["callboard-timer"])
 
 

@@ -88,7 +88,8 @@ function takeLock() {
   }
 }
 
-// Also wait if the lock exists: the compiler writes the file that isDue checks before it has written all other files.
+// Take the lock even if no step seems due, as long as another process holds it. That process may still be compiling:
+// the file that isDue checks is not the last one that the compiler writes.
 if (steps.some((step) => step.isDue()) || existsSync(lock)) {
   takeLock();
   try {

@@ -4,7 +4,8 @@
  *
  * Node.js itself never loads this build. package.json resolves `require` to the ES modules too, so that a process has
  * only one copy of each class and `instanceof` works. The CommonJS code is for loaders that cannot require ES modules,
- * such as Jest's. The declarations are for compiler settings that forbid it, such as `"module": "node16"`.
+ * such as Jest's. The declarations are for compiler settings that forbid requiring ES modules, such as
+ * `"module": "node16"`.
  */
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";

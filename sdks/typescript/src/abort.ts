@@ -19,7 +19,7 @@ export function onAbort(signal: AbortSignal | undefined, run: () => void): () =>
   return () => {
     all.delete(run);
     if (all.size === 0 && waiting.get(signal) === all) {
-      // A listener would keep the signal in memory.
+      // Remove the unused listener, which would otherwise keep the signal in memory.
       signal.removeEventListener("abort", runCallbacks);
       waiting.delete(signal);
     }

@@ -140,12 +140,14 @@ export interface Ctx<State> extends TurnFacts {
   broadcast<const C extends string | AnyChannel>(channel: C, message: SayOn<C>, options?: BroadcastOptions): void;
   /**
    * Passes the call on to another actor with a new argument: `return ctx.pipe(to(next, "k").grow(size))`. This action's
-   * caller receives the other actor's reply. Has no effect unless the action returns the result.
+   * caller receives the other actor's reply. The action must return the value that `pipe` returns, or the call is not
+   * passed on.
    */
   pipe<Reply>(call: Call<Reply>): Next<unknown, Reply>;
   /**
    * Passes the call on to another actor with this action's original argument: `return ctx.forward(to(next, "k").grow)`.
-   * This action's caller receives the other actor's reply. Has no effect unless the action returns the result.
+   * This action's caller receives the other actor's reply. The action must return the value that `forward` returns, or
+   * the call is not passed on.
    */
   forward<A extends AnyAction>(action: CallTo<A>): ForwardTo<A>;
   /** Saves the state of a snapshot actor with this turn, without waiting for the snapshot interval. */
@@ -196,8 +198,8 @@ export interface ActorFactory<Def extends ActorDef = ActorDef> {
 }
 
 /**
- * Wraps an actor class whose constructor takes arguments, so that it can be served: `actorOf(Shop.def, () => new
- * Shop(database))`.
+ * Wraps an actor class whose constructor takes arguments, so that it can be served:
+ * `actorOf(Shop.def, () => new Shop(database))`.
  */
 export function actorOf<Def extends ActorDef>(
   def: Def,

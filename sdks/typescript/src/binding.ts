@@ -1,6 +1,8 @@
 /**
- * Converts the actors that users register (generated classes, factories and JSON actors) to `Binding`s, which hosts and
- * the test kit run, and to the type definitions that hosts send to the server.
+ * Converts the actors that users register (generated classes, factories and JSON actors) into two forms:
+ *
+ * - `Binding`s, which hosts and the test kit run.
+ * - Type definitions, which hosts send to the server.
  */
 import type { DescFile } from "@bufbuild/protobuf";
 import { create, getOption, toBinary } from "@bufbuild/protobuf";
@@ -193,7 +195,8 @@ export function definitionOf(def: ActorDef): ActorTypeDefinition {
 function settingsOf({ actions, settings, service }: ActorDef, name: string): ActionSettings {
   const merged = { ...actions[name]?.settings, ...settings?.perAction?.[name] };
   const method = service?.methods.find((each) => each.name === actions[name]?.name);
-  // A node reads the option from the descriptors, so no setting can override it.
+  // If the proto marks the action as internal, no setting can override that, because the node reads the option directly
+  // from the descriptors.
   return method !== undefined && getOption(method, actionOption).internal ? { ...merged, internal: true } : merged;
 }
 

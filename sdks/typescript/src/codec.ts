@@ -47,7 +47,7 @@ export function samePayload(a: Payload | undefined, b: Payload | undefined): boo
   return sameType && Buffer.compare(a.data, b.data) === 0;
 }
 
-/** Builds a payload without the cost of a checked `create`. @internal */
+/** Builds a payload directly, which is faster than protobuf-es's `create`. @internal */
 export function payload(contentType: string, typeUrl: string, data: Uint8Array): Payload {
   return { $typeName: "callboard.type.v1.Payload", contentType, typeUrl, data };
 }
@@ -62,8 +62,8 @@ export interface ValueCodec<Value> {
   /**
    * Converts the JSON form back to a value.
    *
-   * @throws Error if the JSON is invalid. For an argument, every caller receives the error's message, so it must
-   *   contain no secrets.
+   * @throws Error if the JSON is invalid. When an argument is decoded, the error's message is sent to the caller, so it
+   *   must contain no secrets.
    */
   decode(json: unknown): Value;
 }

@@ -124,7 +124,10 @@ export interface ActorSettings<Names extends string = string> {
   readonly mailboxLimit?: number;
   /** The number of shards that the keys are spread over. Fixed by the first registration. Default 64. */
   readonly shards?: number;
-  /** True to keep actions from running on state that is not yet committed. */
+  /**
+   * If true, each turn waits until the previous turn has committed. By default a turn may start earlier, and only its
+   * reply and side effects wait for that commit.
+   */
   readonly speculationOff?: boolean;
   /**
    * How long the results of calls are retained for deduplication, so that a retried call is applied once. From 10
@@ -141,8 +144,8 @@ export interface ActorSettings<Names extends string = string> {
   readonly migrate?: (stored: any, fromVersion: number) => unknown;
   /**
    * Like `migrate`, but receives the stored bytes. Use it when a protobuf field has changed its type or number: parse
-   * the bytes with the old message type, and return the new message. If both are set, states that were stored as JSON
-   * go to `migrate`.
+   * the bytes with the old message type, and return the new message. If both `migrate` and `migrateBytes` are set,
+   * states that were stored as JSON go to `migrate`.
    */
   readonly migrateBytes?: (stored: Uint8Array, fromVersion: number) => unknown;
   /** The schemas that were passed to `defineActor`. */
@@ -262,7 +265,7 @@ export function protobufStreamingAction<I extends DescMessage, O extends DescMes
 
 /**
  * Makes the codec option required if `T` contains a type that JSON cannot represent, such as `Date`. Protobuf messages
- * are exempt, because their fields of such types are usually unset.
+ * are exempt: they can have fields of such types, but those fields are usually unset.
  */
 type CodecFor<Part extends "argument" | "reply", T> = [T extends Message ? never : NonJson<T>] extends [never]
   ? Pick<ActionSettings, Part>

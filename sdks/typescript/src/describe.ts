@@ -78,8 +78,10 @@ export function to<Actions extends ActionMap>(
 declare const answersFor: unique symbol;
 
 /**
- * The result of `ctx.pipe` and `ctx.forward`. An action returns it to pass its call on to another actor. `Arg` is the
- * type that this action's argument must have for the other actor to accept it. `Reply` is the other actor's reply type.
+ * The result of `ctx.pipe` and `ctx.forward`. An action returns it to pass its call on to another actor.
+ *
+ * - `Arg`: the type that the current action's argument must have, so that the other actor accepts it.
+ * - `Reply`: the other actor's reply type.
  */
 export interface Next<in Arg, out Reply> {
   /** Carries the types for the compiler. Never set at run time. */

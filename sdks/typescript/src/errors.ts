@@ -147,14 +147,17 @@ export function errorFromWire(error: CallError): CallboardError {
 /**
  * Converts a value that an action threw to a protocol error.
  *
- * A `CallboardError` is passed on unchanged as this actor's result, even if it came from an actor that the turn called.
- * The exception is an invalid request that the action itself made, which must not look like the caller's mistake. Any
- * other value becomes ACTION_ERROR without its stack trace, which only operators see.
+ * - A `CallboardError` is normally passed on unchanged, even if it came from an actor that the turn called.
+ * - If the action itself made an invalid request, the error gets the code INTERNAL. Otherwise it would look like the
+ *   caller's mistake.
+ * - Any other value becomes ACTION_ERROR. The stack trace is left out, because only operators may see it.
+ *
  * @internal
  */
 export function errorToWire(thrown: unknown, fromActor = true): CallError {
   const isOwnMistake = fromActor && isInvalidRequest(thrown);
-  // Passing this reason on would tell the caller that nothing ran and that its own argument was invalid.
+  // Report this as ACTION_ERROR. The original reason would wrongly tell the caller that the caller's own argument was
+  // invalid and that nothing ran.
   if (isOwnMistake && thrown.reason === "INVALID_ARGUMENT_PAYLOAD") {
     return errorToWire(`a call that it made was rejected with ${thrown.reason}: ${thrown.message}`);
   }
@@ -183,8 +186,8 @@ export function errorToWire(thrown: unknown, fromActor = true): CallError {
 }
 
 /**
- * Returns true if Callboard rejected a call that the action made as invalid. PAYLOAD_TOO_LARGE is excluded, because an
- * action's oversized reply also has the code INVALID_ARGUMENT.
+ * Returns true if the action made a call that Callboard rejected as invalid. PAYLOAD_TOO_LARGE does not count despite
+ * its code INVALID_ARGUMENT, because it can also mean that an action's reply was too large.
  */
 function isInvalidRequest(thrown: unknown): thrown is CallboardError {
   return isCallboardError(thrown) && isCrash(thrown) && thrown.code === Code.INVALID_ARGUMENT && thrown.reason !== "PAYLOAD_TOO_LARGE";

@@ -20,7 +20,7 @@ export interface ActorAddress {
 export interface CallOptions {
   /**
    * How long to wait for the reply or the whole stream, including retries. Default: the client's timeout or, inside a
-   * turn, the turn's.
+   * turn, the turn's timeout.
    */
   readonly timeout?: Duration;
   /**
@@ -38,8 +38,9 @@ export interface CallOptions {
    */
   readonly retry?: boolean;
   /**
-   * Called with the reply metadata, if the action set any: before the reply or, for a stream, before the first message
-   * and at the end. A failed call has the metadata in the error's `replyMetadata`. Not supported inside a turn.
+   * A callback that receives the reply metadata, if the action set any, before the reply is returned. For a stream, it
+   * is called before the first message and at the end. If the call fails, the metadata is in the error's
+   * `replyMetadata`. Not supported inside a turn.
    */
   readonly onReplyMetadata?: (entries: Readonly<Record<string, string>>) => void;
 }

@@ -79,8 +79,8 @@ type SchemaOf<Schemas, K, Part extends keyof ActionSchemas> = Schemas extends { 
 /** The output type of schema `S`, or `Otherwise` if there is no schema. */
 type ReadBy<S, Otherwise> = [S] extends [Schema] ? OutputOf<S> : Otherwise;
 /**
- * The type that can be encoded with schema `S`. For Zod 4 this includes the output type, because Zod can convert it
- * back.
+ * The type that can be encoded with schema `S`. For Zod 4 this includes the output type, because Zod can convert an
+ * output back to its input.
  */
 type WrittenFor<S, Otherwise> = [S] extends [Schema] ? InputOf<S> | (S extends { readonly encode: unknown } ? OutputOf<S> : never) : Otherwise;
 /** The state type: the state schema's output or, without a schema, the return type of `initial`. */
@@ -134,8 +134,8 @@ type NonJsonInActions<Actions, PerAction, Schemas> = {
     | (HasCodec<PerAction, K, "reply"> extends true ? never : NonJsonOf<SchemaOf<Schemas, K, "reply">, HandlerReply<Actions[K]>>);
 }[keyof Actions];
 /**
- * Applies `NonJson` to the schema's input type, which is the form that is sent as JSON, or to `Otherwise` without a
- * schema.
+ * Finds the types that JSON cannot represent in the input type of schema `S`, because values are sent in that form. If
+ * there is no schema, checks `Otherwise` instead.
  */
 type NonJsonOf<S, Otherwise> = NonJson<[S] extends [Schema] ? InputOf<S> : Otherwise>;
 type HasCodec<PerAction, K, Part extends "argument" | "reply"> = K extends keyof PerAction
@@ -209,8 +209,8 @@ export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, Pe
     SettingsByAction<NameIn<NoInfer<Actions>, NoInfer<Reads>>> &
     ActionNameCheck<PerAction, NameIn<NoInfer<Actions>, NoInfer<Reads>>>;
   /**
-   * Runs at the start of each activation, before any call, as a separate turn with its own commit. An activation can
-   * outlast a deploy, so convert old states in `migrate`, not here.
+   * Runs at the start of each activation, before any call, as a separate turn with its own commit. Convert old states
+   * in `migrate`, not here: an actor can stay active across a deploy, and `init` does not run again in that case.
    */
   readonly init?: (ctx: Ctx<StateBy<Schemas, State>>) => Awaitable<void>;
   /** Actions that may change state. An async generator, here or in `reads`, is a streaming action. */

@@ -4,8 +4,8 @@
  */
 
 /**
- * The size limit for one type's schemas. A node rejects more than 1 MiB per type, and all types of a host share one
- * message.
+ * The size limit for one type's schemas. It is lower than the node's limit of 1 MiB per type, because all types of a
+ * host must fit into one message.
  */
 const TYPE_BYTES_MAX = 256 * 1024;
 
@@ -39,8 +39,8 @@ function textOf(validator: Convertible | undefined, isReply: boolean): string {
     const standard = validator?.["~standard"];
     // Without this option, one field that JSON Schema cannot express makes Zod throw for the whole schema.
     const options = { target: "draft-2020-12", ...(standard?.vendor === "zod" && { libraryOptions: { unrepresentable: "any" } }) };
-    // Use the input side for states and replies too: they are sent in that form, because their readers validate them
-    // again.
+    // Describe the validator's input type, even for states and replies. They are encoded in the input form, because the
+    // receiver runs them through the validator again.
     const schema = standard?.jsonSchema?.input(options);
     if (isReply) {
       try {
@@ -59,7 +59,8 @@ function textOf(validator: Convertible | undefined, isReply: boolean): string {
 }
 
 /**
- * Marks a reply's fields with defaults as required, because the host fills in the defaults before it sends the reply.
+ * In a reply's schema, marks each field that has a default as required. The host fills in the defaults before it sends
+ * the reply, so these fields are always present.
  */
 function requireDefaults(input: unknown, output: unknown): void {
   if (!isObject(input) || !isObject(output)) {

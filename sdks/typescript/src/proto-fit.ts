@@ -23,7 +23,9 @@ export class ProtoFit {
   readonly unknown: string[] = [];
   /** Descriptions of the values that a parser would drop or change, each with its path. */
   readonly #conflicts: string[] = [];
-  /** Descriptions of unknown fields that would fit a declared but unset field, and so may have been renumbered. */
+  /**
+   * Descriptions of unknown fields that may have been renumbered: their value would fit a declared field that is unset.
+   */
   readonly #moved: string[] = [];
 
   constructor(schema: DescMessage, bytes: Uint8Array) {

@@ -53,8 +53,8 @@ export interface SagaProgress<Data> {
   /** Always 0, except in sagas that an earlier SDK version started to compensate. */
   refused: number;
   /**
-   * The calls of the current step that need a new request id on retry: maps the call's index to the number of new ids
-   * so far.
+   * For each call of the current step, by call index: how many times it has needed a new request id. See
+   * `CallIdScheme`.
    */
   again?: Record<string, number>;
   /** The application data that the steps share. */
@@ -85,13 +85,19 @@ export interface SagaSpec<State, Data> {
   readonly action?: string;
   /** The maximum number of attempts of a step or compensation. Default 10. */
   readonly attempts?: number;
-  /** How long to wait before a lost turn is scheduled again. Must exceed the type's turn timeout. Default 1 minute. */
+  /**
+   * The interval of the watchdog, which retries a step whose turn was lost, for example to a timeout. Must exceed the
+   * type's turn timeout. Default 1 minute.
+   */
   readonly watch?: Duration;
 }
 
 const ATTEMPTS = 10;
 const WATCH: Duration = "1m";
-/** The first retry delay. With doubling, ten attempts outlast a faulty deploy of one minute. */
+/**
+ * The first retry delay. It doubles each time, so ten attempts are enough to outlast a faulty deploy that takes a
+ * minute to fix.
+ */
 const RETRY_BASE_MS = 200;
 const ACTION = "saga";
 
@@ -174,14 +180,17 @@ export class Saga<State, Data> {
     this.#watch(ctx, { ...progress, turn: progress.turn + 1 });
   }
 
-  /** Handles a call that the coordinator sent to itself. The coordinator's saga action should only call this method. */
+  /**
+   * Handles a call that the coordinator sent to itself. The coordinator's saga action should call this method and do
+   * nothing else.
+   */
   async turn(ctx: Ctx<State>, told: SagaTurn): Promise<void> {
     const progress = this.#load(ctx);
     if (progress === undefined || progress.id !== told.saga || !isInProgress(progress)) {
       return;
     }
     if (!this.#places.has(progress.step)) {
-      ctx.log.error("saga is at a step that this host does not define; deploy code with that step, or list its name in formerly", {
+      ctx.log.error("saga is at a step that this host does not define; deploy code with that step, or list its old name in the renamed step's formerly option", {
         saga: progress.id,
         step: progress.step,
       });
@@ -262,8 +271,10 @@ export class Saga<State, Data> {
   }
 
   /**
-   * Retries the current step or compensation. After the last attempt, a step is compensated too, because it may have
-   * taken effect, and a compensation fails the saga.
+   * Retries the current step or compensation. If no attempts are left:
+   *
+   * - For a step, the saga starts compensating. It includes this step, which may have taken effect.
+   * - For a compensation, the saga fails.
    */
   #retry(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {
     if (progress.attempt < (this.#spec.attempts ?? ATTEMPTS)) {
@@ -353,8 +364,8 @@ function hasExceptionText({ crashed, reason }: CallboardError): boolean {
 }
 
 /**
- * Returns the message that replaces an exception's text in the progress, which coordinators often return to their
- * callers.
+ * Returns a generic message to store in the progress instead of an exception's text. Coordinators often return their
+ * progress to callers, and callers must not see that text.
  */
 function unexpected(saga: string): string {
   return `The step failed with an unexpected error. An operator can find the cause in the host's log by the saga id ${saga}.`;

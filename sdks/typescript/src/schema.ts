@@ -153,13 +153,14 @@ function resultOf(schema: Schema, value: unknown, name: string): Validation {
       return result;
     }
     result.catch(() => undefined);
-    // Zod also returns a promise when a refinement throws. Its `safeParse` method throws the original exception.
+    // Zod returns a promise not only for an asynchronous schema, but also when a refinement throws. Call `safeParse` to
+    // get the original exception.
     (schema as { safeParse?(value: unknown): unknown }).safeParse?.(value);
   } catch (error) {
     cause = error;
   }
   const what = cause === undefined ? "is asynchronous" : `threw an exception or is asynchronous (${messageOf(cause)})`;
-  throw new BrokenSchemaError(`the schema of the ${name} ${what}; make such checks in the action`, { cause });
+  throw new BrokenSchemaError(`the schema of the ${name} ${what}; move checks that throw or await into the action`, { cause });
 }
 
 function validated(schema: Schema, value: unknown, name: string): unknown {

@@ -1,6 +1,6 @@
 /**
- * Implements the part of `callboard types check` that finds data in a parseable state that this code would misread or
- * ignore. Ordinary turns preserve unknown fields instead, because a newer host may have added them.
+ * Implements part of `callboard types check`: for a state that parses, finds data that this code would misread or
+ * ignore. Ordinary turns do not reject unknown fields but preserve them, because a newer host may have added them.
  */
 import type { Binding } from "./binding.js";
 import { isNoValue, jsonText } from "./codec.js";
@@ -26,8 +26,8 @@ export function checkState(read: ReadState, binding: Binding): void {
   }
   if (names.length > 0) {
     throw new Error(
-      `it has fields that this code does not read: ${[...new Set(names)].sort().join(", ")}; for a renamed field raise ` +
-        `stateVersion and write a migration, for a removed one ${schema === undefined ? "drop it there" : "reserve its number"}`,
+      `it has fields that this code does not read: ${[...new Set(names)].sort().join(", ")}; for a renamed field, increase ` +
+        `stateVersion and write a migration; for a removed field, ${schema === undefined ? "drop it in a migration" : "reserve its number"}`,
     );
   }
 }
@@ -62,8 +62,11 @@ function dropped(stored: unknown, known: unknown): string[] {
 }
 
 /**
- * Returns the stored fields that were probably renamed. Without a schema, only `initial` shows the fields, and it omits
- * optional ones. So an extra field counts only if the stored object also lacks an initial field of the same type.
+ * Returns the stored fields that were probably renamed.
+ *
+ * Without a schema, the initial state is the only list of the expected fields. A stored field that is not in that list
+ * may simply be optional. It counts as renamed only if an expected field of the same type is missing from the stored
+ * object.
  */
 function renamed(stored: unknown, initial: unknown): string[] {
   if (!isJsonObject(stored) || !isJsonObject(initial)) {

@@ -29,7 +29,7 @@ import { ProtoFit } from "./proto-fit.js";
 import { stateCodec } from "./schema.js";
 import { carryUnknownFields } from "./unknown-fields.js";
 
-/** A decoded state. `Form` is its encoded representation: JSON text or protobuf bytes. */
+/** A decoded state. `Encoding` is its encoded representation: JSON text or protobuf bytes. */
 export interface ReadState<Encoding = unknown> {
   /** The decoded value that the action receives. */
   readonly value: unknown;
@@ -118,7 +118,8 @@ export function initialState(def: Pick<ActorDef, "state" | "settings">, format: 
     const stored = format.write(initial, undefined)?.payload;
     return stored === undefined ? initial : format.read(stored).value;
   } catch {
-    // The action may still make the state storable. If it does not, the turn fails with the encoding error.
+    // The initial state cannot be encoded, but the action may still fix that. If it does not, the turn fails with the
+    // encoding error.
     return initial;
   }
 }
@@ -155,8 +156,8 @@ export function requireFit(schema: DescMessage, bytes: Uint8Array, what: string)
   const { problem } = new ProtoFit(schema, bytes);
   if (problem !== undefined) {
     throw new Error(
-      `${what}, and the current ${schema.typeName} would misread it: ${problem}; use a higher stateVersion with ` +
-        "migrateBytes(bytes, fromVersion), parse the bytes with the old message there, and return the new message",
+      `${what}, and the current ${schema.typeName} would misread it: ${problem}; increase stateVersion and define ` +
+        "migrateBytes(bytes, fromVersion), which must parse the bytes with the old message type and return the new message",
     );
   }
 }
@@ -222,7 +223,8 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
 
   #migrated(stored: Payload, version: number): Written {
     const [migrate, migrateBytes, { schema }] = [this.#migrate, this.#migrateBytes, this.#form];
-    // If both are set, JSON goes to `migrate`, because the type stored JSON before it switched to protobuf.
+    // If both migrations are set, a JSON state goes to `migrate`. Such a state dates from before the type switched to
+    // protobuf.
     if (migrateBytes !== undefined && (migrate === undefined || mediaType(stored.contentType) !== JSON_TYPE)) {
       const made = this.#resultOf("migrateBytes", version, () => migrateBytes(stored.data, version));
       if (schema !== undefined) {
@@ -230,7 +232,8 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
       }
       return made;
     }
-    // A client without a state version reads all versions, and newer ones have fields that it lacks, so skip the check.
+    // Skip the schema check for a client whose definition has no state version. Such a client reads states of all
+    // versions, and newer states may have fields that its schema lacks.
     const isOlder = Number.isFinite(this.#version);
     if (schema !== undefined && isOlder && (migrate === undefined || stored.typeUrl === schema.typeName)) {
       requireFit(schema, messageBytes(schema, stored), `it has version ${version}`);
@@ -248,7 +251,7 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
       const made = migration();
       written = made === undefined ? undefined : this.#form.writeMigrated(made);
     } catch (error) {
-      throw new Error(`${name} failed on its version ${version}: ${String(error)}`, { cause: error });
+      throw new Error(`${name} failed on a state of version ${version}: ${String(error)}`, { cause: error });
     }
     if (written === undefined) {
       throw new Error(`${name} returned nothing for a state of version ${version}`);

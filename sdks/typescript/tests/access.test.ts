@@ -108,9 +108,9 @@ test("all connection options can come from the environment", async () => {
   names.forEach(([name, value]) => (process.env[name] = value));
   try {
     assert.equal(await say(client(undefined)), "hello");
-    assert.throws(() => new ChannelFactory({ ca: "missing.pem" }), /missing\.pem, which ca names, .*no such file/);
+    assert.throws(() => new ChannelFactory({ ca: "missing.pem" }), /missing\.pem \(set by ca\) .*no such file/);
     process.env["CALLBOARD_CA"] = "missing.pem";
-    assert.throws(() => new ChannelFactory({}), /missing\.pem, which CALLBOARD_CA names/);
+    assert.throws(() => new ChannelFactory({}), /missing\.pem \(set by CALLBOARD_CA\)/);
   } finally {
     before.forEach(([name, value]) => (value === undefined ? delete process.env[name] : (process.env[name] = value)));
   }
@@ -217,12 +217,12 @@ test("invalid certificate files are rejected by name, without revealing the key"
       (error: Error) => message.test(error.message) && !inspect(error).includes(key.slice(30, 60)),
     );
   };
-  refused({ ca: empty }, /empty\.pem, which ca names, .*no certificate/);
-  refused({ ca: folder }, /which ca names, .*directory/);
-  refused({ ca: ofNode.certKey }, /node\.key, which ca names, .*no certificate/);
+  refused({ ca: empty }, /empty\.pem \(set by ca\) .*no certificate/);
+  refused({ ca: folder }, /\(set by ca\) .*directory/);
+  refused({ ca: ofNode.certKey }, /node\.key \(set by ca\) .*no certificate/);
   refused({ cert: ofNode.cert }, /needs its key/);
   refused({ server: "127.0.0.1:1", certKey: ofNode.certKey }, /needs its key/);
-  refused({ cert: ofNode.cert, certKey: ofNode.cert }, /node\.pem, which certKey names, .*no private key/);
+  refused({ cert: ofNode.cert, certKey: ofNode.cert }, /node\.pem \(set by certKey\) .*no private key/);
   refused({ cert: ofNode.cert, certKey: authority.certKey }, /authority\.key \(certKey\) cannot be used together/);
   refused({ cert: ofNode.cert, certKey: key }, /^certKey must be the path of a file/);
 });

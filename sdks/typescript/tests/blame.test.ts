@@ -24,7 +24,7 @@ const take = jsonAction<unknown, unknown>("take");
 const careless = defineActor({
   type: "Careless",
   actions: {
-    // The first is refused by the schema in the calling host, the second by the called host.
+    // With `typed`, the schema in the calling host rejects the argument. With `untyped`, the called host rejects it.
     typed: (ctx, argument: unknown) => ctx.ref(picky, "p").take(argument as number),
     untyped: (ctx, argument: unknown) => ctx.ref({ type: "Picky", actions: { take } }, "p").take(argument),
     longKey: (ctx) => ctx.ref(picky, "k".repeat(600)).take(1),

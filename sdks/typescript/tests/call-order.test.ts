@@ -15,7 +15,8 @@ import { UnaryTransport } from "#sdk/client/unary";
 import { realNode, until } from "./support/real-node.js";
 
 /**
- * Creates a queue with one call per character. `sent` returns the sends since its last call, as "b<a" for b after a.
+ * Creates a queue with one call per character. `sent` returns the calls that were sent since the last check. "b<a"
+ * means that b was sent with a as its predecessor.
  */
 function queueOf(ids: string) {
   let now = 0;

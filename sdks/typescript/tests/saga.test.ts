@@ -203,7 +203,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
       assert.equal(await settle(kit, fault), "compensated");
       assert.deepEqual(counters.totals, Object.fromEntries(STEPS.slice(0, place + 1).map((name) => [name, 0])));
       assert.equal(kit.state.saga?.error?.reason, "ACTION_ERROR");
-      // The failed attempts leave no changes, except for the called actor's, which were compensated.
+      // The failed attempts left no changes in the coordinator. Their changes to the called actor were compensated.
       assert.deepEqual(Object.keys(kit.tags), STEPS.slice(0, place));
       assert.equal(kit.state.saga?.data.notes.length, place);
       assert.equal(kit.effects.filter(({ action }) => action === "note").length, place);
@@ -287,7 +287,7 @@ test("a step waits for its calls, so an unawaited ActorError starts compensation
       {
         name: "bank",
         action(ctx) {
-          // Only the missing await matters here. An unhandled rejection would end the test.
+          // The call is deliberately not awaited. The `catch` only keeps an unhandled rejection from ending the test.
           ctx.ref(counter, "bank").add(500).catch(() => undefined);
         },
       },
@@ -325,7 +325,7 @@ test("a late turn and a repeated one do nothing", async () => {
 test("the watchdog reschedules a lost turn", async () => {
   const { kit, counters } = staged();
   await kit.book(1);
-  // The turn times out before its action ends: its changes are discarded, but its delivery is consumed.
+  // The turn times out before its action ends. Its changes are discarded, and its call is not delivered again.
   const hang = new Promise<never>(() => undefined);
   const stubs = counters.stubs();
   let hung = 0;

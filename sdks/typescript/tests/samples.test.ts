@@ -1,4 +1,4 @@
-/** Tests the README samples that the README shows no test for. */
+/** Tests the README's samples, except for those whose test is in the README itself. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";

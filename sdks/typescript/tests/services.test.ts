@@ -1,6 +1,4 @@
-/**
- * Generated services, called at an ordinary gRPC server.
- */
+/** Tests calls of generated services against an ordinary gRPC server. */
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";

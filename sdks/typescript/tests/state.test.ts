@@ -415,7 +415,7 @@ test("a state of a newer version, or one that cannot be read, runs nothing and s
 test("an exception from migrate is attributed to migrate", async () => {
   const migrate = (stored: { name: { last: string } }): object => ({ title: stored.name.last });
   const book = defineActor({ type: "Book", stateVersion: 1, migrate, initial: () => ({ title: "" }), actions: { open() {} } });
-  const why = { reason: "STATE_UNREADABLE", message: /cannot be read: migrate failed on its version 0: TypeError: Cannot read/ };
+  const why = { reason: "STATE_UNREADABLE", message: /cannot be read: migrate failed on a state of version 0: TypeError: Cannot read/ };
   await assert.rejects(TestKit.of(book, "b", { stored: { state: {} } }).open(), why);
 });
 

@@ -6,7 +6,7 @@ import { TestKit } from "@callboard/sdk/testing";
 
 const audit = { type: "Audit", actions: { note: jsonAction<{ text: string }, number>("note") } };
 
-// An actor that calls its own type names the actions that it calls: its definition cannot refer to itself.
+// A definition cannot refer to itself, so an actor that calls its own type must declare the called actions separately.
 const peer = { type: "Account", actions: { add: jsonAction<number, number>("add") } };
 
 interface Account {

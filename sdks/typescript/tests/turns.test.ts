@@ -60,7 +60,7 @@ const worker = defineActor({
 
 function listening(): { logger: Logger; lines: (LogFields & { message: string })[] } {
   const lines: (LogFields & { message: string })[] = [];
-  // Errors in the style of production services.
+  // Serialise each entry as JSON, as the loggers of production services do.
   const log: Logger["log"] = (_level, message, fields) =>
     void lines.push(JSON.parse(JSON.stringify({ ...fields, message })) as LogFields & { message: string });
   return { logger: { log }, lines };

@@ -23,18 +23,18 @@ export class Shop extends ShopActor {
     ctx.state.outer = create(EverythingSchema, { parts: { a: { count: 1 } } });
     ctx.tags["shop"] = request.shop;
     const text: string = await new NotesClient(ctx).ref("log").read().then(({ name }) => name);
-    // @ts-expect-error a message of another type is no state
+    // @ts-expect-error the field has a different message type
     ctx.state.outer = create(LoneSchema);
     return { parts: { [text]: { count: request.part?.count ?? 0 } } };
   }
 
   getHttpStatus(ctx: ShopReadCtx) {
     const mode: Everything_Nested_Mode = ctx.state.mode;
-    // @ts-expect-error a reading action cannot change its state
+    // @ts-expect-error a read-only action cannot change its state
     ctx.state.mode = Everything_Nested_Mode.FAST;
-    // @ts-expect-error nor anything inside it
+    // @ts-expect-error a read-only action cannot change nested values
     ctx.state.outer!.parts["a"] = create(PartSchema);
-    // @ts-expect-error nor its tags
+    // @ts-expect-error a read-only action cannot change its tags
     ctx.tags["a"] = "b";
     return { value: String(mode) };
   }
@@ -50,7 +50,7 @@ export class Shop extends ShopActor {
   }
 }
 
-// @ts-expect-error an actor without one of its actions is not complete
+// @ts-expect-error the class must implement every action
 export class Incomplete extends ShopActor {
   async add() {
     return {};
@@ -68,14 +68,14 @@ export class Incomplete extends ShopActor {
 }
 
 export class WrongReply extends Shop {
-  // @ts-expect-error a reply has the fields of its message
+  // @ts-expect-error the reply must match the rpc's response message
   override async add() {
     return { parts: { a: { count: "many" } } };
   }
 }
 
 export class WrongRequest extends Shop {
-  // @ts-expect-error a request is the message of its rpc
+  // @ts-expect-error the request must have the rpc's request type
   override async add(_ctx: ShopCtx, request: CommonPart) {
     return { parts: { [request.label]: {} } };
   }
@@ -99,12 +99,12 @@ export class Notes extends NotesActor<Entries> {
 
   write(ctx: NotesCtx<Entries>, { name }: { name: string }) {
     ctx.state.lines = [...ctx.state.lines, name].slice(-this.#limit);
-    // @ts-expect-error the state is what initial() says
+    // @ts-expect-error the state has the type that initial() returns
     ctx.state.lines = "text";
   }
 
   read(ctx: NotesReadCtx<Entries>) {
-    // @ts-expect-error a list of a reading action's state has no push
+    // @ts-expect-error a read-only action cannot push to an array in its state
     ctx.state.lines.push("x");
     return { name: ctx.state.lines.join() };
   }
@@ -126,18 +126,18 @@ export async function callers(): Promise<void> {
   const reply = await shop.add({ shop: "s", part: { count: 1 } }, { timeout: "1.5s", idempotencyKey: "k" });
   const count: number | undefined = reply.parts["a"]?.count;
   void count;
-  // @ts-expect-error an amount of parts is a number
+  // @ts-expect-error count must be a number
   await shop.add({ part: { count: 1n } });
   // @ts-expect-error a field that the message does not have
   await shop.add({ shop: "s", shops: 1 });
-  // @ts-expect-error a duration has a unit
+  // @ts-expect-error "sec" is not a valid unit
   await shop.add({}, { timeout: "2 sec" });
   // @ts-expect-error an action that the service does not have
   await shop.remove({});
-  // @ts-expect-error only named actors go without a key
+  // @ts-expect-error this actor type requires a key
   new NotesClient(connection).ref();
   await connection.send(shop, ShopDef.actions.add, { shop: "s" });
-  // @ts-expect-error the argument of another action
+  // @ts-expect-error the argument belongs to a different action
   await connection.send(shop, ShopDef.actions.add, { label: "s" });
   const { state } = await connection.getState(ShopDef, "acme.Shop");
   const nested: Everything_Nested | undefined = state;
@@ -146,7 +146,7 @@ export async function callers(): Promise<void> {
 
 export async function hosts(): Promise<void> {
   await serve({ actors: [Shop, Stateless, actorOf(Notes.def, () => new Notes(10))] });
-  // @ts-expect-error a class whose constructor needs something goes through actorOf
+  // @ts-expect-error a class with constructor arguments must be wrapped with actorOf
   await serve({ actors: [Notes] });
   // @ts-expect-error an abstract class cannot be run
   await serve({ actors: [ShopActor] });
@@ -162,9 +162,9 @@ export async function kits(): Promise<void> {
   await kit.delete();
   await kit.actions.delete({}, { idempotencyKey: "k" });
   kit.stub(NotesActor, { read: () => ({ name: "stub" }) });
-  // @ts-expect-error a stand-in answers what the action answers
+  // @ts-expect-error a stub must return the action's reply type
   kit.stub(NotesActor, { read: () => ({ label: "stub" }) });
-  // @ts-expect-error a stand-in for an action that there is not
+  // @ts-expect-error the stubbed action does not exist
   kit.stub(NotesActor, { erase: () => ({}) });
   // @ts-expect-error the argument is checked here too
   await kit.add({ part: 1 });
@@ -173,7 +173,7 @@ export async function kits(): Promise<void> {
 }
 
 export function helpers(ctx: Ctx<Entries>): void {
-  // @ts-expect-error who is called is not for the action to say
+  // @ts-expect-error ctx.self is read-only
   ctx.self = { system: "s", type: "t", key: "k" };
 }
 
@@ -203,12 +203,12 @@ export abstract class Mishanding extends ShopActor {
     timers: { remove: "30s" },
   };
 
-  // @ts-expect-error the next actor answers something else
+  // @ts-expect-error the next actor has a different reply type
   override async add(ctx: ShopCtx) {
     return ctx.forward(to(wide, "w").add);
   }
 
-  // @ts-expect-error the next actor takes something else
+  // @ts-expect-error the next actor has a different argument type
   override tellLater(ctx: ShopCtx) {
     return ctx.forward(to(ShopDef, "b").constructor$);
   }

@@ -20,14 +20,14 @@ export const basket = defineActor({
       return ctx.state.items[item];
     },
     async clear(ctx) {
-      // @ts-expect-error the state is what initial() gives
+      // @ts-expect-error the state has the type that initial() returns
       ctx.state.things = {};
       ctx.state = { items: {} };
     },
   },
   reads: {
     count(ctx, item: string) {
-      // @ts-expect-error a reading action cannot change its state
+      // @ts-expect-error a read-only action cannot change its state
       ctx.state.items[item] = 3;
       return ctx.state.items[item] ?? 0;
     },
@@ -37,16 +37,16 @@ export const basket = defineActor({
 // @ts-expect-error a type needs a name
 defineActor({ initial: () => 0, actions: {} });
 
-// @ts-expect-error an initialisation runs by itself, without an argument
+// @ts-expect-error an init action cannot require an argument
 defineActor({ type: "T", initial: () => 0, actions: { init(_ctx, _title: string) {} } });
 
 // @ts-expect-error there is no such action
 defineActor({ type: "T", initial: () => 0, perAction: { ad: { turnTimeout: "1m" } }, actions: { add() {} } });
 
-// @ts-expect-error a timer has no argument to give
+// @ts-expect-error a timer's action cannot require an argument
 defineActor({ type: "T", initial: () => 0, timers: { add: "1m" }, actions: { add(_ctx, _by: number) {} } });
 
-// @ts-expect-error a duration has a unit
+// @ts-expect-error "minutes" is not a valid unit
 defineActor({ type: "T", idleTimeout: "5 minutes", initial: () => 0, actions: {} });
 
 export async function callers(): Promise<void> {
@@ -60,7 +60,7 @@ export async function callers(): Promise<void> {
   await ref.put();
   // @ts-expect-error a count is a number
   await ref.put({ item: "apple", count: "2" });
-  // @ts-expect-error a reply of type number is no text
+  // @ts-expect-error the reply is a number, not a string
   const text: string = await ref.count("apple");
   void text;
   const found = await client.getState(basket, "u1");
@@ -76,7 +76,7 @@ export async function callers(): Promise<void> {
   const event = { type: "Event", actions: { when: jsonAction<void, Date>("when", { reply: codecs.date }) } };
   const year: number = (await client.ref(event, "e").when()).getFullYear();
   void year;
-  // @ts-expect-error what comes is text
+  // @ts-expect-error a Date reply needs a codec, because it arrives as a string
   jsonAction<void, Date>("when");
   // @ts-expect-error a Map needs a codec
   jsonAction<{ seats: Map<string, string> }>("seat", { readOnly: true });
@@ -88,7 +88,7 @@ export async function kits(): Promise<void> {
   const items: Record<string, number> = kit.state.items;
   void [total, items];
   kit.stub(basket, { count: (item) => item.length });
-  // @ts-expect-error what is counted is a number
+  // @ts-expect-error the stub must return a number
   kit.stub(basket, { count: () => "many" });
   // @ts-expect-error there is no such fault
   await kit.clear(undefined, { fault: "never" });
@@ -111,13 +111,13 @@ export const talker = defineActor({
       ctx.tell(to(basket, "b").put());
       // @ts-expect-error a count is a number
       ctx.tell(to(basket, "b").put({ item: "apple", count: "1" }));
-      // @ts-expect-error it is told after a delay or at a time
+      // @ts-expect-error delay and at cannot be combined
       ctx.tell(to(basket, "b").clear(), { delay: "5s", at: new Date() });
-      // @ts-expect-error a call that was made is not one that is described
+      // @ts-expect-error tell takes a call description from to(), not a call that was already made
       ctx.tell(ctx.ref(basket, "b").clear());
       ctx.broadcast(rooms, { text: "hello" });
       ctx.broadcast("anything", [1, 2]);
-      // @ts-expect-error the channel says something else
+      // @ts-expect-error the message does not match the channel's type
       ctx.broadcast(rooms, { words: "hello" });
     },
     heard(ctx, message: { text: string }) {
@@ -132,7 +132,7 @@ export const talker = defineActor({
   },
   reads: {
     sneak(ctx) {
-      // @ts-expect-error a reading action sets nothing going
+      // @ts-expect-error a read-only action cannot trigger side effects
       ctx.tell(to(basket, "b").clear());
     },
   },
@@ -184,7 +184,7 @@ const trip = defineSaga<Trip, { days: number }>({
       async action(ctx, data) {
         data.days += await ctx.ref(basket, "b").count("days");
       },
-      // @ts-expect-error the data has days
+      // @ts-expect-error the saga's data has the field days, not nights
       compensate: (_ctx, data) => ({ nights: data.days }),
     },
   ],
@@ -206,12 +206,12 @@ export async function talkers(): Promise<void> {
   const grown: string = await ref.piped(5);
   const forwarded: string = await ref.forwarded(5);
   const later: string = await ref.later(5);
-  // @ts-expect-error the next actor answers text
+  // @ts-expect-error the next actor replies with a string
   const wrong: number = await ref.forwarded(5);
   void [grown, forwarded, later, wrong];
   await client.send(ref, talker.actions.piped, 4, { delay: "1m" });
   await client.publish(rooms, { text: "hello" });
-  // @ts-expect-error the channel says something else
+  // @ts-expect-error the message does not match the channel's type
   await client.publish(rooms, 3);
   for await (const item of client.subscribe(rooms)) {
     if (item.kind === "message") {
@@ -223,9 +223,9 @@ export async function talkers(): Promise<void> {
     }
   }
   await client.schedules.create({ call: to(talker, "t").piped(4), cron: "@daily", timeZone: "Europe/Berlin" });
-  // @ts-expect-error a schedule has one kind of time
+  // @ts-expect-error a schedule cannot have two timing options
   await client.schedules.create({ call: to(talker, "t").piped(4), cron: "@daily", every: "1h" });
-  // @ts-expect-error a schedule has a time
+  // @ts-expect-error a schedule needs a timing option
   await client.schedules.create({ call: to(talker, "t").piped(4) });
   const { state } = await client.actors.stateAt(talker, "t", 3);
   const total: number | undefined = state?.total;
@@ -262,7 +262,7 @@ export const maps = [
   codecs.object<{ seats: Map<string, Date> }>({ seats: codecs.map({ values: codecs.date }) }),
   codecs.object<{ seats: Map<"a" | "b", string> }>({ seats: codecs.map() }),
   codecs.object<{ seats: Map<number, string> }>({ seats: codecs.map({ keys: codecs.number }) }),
-  // @ts-expect-error numbers would come back as text
+  // @ts-expect-error numeric keys need a codec, or they would be decoded as strings
   codecs.object<{ seats: Map<number, string> }>({ seats: codecs.map() }),
 ];
 
@@ -278,7 +278,7 @@ export const migrated = [
   defineActor({
     type: "Doc",
     stateVersion: 1,
-    // @ts-expect-error there is no such member
+    // @ts-expect-error the state has no such field
     migrate: ({ name }: { name: string }) => ({ titel: name }),
     initial: () => ({ title: "", pages: 0 }),
     actions: { turn: (ctx) => (ctx.state.pages += 1) },
@@ -309,10 +309,10 @@ export async function hosts(): Promise<void> {
   await serve({ actors: [basket, dated, tree, shelfOf<string>("Texts"), traveller] });
   // @ts-expect-error a Date in a state needs a codec
   await serve({ actors: [clock] });
-  // @ts-expect-error so do a Map in a reply and a Date in an argument
+  // @ts-expect-error a Map in a reply and a Date in an argument need codecs
   await serve({ actors: [mapped] });
-  // @ts-expect-error settings of another kind are no codec
+  // @ts-expect-error the perAction entry has other settings, but no codec for the Date
   await serve({ actors: [slowly] });
-  // @ts-expect-error and whatever a function makes
+  // @ts-expect-error an actor from a generic function is checked too: a Set needs a codec
   TestKit.of(shelfOf<Set<string>>("Sets"), "s");
 }

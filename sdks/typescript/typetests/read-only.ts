@@ -20,11 +20,11 @@ export const shared = (ctx: Ctx<Everything>): [ReadCtx<Everything>, DeepReadonly
 export function changes({ state }: ReadCtx<Everything>): bigint[] {
   // @ts-expect-error a list is read-only
   state.many.push(1n);
-  // @ts-expect-error sorting changes it
+  // @ts-expect-error sort modifies the array
   state.many.sort();
-  // @ts-expect-error so are its elements
+  // @ts-expect-error the elements are read-only
   state.many[0] = 1n;
-  // @ts-expect-error and its length
+  // @ts-expect-error the length is read-only
   state.many.length = 0;
   return [...state.many].sort();
 }

@@ -1,6 +1,6 @@
 /**
- * Compiles the type tests, and the generator's golden files, with every TypeScript that users may have. Lines marked
- * @ts-expect-error must fail to compile; if one compiles, the compiler says so, and the test fails.
+ * Compiles the type tests and the generator's golden files with each supported TypeScript version. A line that is
+ * marked with `@ts-expect-error` must fail to compile. If it compiles, the test fails.
  */
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";

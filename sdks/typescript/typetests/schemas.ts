@@ -19,7 +19,7 @@ export const lot = defineActor({
     bid(ctx, { amount, note }) {
       ctx.state.bids.push(amount);
       ctx.state.winner = note.toUpperCase();
-      // @ts-expect-error the schema names the values
+      // @ts-expect-error the schema does not allow this value
       ctx.state.status = "sold";
       // @ts-expect-error the argument has the schema's type
       amount.toUpperCase();
@@ -51,9 +51,9 @@ export async function callers(): Promise<void> {
   const winner: string = await ref.close("ann");
   const status: "open" | "closed" = TestKit.of(lot, "l1").state.status;
   void [count, above, winner, status];
-  // @ts-expect-error callers give what the schema accepts
+  // @ts-expect-error the argument must match the schema
   await ref.bid({ amount: "1" });
-  // @ts-expect-error callers give the schema's input
+  // @ts-expect-error callers must pass the schema's input type, not its output type
   await ref.above(1);
 }
 
@@ -64,5 +64,5 @@ defineActor({ type: "T", schemas: { state }, initial: () => ({ status: "open", b
 defineActor({ type: "T", schemas: { actions: { add: { reply: z.number() } } }, actions: { add: () => "1" } });
 
 const dated = defineActor({ type: "T", schemas: { actions: { set: { argument: z.date() } } }, actions: { set() {} } });
-// @ts-expect-error a date cannot travel as JSON
+// @ts-expect-error JSON cannot represent a Date
 void serve({ actors: [dated] });

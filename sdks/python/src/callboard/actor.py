@@ -49,8 +49,8 @@ Answer = Union[Forward[Req, Rep], Pipe[Rep], Rep]
 _FACTORY = "__callboard_factory__"
 _MIGRATIONS = ("migrate", "migrate_bytes")
 
-#: The number of turns in which a read-only action is checked for state changes. The check is
-#: limited because it costs as much as encoding the state.
+#: The host checks this many turns of each read-only action for state changes. It does not check
+#: every turn, because a check costs as much as encoding the state.
 READS_CHECKED = 100
 
 
@@ -114,15 +114,15 @@ class Actor(ABC, Generic[S, R]):
 
     @classmethod
     def _declared(cls) -> ActorDef[Any] | None:
-        """Returns the definition that the class keywords extend, or None if the class sets its own
-        `definition`.
+        """Returns the definition to which class keywords, such as `channels=`, are applied. Returns
+        None if the class sets its own `definition`.
         """
         return None if "definition" in cls.__dict__ else getattr(cls, "definition", None)
 
     @abstractmethod
     def initial(self) -> S:
-        """Returns the initial state of a new actor. The first turn that is not
-        read-only stores it.
+        """Returns the initial state of a new actor. This state is stored by the actor's first turn
+        that is not read-only.
         """
 
 
@@ -271,8 +271,9 @@ class BoundActor:
         for name in () if definition.settings.state_version else _MIGRATIONS:
             if name not in methods and _migrates(cls, name):
                 raise TypeError(
-                    f"{cls.__name__}.{name} would never run; declare the version that it migrates "
-                    f"to, as in class {cls.__name__}(..., state_version=1)"
+                    f"{cls.__name__}.{name} would never run, because the class has no "
+                    "state_version; declare the version that it migrates to, as in "
+                    f"class {cls.__name__}(..., state_version=1)"
                 )
         self.definition: ActorDef[Any] = definition
         self.factory = factory

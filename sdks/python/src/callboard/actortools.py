@@ -68,8 +68,8 @@ class ActorTools:
     def list(
         self, actor: str | ActorDef[Any], **options: Unpack[ListOptions]
     ) -> AsyncIterator[ActorInfo]:
-        """Yields the actors of a type by key, fetching one page at a time. Includes stored actors,
-        and actors that have calls or a state in memory.
+        """Yields the actors of a type in key order, fetching one page at a time. The list includes
+        stored actors, and actors that have calls or a state in memory.
         """
         name = actor if isinstance(actor, str) else actor.name
         return list_actors(self._unary, self._system, name, options)
@@ -101,7 +101,8 @@ class ActorTools:
         return done.revision
 
     async def cancel(self, actor: str | ActorDef[Any], key: str, request_id: str = "") -> bool:
-        """Cancels an actor's running call, or the running or waiting call with `request_id`.
+        """Cancels the call with `request_id`, whether it is running or waiting. Without
+        `request_id`, cancels the actor's running call.
 
         The action is cancelled, its turn is discarded, and the call is not retried. Returns False
         if there is no such call.
@@ -129,7 +130,9 @@ class ActorTools:
         revision: int | None = None,
         time: datetime | None = None,
     ) -> Past[S]:
-        """Returns an actor's state at a revision, or at the latest revision up to a time."""
+        """Returns an earlier state of an actor. Pass either `revision` or `time`. A time selects
+        the last revision that was committed at or before it.
+        """
         request = pb.GetRevisionRequest(actor=self._actor(actor, key))
         _fill_at(request, revision, time)
         answer: pb.GetRevisionResponse = await self._unary(
@@ -154,7 +157,7 @@ class ActorTools:
     ) -> Restored:
         """Restores an earlier state, as a new revision."""
         request = pb.RestoreActorRequest(
-            actor=self._other(actor, key, "state_at, and assign ctx.state")
+            actor=self._other(actor, key, "state_at, and assign its state to ctx.state")
         )
         _fill_at(request, revision, time)
         done: pb.RestoreActorResponse = await self._unary(
@@ -163,8 +166,8 @@ class ActorTools:
         return Restored(done.revision, done.restored)
 
     def _other(self, actor: str | ActorDef[Any], key: str, instead: str) -> type_pb2.ActorId:
-        """Returns an actor's id. Raises `CallError` inside that actor's own turn, which would
-        deadlock.
+        """Returns an actor's id. Raises `CallError` if it is called from that actor's own turn,
+        because the request would wait for the turn and deadlock.
         """
         found = self._actor(actor, key)
         self._reject_self_call(ActorId(found.type, found.key, found.system), instead)
@@ -178,7 +181,7 @@ class ActorTools:
 
 def _fill_at(request: Any, revision: int | None, time: datetime | None) -> None:
     if (revision is None) == (time is None):
-        raise ValueError("give either a revision or a time")
+        raise ValueError("pass exactly one of the arguments revision and time")
     if revision is not None:
         request.revision = revision
     else:

@@ -51,8 +51,8 @@ def _address(given: str) -> Address:
 
 
 def is_tls(addresses: Iterable[Address], default: bool) -> bool:
-    """Returns whether to connect with TLS. `default` applies to addresses without a scheme. Raises
-    ValueError if only some addresses use TLS.
+    """Returns whether to connect with TLS. An address without a scheme uses TLS if `default` is
+    true. Raises ValueError if some addresses use TLS and others do not.
     """
     found = {one.scheme == "https" or (not one.scheme and default) for one in addresses}
     if len(found) > 1:

@@ -12,8 +12,8 @@ REFUSED_SECONDS_MAX = 5.0
 
 
 class Backoff:
-    """Generates random delays between zero and a bound that doubles from `first` to
-    `most` seconds.
+    """Generates random delays between zero and an upper bound. The bound starts at `first` seconds
+    and doubles with each delay, up to `most` seconds.
     """
 
     def __init__(self, first: float = 0.05, most: float = REFUSED_SECONDS_MAX) -> None:

@@ -23,8 +23,8 @@ T = TypeVar("T")
 class BlockingClient:
     """A synchronous client for programs without an event loop. It runs a loop on its own thread.
 
-    Pass any coroutine of the async API to `wait`: `blocking.wait(Counter(blocking.client,
-    "k").add(...))`.
+    Pass any coroutine of the async API to `wait`:
+    `blocking.wait(Counter(blocking.client, "k").add(...))`.
     """
 
     def __init__(self, server: str | Iterable[str] | None = None, **options: Any) -> None:
@@ -140,8 +140,8 @@ class BlockingClient:
 
 
 #: All blocking clients in this process. gRPC connections do not survive a fork, so they are closed
-#: before one and reopened by the next call, in both parent and child. This supports web servers
-#: that load the application and then fork their workers.
+#: before each fork and reopened by the next call, in both parent and child. This supports web
+#: servers that load the application and then fork their workers.
 _CLIENTS: weakref.WeakSet[BlockingClient] = weakref.WeakSet()
 _forking: list[BlockingClient] = []
 

@@ -1,7 +1,8 @@
 """Generates request ids for calls that several turns may repeat.
 
-When a turn is rerun, the node gives its calls the same ids as before. Each attempt of a saga step
-is a separate turn, so the ids of its calls are derived from the step instead.
+When a turn is rerun, the node gives its calls the same ids as before, so each call is applied once.
+This does not work for a saga step, because each attempt of a step is a new turn. The ids of a
+step's calls are therefore derived from the step instead of the turn.
 """
 
 from __future__ import annotations
@@ -27,10 +28,11 @@ def is_crash(error: CallError) -> bool:
 
 
 class CallIds:
-    """The request ids for one attempt of a saga step: `KEY/I` for its I-th call.
+    """Assigns request ids to the calls of one attempt of a saga step.
 
-    A crash is stored as the call's outcome, so a retry with the same id would return the same
-    error. After R such failures, the call uses the id `KEY/I/R`.
+    Call number I gets the id `KEY/I`. If the called action crashes, the node stores the crash as
+    the outcome for that id, and a retry with the same id would get the same error. The retry
+    therefore needs a new id. After R such failures, the call gets the id `KEY/I/R`.
     """
 
     def __init__(self, key: str, again: Mapping[str, int], compensates: bool) -> None:
@@ -65,8 +67,10 @@ class CallIds:
 
 
 def derived_id(key: str, caller: ActorId, number: int) -> str:
-    """Returns the id for a call made by a turn whose own request id may change between attempts.
-    `key` is the idempotency key that those attempts share.
+    """Returns the request id for a turn's outgoing call, based on the turn's idempotency `key`.
+
+    The turn's own request id is unsuitable, because it can change when a saga retries the turn's
+    call. The key stays the same.
     """
     text = f"{caller.system}/{caller.type}/{caller.key}"
     return f"{key}/{number}-{hashlib.sha256(text.encode()).hexdigest()[:8]}"

@@ -1,9 +1,11 @@
 """Keeps the unanswered calls of one client to one actor in order.
 
-The queue decides when each call is sent, and which earlier call the node must have accepted first.
-It does no I/O. Calls are sent immediately until one is rejected. Sending then resumes in order
-after the backoff of the oldest rejected call, with a window that starts at one call and grows with
-each reply.
+The queue decides when each call is sent, but does no I/O. Each call names its predecessor, the
+earlier call that the node must have accepted first.
+
+Calls are sent immediately until the node rejects one. The queue then waits for the backoff of the
+oldest rejected call, and resumes sending in order. From then on, a window limits the number of
+calls in flight. The window starts at one call and grows with each reply.
 """
 
 from __future__ import annotations
@@ -15,13 +17,14 @@ from typing import Protocol
 
 #: The maximum number of unanswered calls to one actor. Equal to the largest mailbox limit.
 QUEUED_CALLS_MAX = 100_000
-#: A full window is widened if no rejection arrives within the stall timeout, because its calls were
-#: probably accepted and are just slow. The timeout is STALL_FACTOR times the latency of the last
-#: rejection, clamped to the two bounds.
+#: If the window stays full for the stall timeout and no call is rejected, the calls in flight were
+#: probably accepted and are just slow. The queue then doubles the window. The stall timeout is
+#: STALL_FACTOR times the latency of the last rejection, clamped to the bounds below.
 STALL_FACTOR = 4
 STALL_SECONDS_MIN = 0.05
 STALL_SECONDS_MAX = 1.0
-#: The initial and maximum delay before a call is resent while its predecessor is still in flight.
+#: The initial and maximum delay before a call that was rejected with OUT_OF_ORDER is resent. The
+#: delay applies only while the call's predecessor is still in flight.
 PROBE_SECONDS = 0.01
 PROBE_SECONDS_MAX = 1.0
 
@@ -55,7 +58,7 @@ class QueuedCall:
     #: The round in which the call was sent, or None while it waits.
     round: int | None = None
     sends: int = 0
-    #: The number and send count of the predecessor, as of this call's last send.
+    #: The predecessor's `number` and `sends` at the time when this call was last sent.
     after: tuple[int, int] | None = None
     sent_at: float = 0.0
     not_before: float = 0.0
@@ -76,8 +79,9 @@ class CallQueue:
         #: The oldest call that is not in flight.
         self._waiting: QueuedCall | None = None
         self._added = 0
-        #: A rejection starts a new round. Calls from earlier rounds are either accepted or about to
-        #: be rejected, so they do not count against the window.
+        #: The number of the current round. A new round starts when a call of this round is
+        #: rejected. Calls from earlier rounds do not count against the window, because the node has
+        #: either accepted them or is about to reject them.
         self._round = 0
         self._in_flight = 0
         self._window = math.inf
@@ -86,7 +90,7 @@ class CallQueue:
 
     def add(self, request_id: str, send: Callable[[str], None]) -> QueuedCall:
         """Appends a call. For each attempt, `send` is invoked with the request id of the
-        predecessor, possibly before this method returns. It must not call back into the queue.
+        predecessor, possibly before this method returns. `send` must not call back into the queue.
         """
         call = QueuedCall(request_id, send, self._added, self._last)
         if self._last is not None:
@@ -181,9 +185,11 @@ class CallQueue:
         self._send_ready()
 
     def _predecessor(self, call: QueuedCall) -> QueuedCall | None:
-        """Returns the previous call, skipping duplicates of earlier calls. The node accepts a
-        duplicate together with its original, so a duplicate proves nothing about the calls between
-        the two.
+        """Returns the call that the node must accept before `call`.
+
+        This is the previous call in the queue, skipping any that repeat an earlier request id. For
+        example, in the queue A, B, A, C, the predecessor of C is B. The node counts the second A as
+        accepted once it has the first, so naming A would let C overtake B.
         """
         found = call.previous
         while found is not None and self._by_id.get(found.request_id, found).number < found.number:

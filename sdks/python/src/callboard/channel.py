@@ -32,9 +32,11 @@ _OPTIONS = [
     # Despite its name, this is the timeout of a connection attempt.
     ("grpc.min_reconnect_backoff_ms", 5_000),
     ("grpc.initial_reconnect_backoff_ms", 50),
-    # Unary calls reuse their channel and fail immediately during its backoff, so keep it short.
+    # Keep gRPC's reconnect backoff short. Unary calls reuse their channel, and they fail
+    # immediately while that channel is waiting to reconnect.
     ("grpc.max_reconnect_backoff_ms", 200),
-    # A node may restart with another IP address. The default is 30 s.
+    # Allow frequent DNS lookups, because a node may restart with another IP address. gRPC's default
+    # is 30 s between lookups.
     ("grpc.dns_min_time_between_resolutions_ms", 500),
 ]
 
@@ -109,8 +111,8 @@ def _forked() -> None:
 def _release_sockets() -> None:
     """Releases the SDK's inherited sockets in a forked process.
 
-    A node notices that a host was killed only when no process holds the host's connection, and the
-    workers of a process pool may outlive the host.
+    A node notices that a host was killed only when no process holds the host's socket. The workers
+    of a process pool may outlive the host, so they must not keep their copy open.
     """
     try:
         numbers = [int(name) for name in os.listdir("/proc/self/fd")]
@@ -118,7 +120,8 @@ def _release_sockets() -> None:
         return  # not Linux
     null = os.open(os.devnull, os.O_RDWR)
     for number in filter(_is_connection, numbers):
-        # Do not close the descriptor: it could be reused, and gRPC would still write to it.
+        # Point the descriptor at the null device instead of closing it. A closed descriptor's
+        # number could be reused for another file, which gRPC would then write to.
         os.dup2(null, number, inheritable=False)
     os.close(null)
 

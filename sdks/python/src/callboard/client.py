@@ -201,7 +201,7 @@ class Client(Insight):
         options: CallOptions,
     ) -> Rep:
         """Calls an action and returns its reply. Used by references. Raises `CallError`."""
-        self._reject_self_call(target, "the method itself, or client.send")
+        self._reject_self_call(target, "a direct method call, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
         response = await self._attempts(request, options)
@@ -217,7 +217,7 @@ class Client(Insight):
         """Calls a streaming action and yields its messages. Used by references. Raises
         `CallError`.
         """
-        self._reject_self_call(target, "the method itself, or client.send")
+        self._reject_self_call(target, "a direct method call, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
         return read_action(self._plain(), request, action, options, self._timeout)
@@ -260,8 +260,8 @@ class Client(Insight):
     def subscribe(self, *channels: str, resume_token: str = "") -> Subscription:
         """Subscribes to channels.
 
-        Use `async with client.subscribe("news") as news`, then `async for item in
-        news`. Pass `resume_token` to continue from the position of an earlier subscription.
+        Use `async with client.subscribe("news") as news`, then `async for item in news`. Pass
+        `resume_token` to continue from the position of an earlier subscription.
         """
         if not channels:
             raise TypeError("subscribe needs at least one channel")
@@ -377,8 +377,10 @@ class Client(Insight):
         return response
 
     async def _unary(self, rpc: Any, request: Any, timeout: float | None) -> Any:
-        """Makes a unary RPC with retries. If the request has an empty `request_id` field, it is not
-        idempotent and is retried only when the node did not act on it.
+        """Makes a unary RPC with retries.
+
+        A request with an empty `request_id` field is not idempotent. Such a request is retried only
+        if the error shows that the node did not act on it.
         """
         queries = self._plain()
 

@@ -54,12 +54,12 @@ class ConnectionConfig:
             self.check_plaintext(address)
 
     def check_plaintext(self, address: str) -> None:
-        """Raises ValueError if the token would cross the network unencrypted without an explicit
-        http:// address.
+        """Raises ValueError if the token would cross the network unencrypted, unless the user has
+        allowed this by writing an http:// address.
         """
         if self._token is None or self._credentials is not None or is_loopback(address):
             return
-        # A discovered address inherits the http:// opt-in of the configured addresses.
+        # If any configured address has http://, also allow the addresses that nodes advertise.
         if address in self._closed or (self._closed and address not in self.addresses):
             return
         raise ValueError(

@@ -22,7 +22,7 @@ LOG = logs.logger("callboard.host")
 
 
 class Connector:
-    """Maintains a session with one node, reconnecting until the node is no longer wanted."""
+    """Maintains a session with one node, and reconnects until `Connections` stops it."""
 
     def __init__(self, connections: Connections, address: str) -> None:
         self.address = address
@@ -222,7 +222,7 @@ class Connections:
         return HostHealth(False, reason="; ".join(problems))
 
     def credits(self) -> int:
-        """Returns the credits to offer in the Hello of a new session."""
+        """Returns the credits (the limit on turns in flight) for the Hello of a new session."""
         return self._share(self._live() + 1)
 
     def welcomed(self, connector: Connector, welcome: Welcome) -> bool:
@@ -230,7 +230,8 @@ class Connections:
         nodes = [(node.node_id, node.address) for node in welcome.nodes]
         serves = self._discovery.welcomed(connector.address, welcome.node_id, nodes)
         if serves:
-            # Defer until the session is marked as welcomed, so that it gets a share of the credits.
+            # Redistribute the credits in a later callback. By then this session is marked as
+            # welcomed, so it gets a share.
             asyncio.get_running_loop().call_soon(self._adjust)
         elif self._connectors.get(connector.address) is connector:
             del self._connectors[connector.address]

@@ -1,5 +1,7 @@
-"""Finds containers that lose a property in JSON. `==` ignores the bound of a deque, the factory of
-a defaultdict and the class of a container, so comparing values does not show it.
+"""Finds containers that would behave differently after a JSON round trip.
+
+A container can lose its class, a deque its `maxlen`, and a defaultdict its factory. `==` ignores
+all three, so comparing the values does not detect these losses.
 """
 
 from __future__ import annotations

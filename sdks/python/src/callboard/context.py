@@ -44,8 +44,8 @@ else:
 
 
 class _Log(_Adapter):
-    """Merges the turn's fields into a record's `extra`, which the standard adapter
-    would replace.
+    """Merges the turn's fields into a log record's `extra`. The standard `LoggerAdapter` would
+    overwrite `extra` instead.
     """
 
     def process(
@@ -124,7 +124,8 @@ class ReadContext(Generic[S]):
     @property
     def timer(self) -> str | None:
         """The name of the named timer that made this call; None for other calls."""
-        # Any caller can send the metadata entry, but only a timer's call comes from the actor.
+        # Check the caller, because any client can forge the metadata entry. A real timer call comes
+        # from the actor itself.
         return self._turn.metadata.get(TIMER_ENTRY) if self.caller == self.self else None
 
     @property
@@ -261,7 +262,7 @@ class ReadContext(Generic[S]):
         """
         return self._running.wait(awaitable)
 
-    if not TYPE_CHECKING:  # Type checkers must still report these calls.
+    if not TYPE_CHECKING:  # Hidden from type checkers, so that they report calls as errors.
 
         def set_timer(self, name, call=None, **_):
             if isinstance(call, Call):
@@ -316,8 +317,8 @@ class Context(ReadContext[S]):
         delay: timedelta | float | None = None,
         at: datetime | None = None,
     ) -> None:
-        """Sets a named timer, which calls this actor once: `ctx.set_timer("close", LotRef(ctx,
-        ctx.self.key).close(request), at=end)`.
+        """Sets a named timer, which calls this actor once:
+        `ctx.set_timer("close", LotRef(ctx, ctx.self.key).close(request), at=end)`.
 
         The timer replaces any timer of the same name, and is committed with the turn. Raises
         ValueError if the call is to another actor or the type is not durable.

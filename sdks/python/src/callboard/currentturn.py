@@ -1,6 +1,4 @@
-"""Tracks the current turn, to detect a client inside an action that calls the action's
-own actor.
-"""
+"""Tracks the current turn, to detect when an action uses a `Client` to call its own actor."""
 
 from __future__ import annotations
 
@@ -19,8 +17,8 @@ TURN: ContextVar[RunningTurn | None] = ContextVar("callboard_turn", default=None
 def reject_self_call(target: ActorId, server: str, instead: str) -> None:
     """Raises `CallError` if a request from inside a turn would wait for that same turn.
 
-    The node cannot detect this deadlock, because the request comes from an ordinary client. It
-    would last until the turn times out.
+    The node cannot detect this deadlock, because the request comes from an ordinary client. The
+    deadlock would last until the turn times out.
     """
     turn = TURN.get()
     if turn is None or turn.ended or turn.me != target or server not in turn.servers():

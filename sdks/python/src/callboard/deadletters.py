@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class DeadLetter:
-    """An effect, or a message to a channel, that could not be delivered."""
+    """A one-way call or channel message that could not be delivered."""
 
     #: The id to pass to `retry` and `drop`.
     id: str
@@ -159,7 +159,7 @@ def _filter(matching: DeadLetterFilter) -> letters_pb.DeadLetterFilter:
         channel=matching.get("channel", ""),
         reason=matching.get("reason", ""),
         died_since_ms=to_millis(matching.get("died_since")),
-        # To a node, 0 means no limit.
+        # Send at least 1 if a time is given, because the node reads 0 as "no limit".
         died_before_ms=0 if before is None else max(1, to_millis(before)),
     )
 

@@ -156,7 +156,8 @@ def with_timers(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:
 def _timer_action(cls: type[Any], attribute: str) -> ActionDef[Any, Any]:
     if len(inspect.signature(getattr(cls, attribute)).parameters) != 2:
         raise TypeError(f"timer {cls.__name__}.{attribute} must take a context and nothing else")
-    # On a generated class, `@action` does not make an action, but its `internal` must still hold.
+    # `@action` does not define new actions on a generated class, so a method with both `@timer` and
+    # `@action` can reach this point. Its `internal` option must still apply.
     mark = getattr(inspect.getattr_static(cls, attribute), _MARK, None)
     internal = mark is not None and mark.internal
     return ActionDef(

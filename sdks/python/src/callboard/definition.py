@@ -37,11 +37,12 @@ INIT_ACTIONS = ("init", "Init", "setup", "Setup")
 class Kind(enum.IntEnum):
     """How the actors of a type are addressed and activated."""
 
-    #: Exactly one actor, whose key is the type name, active as soon as a host offers the type.
+    #: The type has exactly one actor, whose key is the type name. The actor is activated as soon as
+    #: a host registers the type.
     NAMED = 1
     #: One actor per key, activated by its first call.
     UNNAMED = 2
-    #: An alias of UNNAMED, which is the name that nodes and `Kind.name` report.
+    #: An alias of UNNAMED. Nodes and `Kind.name` report this kind as UNNAMED.
     KEYED = 2
     #: A pool of interchangeable instances without state or key; see `Pooled`.
     POOLED = 3
@@ -64,8 +65,8 @@ class Deliver(enum.IntEnum):
     #: Active actors receive each message at most once. The default, except for NAMED types.
     ACTIVE = 1
     #: Every actor with a stored state receives each message exactly once, from its first commit
-    #: until it is deleted. The actor of a NAMED type does so even without a stored state. Requires
-    #: a durable type. The default for NAMED types.
+    #: until it is deleted. The single actor of a NAMED type receives messages even without a stored
+    #: state. This mode requires a durable type, and is the default for NAMED types.
     EVERY = 2
 
 
@@ -87,7 +88,8 @@ class Timer:
     #: The action, which gets no argument. The metadata entry `callboard-timer` identifies the
     #: timer.
     action: str
-    #: The interval, at least 10 ms. Ticks that are missed while one is delayed are merged into one.
+    #: The interval, at least 10 ms. If several ticks are missed, the action runs only once for
+    #: them.
     every: timedelta
 
 
@@ -126,7 +128,7 @@ class RetryPolicy:
     pause: timedelta | float | None = None
     #: The maximum delay (default 1 min).
     max_pause: timedelta | float | None = None
-    #: The `ActorError` reasons that are also retried.
+    #: An `ActorError` with one of these reasons is retried even if it does not set `try_again`.
     reasons: Sequence[str] = ()
 
     def to_proto(self) -> type_pb2.RetryPolicy:
@@ -156,7 +158,8 @@ class Settings:
     #: The number of shards (default 64, or 1 for NAMED). It is fixed when the type is first
     #: registered.
     shards: int = 0
-    #: True to keep actions from running on state that is not yet committed.
+    #: If true, each turn waits until the previous turn has committed. By default a turn may start
+    #: earlier, and only its reply and side effects wait for that commit.
     speculation_off: bool = False
     #: Interval timers. `@timer` on a method adds one.
     timers: tuple[Timer, ...] = ()

@@ -19,7 +19,8 @@ class Discovery:
         self.configured = tuple(configured)
         self._discovers = discovers
         self._members: dict[int, str] = {}
-        #: Nodes that a Topology has removed. An older Welcome must not add them again.
+        #: Nodes that a Topology frame has removed. A Welcome frame with an outdated list of nodes
+        #: must not add them again.
         self._departed: set[int] = set()
         #: The id of the node that last responded at each address.
         self._answered: dict[str, int] = {}
@@ -43,7 +44,7 @@ class Discovery:
         if self._discovers and node_id and self._held.get(node_id, address) != address:
             return False
         if not self._live and nodes:
-            # After losing all sessions, the old membership may be out of date.
+            # Forget the known members: the host had no session, so it may have missed updates.
             self._members.clear()
         self._live += 1
         if node_id:
@@ -75,7 +76,8 @@ class Discovery:
         if self._held.get(node_id) == address:
             del self._held[node_id]
         if not self._live:
-            # The next node may belong to a new cluster, whose view versions start over.
+            # Reset the version, because the next node to respond may belong to a new cluster, whose
+            # view versions start over.
             self._version = 0
             self._departed.clear()
 

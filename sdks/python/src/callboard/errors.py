@@ -114,7 +114,9 @@ class CallError(Exception):
 
     @property
     def from_actor(self) -> bool:
-        """True if the actor's own code raised the error. Such an error is a stored outcome."""
+        """True if the actor's own code raised the error. Unless the error requests a retry, it is
+        stored as the call's outcome.
+        """
         return isinstance(self, ActorError)
 
     def to_proto(self) -> type_pb2.CallError:

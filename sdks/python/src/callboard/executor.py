@@ -1,8 +1,11 @@
 """Executes turns, both for sessions with nodes and for the test kit.
 
-Each activation has a queue whose turns run strictly in order. Different activations run
-concurrently. One task drains a queue, so a turn that does not suspend needs no task or loop
-iteration of its own.
+Turns arrive over a link, which is a session with a node or the test kit. They arrive in runs: a run
+is a sequence of consecutive turns of one actor that are sent in one frame.
+
+Each activation has a queue whose turns execute strictly in order. Different activations execute
+concurrently. A single task executes all turns of a queue, so a turn that never suspends costs no
+extra task or event loop iteration.
 """
 
 from __future__ import annotations
@@ -42,8 +45,9 @@ T = TypeVar("T")
 #: A built-in action of every type, which checks that the stored state is readable.
 CHECK = "$check"
 
-#: Identifies an activation. It includes the link, so that a stale turn from a partitioned node
-#: cannot block the actor's turns from its new owner.
+#: Identifies an activation's queue. The key includes the session's `TurnTracker`, so each session
+#: has its own queues. Otherwise a stale turn from a partitioned node could block the turns that the
+#: actor's new owner sends.
 _ActivationKey = tuple[TurnTracker, int, str, str, str]
 
 
@@ -58,7 +62,7 @@ class _ActivationQueue:
 
 
 class _Run:
-    """The data that the turns of one run share."""
+    """The data that is shared by a run: the turns of one actor that arrived in one frame."""
 
     __slots__ = ("bound", "cell", "link", "run", "tags", "task", "unreadable")
 
@@ -86,8 +90,8 @@ class _Run:
 
 
 class Executor:
-    """Runs the turns of all links of one host. Belongs to one event loop. `clock` returns Unix
-    seconds.
+    """Runs all turns of one host, from any of its sessions. Belongs to one event loop. `clock`
+    returns Unix seconds.
     """
 
     def __init__(
@@ -100,7 +104,8 @@ class Executor:
         self.clock = clock
         self.loop = asyncio.get_running_loop()
         self.thread = threading.get_ident()
-        #: The thread pool for plain actions, whose turns need a permit before they start.
+        #: The thread pool for plain (not async) actions. Their turns must acquire a permit from the
+        #: pool before they start.
         self.threads = Threads(threads)
         self._queues: dict[_ActivationKey, _ActivationQueue] = {}
         self._links: set[TurnTracker] = set()
@@ -349,8 +354,10 @@ class Executor:
     def _not_run(
         self, running: RunningTurn, error: CallError, cause: Exception | None = None
     ) -> None:
-        """Fails a turn that this host cannot run, and logs why. The log may be the only sign,
-        because one-way calls keep waiting for a host that can run them.
+        """Fails a turn that this host cannot run, and logs why.
+
+        For a one-way call, this log line may be the only sign of the problem, because the call
+        keeps waiting for a host that can run it.
         """
         turnlog.not_run(running, error, cause)
         self._fail(running, error, cause)
@@ -390,8 +397,8 @@ class Executor:
         self._timer = self.loop.call_at(deadline, self._sweep)
 
     def _sweep(self) -> None:
-        """Cancels timed-out turns and sends heartbeats for queued ones. All turns share one timer,
-        because few of them ever need it.
+        """Cancels timed-out turns and sends heartbeats for queued turns. All turns share one timer,
+        because most turns finish before either is needed.
         """
         self._timer = None
         self._timer_at = NEVER
@@ -418,8 +425,8 @@ class Executor:
 
 
 def _uncancel(task: asyncio.Task[None]) -> None:
-    """Clears a turn's cancellation from the queue's task, so that it can run the next turn (Python
-    3.11 and newer).
+    """Clears a turn's cancellation from the queue's task, so that the task can run the next turn.
+    Does nothing before Python 3.11.
     """
     uncancel = getattr(task, "uncancel", None)
     if uncancel is not None:

@@ -15,7 +15,8 @@ def field_types(kind: Any) -> dict[str, Any]:
     cls = typing.get_origin(kind) or kind
     hints = typing.get_type_hints(cls, include_extras=True)
     arguments = _arguments(kind)
-    # Each class has its own variables: in `class Shelf(Page[list[T]])`, the T of Page is a list.
+    # Resolve each field with the type arguments of the class that declares it. One variable can
+    # differ between classes: in `class Shelf(Page[list[T]])`, Page's T is a list of Shelf's T.
     owners = {name: one for one in reversed(cls.__mro__) for name in inspect.get_annotations(one)}
     return {
         name: _substituted(hint, arguments.get(owners.get(name), {}))
@@ -40,7 +41,8 @@ def _arguments(kind: Any) -> dict[Any, dict[Any, Any]]:
 def _substituted(hint: Any, arguments: dict[Any, Any]) -> Any:
     if isinstance(hint, TypeVar):
         return arguments.get(hint, hint)
-    # A generic class without brackets has parameters too, but they are its own.
+    # Leave a bare generic class, such as `Page`, unchanged. It has `__parameters__` too, but they
+    # are unrelated to the variables that are being substituted.
     variables = getattr(hint, "__parameters__", ()) if typing.get_origin(hint) else ()
     if not any(one in arguments for one in variables):
         return hint

@@ -110,7 +110,7 @@ class Host:
         )
         self._monitor = LoopMonitor()
         for name, bound in self._actors.items():
-            # The author of an action named setup may not expect it to run automatically.
+            # Warn about an action named setup, whose author may not expect it to run automatically.
             for setup in (one for one in INIT_ACTIONS if one.lower() == "setup"):
                 if setup in bound.actions:
                     LOG.warning(

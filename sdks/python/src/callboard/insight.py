@@ -44,7 +44,8 @@ class Timing:
 class ActionActivity:
     """Turn statistics for one action."""
 
-    #: The action's name, or "(other)" for actions beyond the number that a node tracks separately.
+    #: The action's name. A node tracks a limited number of actions separately, and combines the
+    #: rest under "(other)".
     action: str
     #: The time from a call's arrival at its actor to the start of its turn.
     wait_time: Timing

@@ -102,8 +102,8 @@ def _items(form: Resolver, origin: Any, item: Any) -> Converter:
 
 
 def sequence(kind: type[Any], items: Sequence[Converter]) -> Converter:
-    """Returns the converter for a fixed-length tuple. Missing trailing items take a named tuple's
-    defaults.
+    """Returns the converter for a fixed-length tuple. For a named tuple, items that are missing at
+    the end get their default values.
     """
     make: Callable[[list[Any]], Any] = tuple if kind is tuple else lambda found: kind(*found)
     least = len(items) - len(getattr(kind, "_field_defaults", ()))
@@ -218,7 +218,7 @@ def _typed_dict(form: Resolver, kind: Any) -> Converter:
 
 def _literal(args: tuple[Any, ...]) -> Converter:
     def of(value: Any) -> Any:
-        # 1 == True, but they are not the same literal.
+        # Compare the types too, because 1 == True although they are different literals.
         return next((one for one in args if one == value and type(one) is type(value)), _NONE)
 
     def read(value: Any) -> Any:

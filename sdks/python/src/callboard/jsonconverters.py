@@ -27,8 +27,8 @@ T = TypeVar("T")
 #: The size of the converter cache.
 FORMS_MAX = 4096
 
-#: The exceptions with which application code conventionally rejects a value. Parsers raise the last
-#: two for an unknown name or a value of the wrong shape.
+#: The exceptions with which application code conventionally rejects a value. Parsers raise
+#: LookupError and AttributeError for an unknown name or a value of the wrong shape.
 _INVALID = (ValueError, TypeError, AssertionError, ArithmeticError, LookupError, AttributeError)
 
 
@@ -46,7 +46,8 @@ class Converter:
     write_key: Callable[[Any], str] | None = None
 
 
-#: Returns the converter for a type. Builders use it for the types nested in theirs.
+#: A function that returns the converter for a type. The converters of containers and records use it
+#: for their items and fields.
 Resolver = Callable[[Any], Converter]
 
 

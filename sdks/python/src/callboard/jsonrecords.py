@@ -182,8 +182,10 @@ def model(value: Any, adapter: Any = None) -> Any:
 
 
 def with_sets_in_order(plain: Any, value: Any, dump: Callable[[], Any]) -> Any:
-    """Sorts the sets in Pydantic's JSON output, because a retried call must have the same bytes in
-    every process. `dump` returns the Python-mode output, in which sets are still sets.
+    """Sorts the items of each set in Pydantic's JSON output.
+
+    The order of a set differs between processes, but a retried call must have the same bytes in
+    every process. `dump` returns the Python-mode output, which shows which lists were sets.
     """
     return _in_order(plain, _parts(value, dump)) if _has_items(plain) else plain
 

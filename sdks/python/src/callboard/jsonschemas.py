@@ -1,4 +1,4 @@
-"""Derives the JSON Schemas (2020-12) that a host registers for OpenAPI from annotations.
+"""Derives JSON Schemas (2020-12) from type annotations. A host registers them for OpenAPI.
 
 The schemas must match the SDK's own JSON encoding, so no library can generate them. A type whose
 encoding is unknown gets the schema `{}`.
@@ -24,12 +24,12 @@ from .jsonconverters import is_registered
 from .jsonvalue import plain
 
 Schema = dict[str, Any]
-#: Where a type is used. A host decodes arguments and states leniently, but always encodes replies
-#: the same way.
+#: Where a type is used. The schema depends on this, because a host decodes arguments and states
+#: leniently, but always encodes replies in the same form.
 Use = Literal["argument", "reply", "state"]
 
-#: The size limit for the schemas of one type. A node accepts 1 MiB per type, but all types of a
-#: host must fit into one message.
+#: The size limit for the schemas of one type. It is lower than the node's limit of 1 MiB per type,
+#: because all types of a host must fit into one message.
 TYPE_BYTES_MAX = 256 * 1024
 
 _TEXT = {"type": "string"}
@@ -39,7 +39,8 @@ _SCALARS: dict[Any, Schema] = {
     int: {"type": "integer"},
     float: {"type": "number"},
     str: _TEXT,
-    # As in Pydantic's schemas. A naive value is written without the offset that these formats have.
+    # Use the same formats as Pydantic. They are inexact for naive values, which are written without
+    # the UTC offset that these formats require.
     datetime: {**_TEXT, "format": "date-time"},
     time: {**_TEXT, "format": "time"},
     date: {**_TEXT, "format": "date"},
@@ -162,8 +163,9 @@ class _Document:
 
     def _typed_dict(self, cls: Any) -> Schema:
         hints = typing.get_type_hints(cls, include_extras=True)
-        # Keys are required only in replies, because decoding accepts missing keys.
-        # `__required_keys__` overlooks a quoted NotRequired.
+        # Keys are required only in replies, because decoding accepts missing keys. Check the
+        # annotation too, because `__required_keys__` misses a NotRequired that is inside a string
+        # annotation.
         required = [
             name
             for name, hint in hints.items()

@@ -1,7 +1,8 @@
 """Selects the JSON converter for a type, and encodes arguments, replies and messages.
 
-A state is encoded according to its declared type. These values are encoded according to their
-runtime type instead, because the sender may not know the type that the receiver declares.
+A state is encoded according to its declared type. Arguments, replies and messages are encoded
+according to their runtime type instead, because the sender may not know the type that the receiver
+declares.
 """
 
 from __future__ import annotations
@@ -153,8 +154,9 @@ def reader(kind: Any) -> Callable[[Any], Any]:
 def dumps(value: Any, *, secrets: bool = False) -> bytes:
     """Encodes an argument or message as compact JSON, based on its runtime type.
 
-    Raises `UnfitError`, a TypeError, if JSON cannot represent the value. With `secrets`, Pydantic
-    models include their secrets and omit their computed fields, which the receiver might reject.
+    Raises `UnfitError`, a TypeError, if JSON cannot represent the value. If `secrets` is true,
+    Pydantic models include their secret values. They also omit their computed fields, which the
+    receiver might reject.
     """
     try:
         try:

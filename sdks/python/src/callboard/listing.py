@@ -70,8 +70,8 @@ class ListOptions(TypedDict, total=False):
     #: The maximum number of actors. Default: all. With `largest`, the default is 100 and the
     #: maximum is 1,000.
     limit: int
-    #: Called with the ids of nodes that did not respond for a page. Their in-memory data is missing
-    #: from that page.
+    #: A callback for incomplete pages. It receives the ids of the nodes that did not respond, whose
+    #: in-memory data is missing from the page.
     on_silent: Callable[[tuple[int, ...]], object]
 
 
@@ -189,7 +189,7 @@ def _check(options: ListOptions) -> None:
     limit = options.get("limit")
     if limit is not None and (limit < 1 or (options.get("largest") and limit > PAGE_MAX)):
         raise ValueError(
-            f"limit must be at least 1, and at most {PAGE_MAX} with largest; got {limit}"
+            f"limit must be at least 1, and at most {PAGE_MAX} if largest is set; got {limit}"
         )
 
 

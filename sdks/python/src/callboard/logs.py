@@ -1,5 +1,7 @@
-"""The SDK's loggers. Keys, action names and error messages come from callers, so their control
-characters are escaped: they could otherwise forge a log line or drive the reader's terminal.
+"""The SDK's loggers, which escape control characters.
+
+Keys, action names and error messages come from callers. Without escaping, a caller could forge log
+lines or send escape sequences to the reader's terminal.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Detects a blocked event loop in a host and logs the code that blocks it.
 
-A node disconnects an unresponsive host and reruns its turns on another host, which the same code
-then blocks too.
+A node disconnects an unresponsive host and reruns its turns on another host. The same code then
+blocks that host too.
 """
 
 from __future__ import annotations

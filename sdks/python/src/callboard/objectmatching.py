@@ -1,8 +1,8 @@
 """Matches the objects in a new state with those in the old state, after a turn has replaced them
 with new instances.
 
-Only unambiguous matches count. Attaching unknown fields to the wrong object would be worse than
-losing them.
+`unknownfields` uses the matches to copy unknown fields to the new objects. Only unambiguous matches
+count. Attaching unknown fields to the wrong object would be worse than losing them.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from . import jsontext
 #: The path from an object to a nested object. None represents any list index.
 Place = tuple[Any, ...]
 
-#: Fields that identify an object in a list, if all objects have the field and its values are
-#: unique.
+#: The names of fields that can identify an object in a list. A field is used only if every object
+#: in the list has it, and no two objects have the same value.
 _NAMES = ("id", "_id", "uuid", "key", "sku", "name")
 
 
@@ -70,8 +70,8 @@ def _are_named(records: list[Record], name: str) -> bool:
 
 
 def _equal(gone: list[Record], new: list[Record]) -> list[_Pair]:
-    """Pairs objects with equal content. Skips a group of equal objects whose size has changed,
-    because it is unknown which one was removed.
+    """Pairs objects with equal content. If several objects are equal and their number has changed,
+    none of them is paired, because it is unknown which one was added or removed.
     """
     groups: dict[bytes, tuple[list[Record], list[Record]]] = {}
     for side, records in enumerate((gone, new)):
@@ -82,7 +82,9 @@ def _equal(gone: list[Record], new: list[Record]) -> list[_Pair]:
 
 
 def _alike(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
-    """Pairs objects that kept most of their values, including one that no other object has."""
+    """Pairs a new object with an old one if most of their field values are the same, and at least
+    one of the shared values is unique in the list.
+    """
     was, now = (Counter(mark for one in some for mark in _marks(one)) for some in (before, after))
     owners = {mark: one for one in before for mark in _marks(one) if was[mark] == 1}
     found = []
@@ -95,8 +97,8 @@ def _alike(before: list[Record], after: list[Record], kept: set[int]) -> list[_P
         origins = {id(owners[mark]): owners[mark] for mark in own}
         words = {id(owners[mark]) for mark in own if isinstance(one.known[mark[0]], str)}
         if len(before) == len(after) and words == {id(before[index])}:
-            # Its strings match the object at the same index, so ignore a number that happens to
-            # equal the old value of another object.
+            # The object's unique strings all match the old object at the same index, so choose that
+            # one. A number that matches a different old object is a coincidence.
             origins = {id(before[index]): before[index]}
         if len(origins) == 1:
             (origin,) = origins.values()
@@ -114,8 +116,10 @@ def _marks(record: Record) -> list[tuple[str, Any]]:
 
 
 def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
-    """Returns whether more than half of the fields are unchanged. Exactly half is enough if it
-    includes the first field, which usually identifies the object.
+    """Returns whether more than half of the distinctive fields are unchanged. Exactly half is
+    enough if the first field is among them, because it usually identifies the object.
+
+    A field is distinctive unless its value is empty, zero, None or a boolean.
     """
     distinctive = [name for name, item in before.items() if _is_distinctive(item)]
     kept = [name for name in distinctive if now.get(name) == before[name]]
@@ -125,8 +129,8 @@ def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
 def _is_changed(before: Record, now: Record) -> bool:
     """Returns whether `now` is a modified version of `before`, which had the same path.
 
-    This is always true for the root. A nested object must keep its id, if it has one, and at least
-    one distinctive value.
+    This is always true for the root. A nested object must keep its id, if it has one. It must also
+    keep at least one value that is not empty, zero, a boolean or the field's default.
     """
     was, known = before.known, now.known
     if not now.place or was == known:

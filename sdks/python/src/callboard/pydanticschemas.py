@@ -25,13 +25,15 @@ class _Generator(GenerateJsonSchema):
         if self.mode == "serialization" and schema["cls"].model_config.get("serialize_by_alias"):
             return {}
         found = super().model_schema(schema)
-        # Arguments may use names in place of aliases, and a reply may be of a subclass.
+        # Allow additional properties. An argument may use field names instead of aliases, and a
+        # reply may be an instance of a subclass with more fields.
         if found.get("additionalProperties") is False:
             del found["additionalProperties"]
         return found
 
     def ser_schema(self, schema: Any) -> dict[str, Any] | None:
-        # Pydantic assumes that a serializer without a return annotation keeps the field's type.
+        # A serializer without a return annotation can return anything, so allow any value. Pydantic
+        # would assume that it returns the field's type.
         is_unknown = schema["type"].startswith("function") and "return_schema" not in schema
         return {} if is_unknown else super().ser_schema(schema)
 

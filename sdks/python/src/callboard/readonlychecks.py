@@ -11,8 +11,8 @@ from . import jsontext
 from .jsonrecords import difference
 from .jsontext import in_order, member
 
-#: The encoded values that a lookup can insert into a `defaultdict`, into a protobuf map or through
-#: `setdefault`. Such entries do not count as changes.
+#: Empty values, as JSON. A mere lookup can insert one: in a `defaultdict`, in a protobuf map, or
+#: through `setdefault`. A new entry with such a value therefore does not count as a change.
 _EMPTY: tuple[Any, ...] = (None, False, 0, "", "0", "PT0S", [], {})
 
 
@@ -46,7 +46,7 @@ def _written(before: Any, after: Any) -> str | None:
         return None
     if isinstance(before, list) and isinstance(after, list) and len(before) == len(after):
         if in_order(before) == in_order(after):
-            return None  # sorted for the reply
+            return None  # only reordered, probably to build the reply
         for at, (one, other) in enumerate(zip(before, after, strict=True)):
             found = _written(one, other)
             if found is not None:

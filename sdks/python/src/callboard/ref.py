@@ -45,9 +45,9 @@ class CallOptions(TypedDict, total=False):
     idempotency_key: str
     #: String entries that the action reads as `ctx.metadata`: at most 64 entries and 8 KiB.
     metadata: Mapping[str, str]
-    #: Called with the reply metadata, if there is any: before the reply is returned, or before the
-    #: first message and at the end of a stream. Errors carry it as `reply_metadata`. Not allowed
-    #: inside a turn.
+    #: A callback that receives the reply metadata, if there is any, before the reply is returned.
+    #: For a stream, it is called before the first message and at the end. If the call fails, the
+    #: metadata is in the error's `reply_metadata`. Not allowed inside a turn.
     on_reply_metadata: Callable[[dict[str, str]], object]
 
 
@@ -139,8 +139,8 @@ class Sender(Caller, Protocol):
         argument: object,
         options: SendOptions,
     ) -> Accepted:
-        """Sends a one-way call and returns once it is accepted, which for a durable actor means
-        committed. Raises `CallError`.
+        """Sends a one-way call and returns once the node has accepted it. For a durable actor, the
+        call is stored by then. Raises `CallError`.
         """
 
 
@@ -188,9 +188,8 @@ class Call(Coroutine[Any, Any, Rep_co], Generic[Rep_co]):
     def returning(self, kind: type[T]) -> Call[T]:
         """Returns the same call with its reply decoded as `kind`.
 
-        Use it for calls by name: `await ctx.ref("Shop",
-        "s").call("price").returning(Decimal)`. Awaiting raises `PayloadError` if the reply does not
-        match.
+        Use it for calls by name: `await ctx.ref("Shop", "s").call("price").returning(Decimal)`.
+        Awaiting raises `PayloadError` if the reply does not match.
         """
         self._used = True
         action = dataclasses.replace(self.action, reply=JsonCodec(kind))

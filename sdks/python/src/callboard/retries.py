@@ -18,16 +18,19 @@ T = TypeVar("T")
 #: The maximum time for retries, in seconds: half of the node's deduplication window.
 RETRY_SECONDS_MAX = 300.0
 
-#: How many seconds a client waits beyond the call's timeout, because the node's timeout error is
-#: more informative than a local one.
+#: How many seconds a client waits beyond the call's timeout. This gives the node's timeout error
+#: time to arrive, which is more informative than a local one.
 GRACE_SECONDS = 0.5
 
-#: The delay before a retry is not shortened to less than this, in seconds.
+#: Near the deadline, a retry delay is shortened to leave time for one more attempt. It is never
+#: shortened to less than this many seconds.
 LAST_ATTEMPT_SECONDS = 0.05
 
 
 def age(request: InvokeRequest | PublishRequest) -> int:
-    """Returns the request's age in milliseconds. A constant clock offset cancels out."""
+    """Returns the request's age in milliseconds. Both times come from the local clock, so the age
+    is correct even if that clock differs from the node's.
+    """
     return max(0, time.time_ns() // 1_000_000 - request.created_at_ms)
 
 
@@ -42,8 +45,8 @@ async def retried(
     again: Sequence[Retry] = AGAIN,
     slot: QueueSlot | None = None,
 ) -> T:
-    """Runs `attempt`, retrying errors of the classes in `again` until the timeout. With a `place`,
-    the call's queue decides when each attempt is sent.
+    """Runs `attempt` with retries until the timeout. An error is retried if its `retry` value is in
+    `again`. If `slot` is given, the call's queue decides when each attempt is sent.
     """
     loop = asyncio.get_running_loop()
     started = loop.time()
@@ -66,8 +69,8 @@ async def retried(
                 slot.out_of_order()
                 continue
             if slot is not None and (error.from_actor or error.retry not in again):
-                # Leave the queue even if the action requested a retry: it has already run in order,
-                # and may be waiting for one of the later calls.
+                # Leave the queue even if the action requested a retry. The call has already run in
+                # its correct position, and its retry may succeed only after a later call has run.
                 slot.leave(answered=True)
                 slot = None
             error.request_id = request_id

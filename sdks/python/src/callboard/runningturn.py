@@ -214,7 +214,7 @@ class RunningTurn:
 
     @property
     def overdue(self) -> bool:
-        """True if the timeout has expired, or is so close that it may have expired on the node."""
+        """True if the deadline has passed, or is so close that the node may consider it passed."""
         if self.held:
             return False
         return self._executor.loop.time() >= self.deadline - min(0.5, self._timeout / 10)

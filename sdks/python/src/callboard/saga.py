@@ -34,7 +34,8 @@ _IN_PROGRESS = ("running", "compensating")
 
 RETRY_SECONDS_FIRST = 0.2
 
-#: The reasons of errors whose text a node hides from callers. It can contain SQL or secrets.
+#: For errors with these reasons, a node hides the message from callers, because it can contain SQL
+#: or secrets.
 _EXCEPTIONS = ("ACTION_ERROR", "INIT_FAILED", "STATE_UNREADABLE")
 
 #: The reasons of errors that are raised before a call can run.
@@ -54,12 +55,13 @@ _NOT_RUN = frozenset(
 class Step(Generic[S, D]):
     """One step of a saga and its compensation.
 
-    If the action raises `ActorError`, or lets one from a called actor propagate, the step is
-    assumed to have had no effect and is not compensated. A step should therefore make only one call
-    that changes something, or undo its own changes before it raises.
+    If the action raises `ActorError`, the saga assumes that the step had no effect, and does not
+    compensate it. The same applies to an uncaught `ActorError` from a called actor. A step should
+    therefore make only one call that changes something, or undo its own changes before it raises.
 
-    A step that fails in any other way until its attempts run out is compensated, although it may
-    never have taken effect. A compensation must therefore check that the step happened.
+    A step that keeps failing in other ways until its attempts run out is compensated, although it
+    may never have taken effect. A compensation must therefore check that there is something to
+    undo.
     """
 
     name: str
@@ -99,7 +101,8 @@ class Progress:
     #: The number of rejected attempts of the current compensation. Only older SDK versions increase
     #: it.
     refused: int = 0
-    #: The number of request ids used up by each call of the current step, by call number.
+    #: For each call of the current step, by call number: how many times it has needed a new request
+    #: id. See `CallIds`.
     again: dict[str, int] = field(default_factory=dict)
     data: Any = None
     error: SagaError | None = None
@@ -136,8 +139,9 @@ class Saga(Generic[S, D]):
     - `data_type`: the type of the data that is passed to each step.
     - `action`: the wire name of the coordinator's action that calls `turn`.
     - `attempts`: how many times a step or compensation is tried.
-    - `watch`: the time after which a lost turn is detected; a timedelta or seconds. It must be
-      longer than the type's turn timeout.
+    - `watch`: the interval of the watchdog, as a timedelta or seconds. The watchdog retries a step
+      whose turn was lost, for example to a timeout. The interval must be longer than the type's
+      turn timeout.
     """
 
     def __init__(
@@ -212,7 +216,9 @@ class Saga(Generic[S, D]):
         self._tell_watch(ctx, progress)
 
     async def turn(self, ctx: Context[S], argument: Any) -> None:
-        """Runs the next step or compensation. The coordinator's action should only call this."""
+        """Runs the next step or compensation. The coordinator's saga action should call this method
+        and do nothing else.
+        """
         saga, turn, watch = _read_argument(argument)
         progress = self._load(ctx.state)
         if progress is None or progress.id != saga:
@@ -310,7 +316,8 @@ class Saga(Generic[S, D]):
             return dataclasses.replace(failed, status="failed") if given_up else failed
         if not refused and not given_up:
             return failed
-        # A rejected step had no effect. A step that ran out of attempts may have had one.
+        # Do not compensate a rejected step, because it had no effect. Do compensate a step that ran
+        # out of attempts, because it may have taken effect.
         at = self._place(progress)
         back = self._compensated_before(at if refused else at + 1)
         failed = dataclasses.replace(failed, attempt=0, refused=0, again={})
@@ -385,7 +392,8 @@ def _described(progress: Progress, error: BaseException | None) -> SagaError:
         return SagaError(step, "TURN_VANISHED", "the turn timed out, or its hosts crashed")
     if isinstance(error, CallError) and not error.crashed and error.reason not in _EXCEPTIONS:
         return SagaError(step, error.reason, error.message)
-    # Coordinators often return their progress to callers, who must not see an exception's text.
+    # Store a generic message. Coordinators often return their progress to callers, and callers must
+    # not see an exception's text.
     text = (
         "the step failed with an unexpected error. An operator can find the cause in the host's "
         f"log by the saga id {progress.id}"

@@ -53,8 +53,9 @@ class When:
     jitter: timedelta | float = 0.0
     #: The overlap policy. Default: SKIP.
     overlap: Overlap | None = None
-    #: How late an occurrence may start before it counts as missed. By default, it may start until
-    #: the next one is due, and a one-time schedule fires no matter how late.
+    #: How late an occurrence may start before it counts as missed. By default, a late occurrence
+    #: still starts unless the next one is already due. The default for a one-time schedule is to
+    #: fire no matter how late it is.
     catch_up: timedelta | float | None = None
     #: No occurrence before this time.
     starts_at: datetime | None = None
@@ -145,7 +146,7 @@ class Schedules:
         paused: bool = False,
         replace: bool = False,
     ) -> Schedule:
-        """Creates a schedule for a call that is not awaited, such as `ref.remind(request)`.
+        """Creates a schedule. Pass the call without awaiting it, as in `ref.remind(request)`.
 
         A name is generated if none is given. Creating an identical schedule again has no effect.
         With `replace`, an existing schedule of that name is replaced, and a `delay` starts again.

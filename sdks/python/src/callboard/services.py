@@ -122,7 +122,8 @@ class ServiceClient:
     @contextmanager
     def _channel(self, method: Rpc[Req, Rep], request: Req) -> Iterator[grpc.aio.Channel]:
         """Provides the channel for one call, and converts gRPC errors to `CallError`."""
-        # Given the wrong type, gRPC would send its bytes anyway, or log an error and send nothing.
+        # Check the request's type here. With a wrong type, gRPC would either send the bytes anyway,
+        # or log an error and send nothing.
         if not isinstance(request, method.request):
             wanted, given = method.request.__name__, type(request).__name__
             raise TypeError(f"{method.path} takes {wanted}, not {given}")

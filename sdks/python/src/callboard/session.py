@@ -180,7 +180,7 @@ class Session:
         try:
             metadata = access.metadata()
         except Exception as error:
-            text = f"the host has no token: {type(error).__name__}: {error}"
+            text = f"the host could not get its token: {type(error).__name__}: {error}"
             raise HostError(text) from error
         try:
             return access.open(self._owner.address), metadata

@@ -127,8 +127,8 @@ class SideEffects:
             raise CallError(
                 Code.INVALID_ARGUMENT,
                 "INVALID_ARGUMENT",
-                f"a turn has at most {TURN_OUTPUTS_MAX} effects and broadcasts, changes of timers "
-                "included; a retry cannot help, split the work",
+                f"a turn can have at most {TURN_OUTPUTS_MAX} tells, broadcasts and timer changes "
+                "in total; a retry cannot help, so split the work over several turns",
                 metadata={"limit": str(TURN_OUTPUTS_MAX)},
             )
 

@@ -27,7 +27,8 @@ def on_shutdown_signal(stop: Callable[[WebServers], None]) -> Iterator[None]:
     """
     loop = asyncio.get_running_loop()
     process = os.getpid()
-    # A later handler that chains to this one calls it for every signal.
+    # Ensures that `stop` is called only once. `on_signal` uninstalls itself, but a handler that was
+    # installed later and chains to it still calls it for every signal.
     first = threading.Lock()
     before = {number: signal.getsignal(number) for number in ENDING}
 

@@ -1,4 +1,4 @@
-"""Holds an actor's state during a run: decodes it for actions, and encodes and verifies changes."""
+"""Holds an actor's state: decodes it for actions, and encodes and verifies their changes."""
 
 from __future__ import annotations
 
@@ -13,8 +13,9 @@ S = TypeVar("S")
 
 
 class StateCell(Generic[S]):
-    """The state of one actor during a run. It is decoded before the first action, and encoded once
-    for each turn that uses it.
+    """The state of one actor during a run (the consecutive turns that arrived in one frame).
+
+    The state is decoded before the first action, and encoded once for each turn that uses it.
     """
 
     __slots__ = (
@@ -43,8 +44,8 @@ class StateCell(Generic[S]):
         if stored is not None:
             self._payload = form.current(stored)
             self._spare = (form.read(self._payload), None)
-        #: The encoded initial state of a new actor. It is reused because a reply may already depend
-        #: on it.
+        #: The encoded initial state of a new actor. Later turns reuse it, because `initial` may
+        #: return a different value each time, and a reply may already depend on the first value.
         self._first: bytes | None = None
         self._loaded = False
         #: The encoding of the state before the turn, for detecting changes.
@@ -156,7 +157,8 @@ class StateCell(Generic[S]):
             content_type=self._form.codec.content_type, type_url=stored.type_url, data=data
         )
         if self._round_tripped is not None or self._unknown is not None:
-            # Give the next turn the decoded copy, exactly as if it had run in a later run.
+            # Give the next turn the decoded copy instead of the original object. It then sees
+            # exactly the state that it would see if the node had sent it.
             self._spare, self._round_tripped, self._loaded = self._round_tripped, None, False
         self._base = data
         return stored

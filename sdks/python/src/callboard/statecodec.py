@@ -63,12 +63,13 @@ class StateCodec(Generic[S]):
         version = state_version(payload)
         if version > self._version:
             raise StateError(
-                f"the state has version {version}, this host knows {self._version or 'none'}; "
-                "run a host of the newer version"
+                f"the state has version {version}, but this host's state_version is "
+                f"{self._version or 'not set'}; run a host of the newer version"
             )
         content = media_type(payload.content_type)
         if version < self._version:
-            # If both exist, JSON goes to `migrate`: the type changed from JSON to protobuf.
+            # If both migrations are defined, a JSON state goes to `migrate`. Such a state dates
+            # from before the type switched to protobuf.
             if self._migrate_bytes is not None and (content != JSON or self._migrate is None):
                 return self._from_bytes(self._migrate_bytes, payload, version)
             self._require_fit(payload, f"it has version {version}")
@@ -82,8 +83,10 @@ class StateCodec(Generic[S]):
         return now
 
     def _require_no_unknown_fields(self, payload: Payload, version: int) -> None:
-        """Rejects an old state with removed or renamed fields. Otherwise the next turn would store
-        it with the current version, and a `migrate` added later would never see it.
+        """Rejects an old state that has fields which the current version does not declare.
+
+        These fields were removed or renamed. If the state were accepted, the next turn would store
+        it under the current version, and a `migrate` that is added later would never run on it.
         """
         value = self.read(payload)
         try:
@@ -94,8 +97,8 @@ class StateCodec(Generic[S]):
             old = f"version {version}" if version else "no version"
             names = ", ".join(unknown.names())
             raise StateError(
-                f"it has {old} and {names}, which version {self._version} does not know; "
-                "write migrate(state, from_version)"
+                f"it has {old} and contains {names}, which version {self._version} does not "
+                "declare; write migrate(state, from_version)"
             )
 
     def _migrated(self, migrate: Migrate, content: str, payload: Payload, version: int) -> Payload:
@@ -140,13 +143,14 @@ class StateCodec(Generic[S]):
         if fit is not None and fit.problem is not None:
             raise StateError(
                 f"{what}, and the current {self.codec.type_url} would misread it: {fit.problem}; "
-                "use a higher state_version with migrate_bytes(data, from_version), parse the "
-                "bytes with the old message there, and return the new message"
+                "increase state_version and define migrate_bytes(data, from_version), which must "
+                "parse the bytes with the old message type and return the new message"
             )
 
     def check(self, current: Payload) -> None:
         """Raises `StateError` if a migrated state has data that this version would misread or
-        ignore. Turns are more lenient: they keep unknown fields, which a newer host may have added.
+        ignore. This check is used by `callboard types check`. Ordinary turns are more lenient: they
+        keep unknown fields, which a newer host may have added.
         """
         self._require_fit(current, "it was written with another schema")
         fit = self._fit(current)
@@ -155,7 +159,8 @@ class StateCodec(Generic[S]):
             cure = "drop it in the migration" if fit is None else "reserve its number"
             raise StateError(
                 f"it has fields that this code does not read: {', '.join(sorted(names))}; for a "
-                f"renamed field raise state_version and write a migration, for a removed one {cure}"
+                "renamed field, increase state_version and write a migration; "
+                f"for a removed field, {cure}"
             )
 
     def _unknown_in_json(self, current: Payload) -> list[str]:
@@ -204,7 +209,7 @@ class StateCodec(Generic[S]):
         except Exception as error:
             path = getattr(error, "path", "")
             text = str(error.args[0] if path else error)
-            refused = UnfitError(f"{text}; it could not be read again").within(path)
+            refused = UnfitError(f"{text}; the state would be unreadable if stored").within(path)
             raise refused.within("state") from error
         found = jsonrecords.difference(value, back)
         if found is None:

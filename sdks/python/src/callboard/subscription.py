@@ -58,8 +58,8 @@ class Missed:
 
 
 class Subscription:
-    """A stream of new channel messages: `async with client.subscribe("news") as news`, then `async
-    for item in news`. Each message arrives at least once, or a `Missed` item marks the gap.
+    """A stream of new channel messages: `async with client.subscribe("news") as news`, then
+    `async for item in news`. Each message arrives at least once, or a `Missed` item marks the gap.
 
     If the stream breaks, the subscription reconnects and resumes, on another node if necessary.
     Errors that cannot be retried are raised as `CallError`.

@@ -69,7 +69,8 @@ class TurnSpan:
                 return None
             from opentelemetry import context
 
-            # Start from an empty context: the active one dates from the host's startup.
+            # Start from an empty context. The active context was inherited from the host's startup,
+            # and is unrelated to this turn.
             parent = _propagator().extract(trace_of(turn.metadata), context.Context())
             if tracer is None:
                 return TurnSpan(api.get_current_span(parent), context.attach(parent))

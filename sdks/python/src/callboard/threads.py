@@ -88,8 +88,8 @@ class Threads:
             self._taken, self._window = 0.0, (process, wall)
 
     async def outside(self, awaitable: Awaitable[T]) -> T:
-        """Awaits on behalf of an action, and releases its permit meanwhile, because the awaited
-        actor may need it.
+        """Awaits a call on behalf of a plain action. The action's permit is released during the
+        wait, because the called actor may need a permit to run.
         """
         self._running -= 1
         self.leave()
@@ -110,8 +110,8 @@ def _finished(taken: list[float], method: Callable[..., Any], *arguments: object
     try:
         return method(*arguments)
     except (StopIteration, KeyboardInterrupt, GeneratorExit) as error:
-        # A future cannot carry StopIteration, so the turn would hang. The other two would stop the
-        # event loop.
+        # Convert these exceptions to ordinary ones. A future cannot carry StopIteration, so the
+        # turn would hang. KeyboardInterrupt and GeneratorExit would stop the event loop.
         raise RuntimeError(f"the action raised {type(error).__name__}") from error
     finally:
         taken.append(time.thread_time() - began)

@@ -1,5 +1,5 @@
-"""Validates named timers when an action sets or cancels one, so that the stack trace shows the
-call.
+"""Validates named timers. The checks run as soon as an action sets or cancels a timer, so that the
+stack trace of an error points to that line.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def check_timer(definition: ActorDef[Any], me: ActorId, name: str, call: Call[An
 def _name_problem(name: object) -> str | None:
     if isinstance(name, str) and _NAME.fullmatch(name) and len(name.encode()) <= NAME_BYTES_MAX:
         return None
-    return f"a timer's name is a string of 1 to {NAME_BYTES_MAX} bytes without control characters"
+    return f"the name must be a string of 1 to {NAME_BYTES_MAX} bytes without control characters"
 
 
 def _type_problem(definition: ActorDef[Any]) -> str | None:
@@ -47,7 +47,7 @@ def _call_problem(definition: ActorDef[Any], me: ActorId, call: Call[Any]) -> st
     target, name = call.target, call.action.name
     same_key = target.key == me.key or (definition.kind == Kind.NAMED and not target.key)
     if not same_key or (target.system, target.type) != (me.system, me.type):
-        return f"a timer calls its own actor, {me}, not {target}; use ctx.tell with a delay"
+        return f"a timer can call only its own actor, {me}, not {target}; use ctx.tell with a delay"
     action = next((one for one in definition.actions if one.name == name), None)
     if action is None:
         return f"type {me.type} has no action {name}"

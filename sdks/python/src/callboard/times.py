@@ -12,7 +12,7 @@ def to_millis(time: datetime | None) -> int:
     if not isinstance(time, datetime):
         raise TypeError(f"a time must be a datetime with a time zone, not {time!r}")
     if time.tzinfo is None:
-        raise ValueError(f"{time} has no time zone; give it one")
+        raise ValueError(f"{time} has no time zone; set its tzinfo, for example to timezone.utc")
     return round(time.timestamp() * 1000)
 
 

@@ -25,7 +25,8 @@ from .protocol.callboard.gateway.v1.gateway_pb2 import (
 from .protocol.callboard.gateway.v1.gateway_rpc import GatewayService
 from .rpcstatus import call_error
 
-#: How much earlier than this process the node may see a deadline expire.
+#: The tolerance for timing differences: the node may see a deadline expire up to this many seconds
+#: before the client does.
 CLOCKS_DIFFER_SECONDS = 0.1
 
 
@@ -79,8 +80,8 @@ def _refused(error: CallError) -> bool:
 
 
 class Nodes:
-    """A client's node addresses and its current node. The first is chosen at random to spread the
-    load.
+    """A client's node addresses and its current node. The initial node is chosen at random to
+    spread the load.
     """
 
     def __init__(self, addresses: Sequence[str]) -> None:
@@ -102,7 +103,8 @@ class Nodes:
         that node.
         """
         own = error.reason in _FAILOVER_REASONS and not error.from_actor
-        # Many calls fail together when a node stops. Only the first one moves the client.
+        # Many calls fail together when a node stops. Only the first failure switches to the next
+        # node.
         if own and address == self.address:
             self._current = (self._current + 1) % len(self._addresses)
 
@@ -131,8 +133,8 @@ class UnaryTransport:
         except grpc.aio.AioRpcError as error:
             facts = call_error(error, getattr(request, "request_id", ""))
             self._nodes.failed(address, facts)
-            # gRPC on either side may detect the timeout first. Its error lacks the retry advice, so
-            # replace it.
+            # The gRPC library of the client or the node may detect the timeout first. Its error
+            # does not say whether a retry is safe, so raise the SDK's timeout error instead.
             late = loop.time() >= deadline - CLOCKS_DIFFER_SECONDS
             bare = facts.reason == "DEADLINE_EXCEEDED" and facts.retry == Retry.NEVER
             if bare or (late and facts.reason == "CANCELLED"):
@@ -351,8 +353,8 @@ class StreamTransport:
         return stream
 
     def _renewed(self, old: _Stream) -> bool:
-        """Opens a new stream if the token has changed since `old` was opened. Returns whether it
-        has changed, in which case a rejected call is worth retrying.
+        """Opens a new stream if the token has changed since `old` was opened. Returns True if the
+        token has changed, because a rejected call is then worth retrying.
         """
         now = self._streams[old.address]
         if now is old and self._access.renews:

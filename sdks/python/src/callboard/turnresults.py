@@ -146,7 +146,8 @@ def uncaught(error: CallError) -> CallError:
         return _crash(
             Code.INTERNAL, "ACTION_ERROR", f"a call made by the action was rejected ({error})"
         )
-    # A node reports every oversized payload as INVALID_ARGUMENT, and does not retry it.
+    # Pass PAYLOAD_TOO_LARGE on unchanged. A node reports every oversized payload as
+    # INVALID_ARGUMENT and does not retry it.
     invalid = error.code == Code.INVALID_ARGUMENT and error.reason != "PAYLOAD_TOO_LARGE"
     if not invalid and error.reason not in NOT_RUN:
         return error

@@ -15,7 +15,7 @@ ANSWERED_MAX = 4096
 
 
 class TurnTracker:
-    """The queued, running and recently completed turns that arrived over one link."""
+    """The queued, running and recently completed turns of one session or test kit."""
 
     def __init__(self, link: Link) -> None:
         self.link = link
@@ -49,8 +49,10 @@ class TurnTracker:
             self.alive([turn_id])
 
     def heartbeat_queued(self, now: float) -> float:
-        """Sends a heartbeat for each queued turn after every third of its timeout. Returns the time
-        when the next heartbeat is due.
+        """Sends heartbeats for queued turns, so that they do not time out before they start.
+
+        A turn gets a heartbeat each time a third of its timeout has passed. Returns the time when
+        the next heartbeat is due.
         """
         late = []
         following = math.inf

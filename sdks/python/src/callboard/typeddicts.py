@@ -1,5 +1,7 @@
-"""Finds stored fields that a `TypedDict` does not declare. They stay in the dict when it is read,
-so only its type shows that no code uses them.
+"""Finds stored fields that a `TypedDict` does not declare.
+
+Decoding keeps such fields in the dict, so they can only be found by comparing the dict with its
+declared type.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ def undeclared(kind: Any, stored: Any) -> Iterator[str]:
     origin = typing.get_origin(kind)
     args = [one for one in typing.get_args(kind) if one not in (type(None), Ellipsis)]
     if origin in (Union, UnionType):
-        # The value belongs to the alternative that declares most of it.
+        # Of the union's types, choose the one that leaves the fewest fields undeclared.
         yield from min((list(undeclared(one, stored)) for one in args), key=len)
     elif args and not isinstance(origin, type):  # NotRequired, and the like
         yield from undeclared(args[0], stored)

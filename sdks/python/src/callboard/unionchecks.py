@@ -1,5 +1,7 @@
-"""Finds a record in an argument that a union would read as another class. JSON has no class names,
-so `Book | Dvd` reads a `Dvd` as a `Book` if both have the same fields.
+"""Detects dataclasses and models in an argument that would be decoded as the wrong class.
+
+JSON has no class names. If `Book` and `Dvd` have the same fields, a `Dvd` that is passed as
+`Book | Dvd` is decoded as a `Book`.
 """
 
 from __future__ import annotations
@@ -56,8 +58,8 @@ def _is_record(kind: Any) -> bool:
 
 
 def check(before: Any, after: Any, records: frozenset[type[Any]]) -> None:
-    """Compares a value with its decoded copy. Raises `UnfitError` if an instance of one of
-    `records` was decoded as another of them.
+    """Compares a value with its decoded copy. Raises `UnfitError` if an instance of a class in
+    `records` was decoded as a different class in `records`.
     """
     kind = type(before)
     if kind in records and type(after) is not kind and type(after) in records:

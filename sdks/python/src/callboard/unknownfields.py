@@ -102,8 +102,9 @@ def _extra_fields(value: Any, plain: dict[str, Any], stored: dict[str, Any]) -> 
     """Returns the fields of a stored object that this version's encoding lacks."""
     names = stored.keys() - plain.keys()
     if names and isinstance(value, Mapping):
-        # A map's keys may just be formatted differently, so require the known keys to match.
-        # TypedDicts inside Pydantic models do lose their unknown fields.
+        # A mapping can lose keys: Pydantic drops the unknown fields of a TypedDict in a model. But
+        # a key can also seem lost because it is now formatted differently. To rule that out,
+        # require every encoded key to be in the stored object.
         return {name: stored[name] for name in names} if plain.keys() <= stored.keys() else {}
     names -= _aliases(type(value)) if names else set()
     return {name: item for name, item in stored.items() if name in names}

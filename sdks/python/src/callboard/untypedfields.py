@@ -26,7 +26,7 @@ def check(before: Any, after: Any, untyped: bool = False, inside: bool = False) 
     has changed its type.
     """
     kind: Any = type(before)
-    if kind != type(after):  # noqa: E721, mypy would take it for less than Any after `is`
+    if kind != type(after):  # noqa: E721, with `is`, mypy would narrow the type of `kind`
         if untyped:
             jsontext.check(before)
         return

@@ -8,8 +8,8 @@ import socket
 import stat
 from collections.abc import Iterator
 
-#: How long a server may take to stop listening. One that takes longer, such as a metrics
-#: endpoint, is not shutting down.
+#: How long a server may take to stop listening. A server that takes longer, such as a metrics
+#: endpoint, is assumed not to be shutting down.
 STOP_LISTENING_SECONDS_MAX = 5.0
 _POLL_SECONDS = 0.05
 
@@ -21,13 +21,15 @@ class WebServers:
     """The servers that are listening in this process when the object is created."""
 
     def __init__(self, signalled: bool) -> None:
-        """`signalled` is true if the program has its own handler, which may shut them down."""
+        """`signalled` is true if the program has its own signal handler, which may shut the servers
+        down.
+        """
         self._signalled = signalled
         self._ports = {port for port, listens in _sockets() if listens}
 
     async def closed(self, timeout: float) -> bool:
-        """Waits until the servers that stop listening have closed their connections. False if that
-        took longer than `timeout` seconds.
+        """Waits until the servers that are shutting down have closed their connections. Returns
+        False if that takes longer than `timeout` seconds.
         """
         loop = asyncio.get_running_loop()
         began = loop.time()
@@ -44,8 +46,9 @@ class WebServers:
         stopped = self._ports - {port for port, listens in sockets if listens}
         if stopped:
             return any(port in stopped for port, _ in sockets)
-        # Without a handler the program stops its server after the host. Open connections may
-        # carry a request, or be idle for minutes.
+        # No server has stopped listening yet. A program without a signal handler stops its server
+        # only after the host, so in that case wait only if a connection is open. Limit the wait:
+        # the connection may carry a request, but it may also be idle for minutes.
         connected = any(port in self._ports and not listens for port, listens in sockets)
         return (self._signalled or connected) and waited < STOP_LISTENING_SECONDS_MAX
 
@@ -68,7 +71,8 @@ def _sockets() -> Iterator[tuple[_Port, bool]]:
 def _inspect(number: int) -> tuple[_Port, bool] | None:
     if not stat.S_ISSOCK(os.fstat(number).st_mode):
         return None
-    # SOCK_NONBLOCK keeps the constructor from applying a default timeout to another owner's socket.
+    # This socket belongs to other code and must not be changed. Without SOCK_NONBLOCK, the
+    # constructor would apply the default timeout to it.
     kind = socket.SOCK_STREAM | getattr(socket, "SOCK_NONBLOCK", 0)
     one = socket.socket(type=kind, fileno=number)
     try:

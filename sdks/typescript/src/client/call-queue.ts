@@ -1,21 +1,26 @@
 /**
- * Keeps the unanswered calls of one client to one actor in order. The queue decides when each call is sent, and which
- * earlier call the node must have accepted first. It does no I/O.
+ * Keeps the unanswered calls of one client to one actor in order. The queue decides when each call is sent, but does no
+ * I/O. Each call names its predecessor, the earlier call that the node must have accepted first.
  *
- * Calls are sent immediately until the node rejects one. Sending then resumes in order, after the backoff of the oldest
- * rejected call, with a window that starts at one call and grows with each reply.
+ * Calls are sent immediately until the node rejects one. The queue then waits for the backoff of the oldest rejected
+ * call, and resumes sending in order. From then on, a window limits the number of calls in flight. The window starts at
+ * one call and grows with each reply.
  */
 
 /** The maximum number of unanswered calls to one actor. Equal to the largest possible mailbox. */
 export const QUEUED_CALLS_MAX = 100_000;
 /**
- * The stall timeout is STALL_FACTOR times the latency of the last rejection, within the bounds below. If the window
- * stays full for that long without a rejection, the queue assumes that its calls were accepted and widens the window.
+ * If the window stays full for the stall timeout and no call is rejected, the calls in flight were probably accepted
+ * and are just slow. The queue then widens the window. The stall timeout is STALL_FACTOR times the latency of the last
+ * rejection, clamped to the bounds below.
  */
 const STALL_FACTOR = 4;
 const STALL_MS_MIN = 50;
 const STALL_MS_MAX = 1_000;
-/** The first and the longest pause before a call is sent again although its predecessor is still in flight. */
+/**
+ * The initial and maximum delay before a call that was rejected with OUT_OF_ORDER is resent. The delay applies only
+ * while the call's predecessor is still in flight.
+ */
 const PROBE_MS = 10;
 const PROBE_MS_MAX = 1_000;
 
@@ -36,7 +41,7 @@ export interface QueuedCall {
   /** The round in which the call was sent; undefined while it waits to be sent. */
   round: number | undefined;
   sends: number;
-  /** The predecessor that the last send specified, and that predecessor's send count at the time. */
+  /** This call's predecessor when the call was last sent, and how often the predecessor had been sent by then. */
   after: QueuedCall | undefined;
   afterSends: number;
   sentAtMs: number;
@@ -57,8 +62,8 @@ export class CallQueue {
   #waiting: QueuedCall | undefined;
   #added = 0;
   /**
-   * Each rejection starts a new round. Calls from earlier rounds are either accepted or about to be rejected, so they
-   * do not count toward the window.
+   * The number of the current round. A new round starts when a call of this round is rejected. Calls from earlier
+   * rounds do not count toward the window, because the node has either accepted them or is about to reject them.
    */
   #round = 0;
   #inFlight = 0;
@@ -172,7 +177,7 @@ export class CallQueue {
     this.#inFlight -= call.round === this.#round ? 1 : 0;
     this.size -= 1;
     call.removed = true;
-    // Otherwise a queue that never empties would keep all of its past calls in memory.
+    // Clear the references to other calls. Otherwise a queue that never empties would keep all past calls in memory.
     call.previous = call.next = call.after = undefined;
     return true;
   }
@@ -206,8 +211,11 @@ export class CallQueue {
   }
 
   /**
-   * Returns the call that the node must accept before this one. Skips duplicates of an earlier request id: the node
-   * accepts a duplicate together with its original, so a duplicate proves nothing about the calls in between.
+   * Returns the call that the node must accept before this one.
+   *
+   * This is the previous call in the queue, skipping any that repeat an earlier request id. For example, in the queue
+   * A, B, A, C, the predecessor of C is B. The node counts the second A as accepted once it has the first, so naming A
+   * would let C overtake B.
    */
   #predecessorOf(call: QueuedCall): QueuedCall | undefined {
     let found = call.previous;

@@ -128,7 +128,7 @@ class LogicalCall<R> {
   #onEnd(end: AttemptResult<R>): void {
     this.#cancel = undefined;
     if (this.#isOver) {
-      // The unary transport also reports the attempts that were cancelled.
+      // Ignore a result that arrives after the call has ended. The unary transport reports even cancelled attempts.
       return;
     }
     if (end.case === "response") {
@@ -142,8 +142,8 @@ class LogicalCall<R> {
       return Date.now() < this.#deadline ? this.#place.outOfOrder() : this.#onDeadline();
     }
     if (error.fromActor || error.retry === "never") {
-      // Leave the queue. An action that asks for a retry has had its turn, and may be waiting for one of the later
-      // calls.
+      // Leave the queue even if the action requested a retry. The call has already run in its correct position, and its
+      // retry may succeed only after a later call has run.
       this.#place?.answered();
       this.#place = undefined;
     }

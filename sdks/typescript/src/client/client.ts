@@ -217,8 +217,7 @@ export class Client implements Invoker {
   }
 
   /**
-   * Publishes a message to a channel. Resolves when delivery is guaranteed for all subscribers with exactly-once
-   * delivery.
+   * Publishes a message to a channel. Resolves once the message is guaranteed to reach all exactly-once subscribers.
    *
    * @throws CallboardError if the message was not published.
    */
@@ -248,9 +247,9 @@ export class Client implements Invoker {
   }
 
   /**
-   * Subscribes to channels: `for await (const item of
-   * client.subscribe(["news"]))`. Each item is a message, or a `missed` marker where messages were lost. The
-   * subscription resumes after a lost connection, and ends when you leave the loop or abort its signal.
+   * Subscribes to channels: `for await (const item of client.subscribe(["news"]))`. Each item is a message, or a
+   * `missed` marker where messages were lost. The subscription resumes after a lost connection, and ends when you leave
+   * the loop or abort its signal.
    *
    * @throws CallboardError during iteration, if the server rejects the subscription or the signal is aborted.
    */

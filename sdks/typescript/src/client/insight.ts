@@ -59,7 +59,7 @@ export interface TypeActivity {
 
 /** The turn statistics of one action. */
 export interface ActionActivity {
-  /** The action's name. "(other)" combines all actions beyond the number that a node tracks separately. */
+  /** The action's name. A node tracks a limited number of actions separately, and combines the rest under "(other)". */
   readonly action: string;
   /** The time from a call's arrival at its actor to the start of its turn. */
   readonly wait: Timing;

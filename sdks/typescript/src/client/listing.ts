@@ -29,7 +29,10 @@ export interface ListOptions extends ToolOptions {
    * The maximum number of actors to list. Default: all. With `largest`, the default is 100 and the maximum is 1,000.
    */
   readonly limit?: number;
-  /** Called with the ids of nodes that did not respond for a page. Their in-memory data is missing from that page. */
+  /**
+   * A callback for incomplete pages. It receives the ids of the nodes that did not respond, whose in-memory data is
+   * missing from the page.
+   */
   readonly onSilent?: (nodes: readonly number[]) => void;
 }
 
@@ -149,7 +152,7 @@ function limitOf({ limit, largest }: ListOptions): number {
     return largest === undefined ? Infinity : LARGEST_DEFAULT;
   }
   if (!Number.isInteger(limit) || limit < 1 || (largest !== undefined && limit > PAGE_MAX)) {
-    throw new RangeError(`limit must be an integer of at least 1, and at most ${PAGE_MAX} with largest; got ${limit}.`);
+    throw new RangeError(`limit must be an integer of at least 1, and at most ${PAGE_MAX} if largest is set; got ${limit}.`);
   }
   return limit;
 }

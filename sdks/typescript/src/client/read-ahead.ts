@@ -44,7 +44,7 @@ export class ReadAhead<T extends Message> {
       this.#wake();
     });
     stream.on("error", (error) => this.end(error));
-    // The status follows the error, if there is one.
+    // A failed stream emits "error" before "status", so any error has been recorded by this point.
     stream.on("status", () => this.end());
   }
 

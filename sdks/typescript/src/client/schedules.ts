@@ -62,8 +62,10 @@ export type ScheduleSpec = {
   /** How to handle a call that is due while the previous one is still running. Default: "skip". */
   readonly overlap?: OverlapPolicy;
   /**
-   * How late a missed call may still start. Later calls are skipped. By default, the most recent missed call starts
-   * late unless the next one is already due, and a one-time schedule fires no matter how late.
+   * How late a missed call may still start. A call that is overdue by more than this is skipped.
+   *
+   * By default, the most recent missed call starts late, unless the next call is already due. The default for a
+   * one-time schedule is to fire no matter how late it is.
    */
   readonly catchUp?: Duration;
   /** The schedule does not fire before this time. */
@@ -134,8 +136,8 @@ export class Schedules {
     spec: ScheduleSpec,
     options: ToolOptions & { readonly name?: string; readonly paused?: boolean; readonly replace?: boolean } = {},
   ): Promise<Schedule> {
-    // Generate the name and request id here, so that a retry cannot create a second schedule, even if the first has
-    // already fired or been deleted.
+    // Generate the name and request id here, so that all retries share them. A retry then cannot create a second
+    // schedule, even if the first one has already fired or been deleted.
     const { name = uuidv7(), paused = false, replace = false } = options;
     const request = { ...this.#named(name), spec: specOf(spec), paused, replace, requestId: uuidv7() };
     return read((await this.#control.call(methods.createSchedule, request, options)).schedule);

@@ -11,12 +11,12 @@ import { ErrorInfoSchema, RetryInfoSchema, StatusSchema } from "../gen/google/rp
 /** The error reason for a lost connection. */
 export const CONNECTION_LOST = "CONNECTION_LOST";
 
-/** The reason for errors without one from the server. They come from gRPC itself or from a proxy. */
+/** The error reason that is used if the server supplied none. Such errors come from gRPC itself or from a proxy. */
 export const GRPC_ERROR = "GRPC_ERROR";
 
 /**
- * The error reason for failed authentication. A stream that was accepted earlier may be reopened once after this error,
- * because its token has probably expired.
+ * The error reason for failed authentication. If a stream fails with it after the node had accepted the stream, the
+ * token has probably expired. The client may then reopen the stream once.
  */
 export const UNAUTHENTICATED = "UNAUTHENTICATED";
 

@@ -3,7 +3,8 @@
  * one message, which makes many small calls cheap.
  *
  * When the stream breaks, its attempts fail, and the next attempt opens a new stream, to another node if there is one.
- * If a node only rejects calls, its stream stays open for the calls that it has already accepted.
+ * If the client fails over because a node rejects new calls, the old stream stays open for the calls that the node has
+ * already accepted.
  */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Client as Channel, ClientDuplexStream, ServiceError } from "@grpc/grpc-js";

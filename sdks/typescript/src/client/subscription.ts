@@ -72,7 +72,8 @@ export class ChannelMessage<T = unknown> {
   }
 
   /**
-   * The decoded message. If the channel was given only by name, this is the value for JSON and the raw bytes otherwise.
+   * The decoded message. If you subscribed by name instead of with a channel definition, JSON messages are parsed, and
+   * other messages are returned as raw bytes.
    *
    * @throws CallboardError INVALID_MESSAGE if the message does not match the channel's type.
    */

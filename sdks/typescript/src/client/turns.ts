@@ -131,7 +131,7 @@ export class Trace implements AsyncIterable<EndedTurn> {
     };
     stream.on("readable", () => this.#wake());
     stream.on("error", end);
-    // The status follows the error, if there is one.
+    // A failed stream emits "error" before "status", so any error has been recorded by this point.
     stream.on("status", () => end());
   }
 

@@ -32,7 +32,7 @@ export interface ConnectionManagerConfig extends SessionConfig {
   readonly drainMs: number;
 }
 
-/** Keeps a host connected to its nodes, and divides its credits among them. */
+/** Keeps a host connected to its nodes, and divides its credits (the limit on concurrent turns) among them. */
 export class ConnectionManager implements ConnectionEvents {
   /** Resolves when the types are first registered. Rejects if a node rejects them. */
   readonly ready: Promise<void>;
@@ -139,8 +139,8 @@ export class ConnectionManager implements ConnectionEvents {
   /** @internal */
   refused(error: CallboardError): boolean {
     if (this.#everRegistered || this.#stopping) {
-      // The types were registered before. This node may run another version and accept them once it is replaced, so
-      // keep retrying.
+      // Keep retrying, because a node has accepted these types before. The rejecting node may run another version, and
+      // its replacement may accept them.
       return this.#stopping;
     }
     this.#failReady(error);

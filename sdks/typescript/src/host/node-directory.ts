@@ -17,7 +17,7 @@ export class NodeDirectory {
   readonly #configured: readonly string[];
   readonly #discovers: boolean;
   readonly #members = new Map<bigint, string>();
-  /** Nodes that a Topology frame removed. An older Welcome must not add them again. */
+  /** Nodes that a Topology frame removed. A Welcome with an outdated list of nodes must not add them again. */
   readonly #departed = new Set<bigint>();
   /** The node that last responded at each address. */
   readonly #nodeByAddress = new Map<string, bigint>();
@@ -51,7 +51,7 @@ export class NodeDirectory {
       return false;
     }
     if (this.#live === 0 && nodes.length > 0) {
-      // With no other session open, the known membership may be stale.
+      // Forget the known members: the host had no other session, so it may have missed updates.
       this.#members.clear();
     }
     this.#live += 1;
@@ -93,7 +93,8 @@ export class NodeDirectory {
       this.#sessionAddresses.delete(nodeId);
     }
     if (this.#live === 0) {
-      // The next node to respond may belong to a new cluster, whose view versions start again from the beginning.
+      // Reset the version, because the next node to respond may belong to a new cluster, whose view versions start
+      // over.
       this.#version = 0n;
       this.#departed.clear();
     }

@@ -4,7 +4,7 @@
 
 const GENERATION = 8_192;
 
-/** A bounded set that retains between the last 8,192 and the last 16,384 ids. */
+/** A bounded set of recent ids. It remembers at least the last 8,192 ids, and at most 16,384. */
 export class RecentIds {
   #young = new Set<bigint>();
   #old = new Set<bigint>();

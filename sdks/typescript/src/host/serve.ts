@@ -42,8 +42,13 @@ export interface ServeOptions extends ServerOptions {
    * Whether SIGTERM and SIGINT stop the host gracefully and then exit the process with code 0. A second signal exits
    * immediately. Default true.
    *
-   * The host drains after the process's web servers have finished their requests. If your code also listens for the
-   * signal, the process exits when that code has finished. These two waits together may take another `drainTimeout`.
+   * The shutdown has three steps:
+   *
+   * 1. Wait until the process's web servers have finished their requests.
+   * 2. Drain the host, for up to `drainTimeout`.
+   * 3. If your code also listens for the signal, wait until that code has finished.
+   *
+   * Steps 1 and 3 together may take another `drainTimeout`.
    *
    * If false, call `host.stop()` yourself.
    */

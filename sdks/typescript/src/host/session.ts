@@ -205,7 +205,8 @@ export class Session implements TurnQueueEvents {
       case "topology":
         return this.#events.topology(frame.value);
       default:
-        // Ignore "deactivated", because no state is cached between runs, and unknown frames from a later minor version.
+        // Ignore all other frames. "deactivated" needs no handling, because this host caches no state. Unknown frames
+        // come from a later minor version of the protocol.
         return;
     }
   }
@@ -253,7 +254,8 @@ export class Session implements TurnQueueEvents {
     const binding = this.#config.bindings.get(actor.type);
     const first = run.turns[0];
     if (run.state.case === "stateToken" && first !== undefined) {
-      // This host announced no state cache in Hello, so it cannot resolve a state token.
+      // A state token refers to a cached state, but this host has no cache, as it announced in Hello. Ask the node to
+      // send the full state.
       this.#writer.push(frames.stateMissing(first.turnId));
       return undefined;
     }

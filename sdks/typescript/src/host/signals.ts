@@ -27,7 +27,8 @@ export function stopOnSignals(connections: ConnectionManager, timeoutMs: number,
     if (!othersListen) {
       process.exit(0);
     }
-    // The other signal listeners may still have work to finish. At this point the host does not keep the process alive.
+    // Give the other signal listeners time to finish. Neither the host nor this timer keeps the process alive, so it
+    // exits as soon as they are done.
     setTimeout(() => {
       logger.log("warn", "shutdown timed out; exiting although work is pending, such as open web server connections", {
         waitedMs: timeoutMs,
@@ -44,7 +45,8 @@ export function stopOnSignals(connections: ConnectionManager, timeoutMs: number,
       stopping = true;
       void stop(process.listenerCount(signal) > 1);
     };
-    // Run before other listeners, in order to count those added with `once` and to see servers before they are closed.
+    // Run before the program's own listeners. Afterwards, listeners that were added with `once` could not be counted
+    // any more, and the web servers might already be closed.
     process.prependListener(signal, listener);
     return [signal, listener] as const;
   });

@@ -11,12 +11,13 @@ const SLICE_MS = 20;
 /** A turn that waited longer than this gets a heartbeat when it starts, which restores its full timeout. */
 const LONG_WAIT_MS = 1_000;
 /**
- * Waiting turns get a heartbeat each time this fraction of their shortest timeout has passed, or LONG_WAIT_MS if that
- * is shorter.
+ * The heartbeat interval for waiting turns, as a fraction of the shortest timeout among them. The interval is at most
+ * LONG_WAIT_MS.
  */
 const ALIVE_SHARE = 1 / 3;
 /**
- * The number of event loop iterations to yield, so that queued frames are sent before an action can block the thread.
+ * The number of event loop iterations between two time slices. They let queued frames be sent before the next action
+ * can block the thread.
  */
 const ROUNDS = 3;
 

@@ -19,8 +19,8 @@ const POLL_MS = 25;
 export class WebServers {
   readonly #sockets = new Set<Socket & { readonly server?: Server }>();
   /**
-   * The open responses, grouped by connection, because a pipelined response gets no "close" event if its connection
-   * ends first.
+   * The open responses, grouped by connection so that they can be removed when the connection ends. A pipelined
+   * response gets no "close" event of its own in that case.
    */
   readonly #responses = new Map<Socket, Set<ServerResponse>>();
   readonly #channels = Object.entries({
@@ -33,8 +33,8 @@ export class WebServers {
   }
 
   /**
-   * Waits for the currently unanswered requests, and for the servers that the program closes. Returns false on timeout.
-   * Call it before the program's own signal listeners run.
+   * Waits until the requests that are unanswered now have completed, and until the servers that the program closes have
+   * no connections left. Returns false on timeout. Call it before the program's own signal listeners run.
    *
    * @param mayClose True if the program listens for the signal, and so may close its servers.
    */

@@ -26,7 +26,8 @@ export class ExactNumber {
   }
 
   /**
-   * Returns the digits as a string, for `JSON.stringify` in logs. States, arguments and replies encode a JSON number.
+   * Returns the digits as a string, for `JSON.stringify` in logs. In states, arguments and replies, the SDK encodes the
+   * value as a JSON number instead.
    */
   toJSON(): string {
     return this.#text;

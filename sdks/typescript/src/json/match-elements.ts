@@ -1,6 +1,6 @@
 /**
- * Matches the elements of an array after a turn to the elements before it, by content. Ambiguous elements stay
- * unmatched.
+ * Compares an array before and after a turn, and uses the content of each element to find its previous index. Ambiguous
+ * elements stay unmatched.
  */
 import { writeJson } from "./write.js";
 
@@ -9,8 +9,8 @@ type List = readonly unknown[];
 type Place = number | undefined;
 
 /**
- * The fields that can identify an element, if every element has a unique value. The last one covers a `Map` that is
- * stored as an array of entries.
+ * The fields that can identify an element. A field is used only if every element has a unique value for it. "first of
+ * an entry" stands for the key of a [key, value] pair, for a `Map` that is stored as an array of pairs.
  */
 const ID_FIELDS = ["id", "_id", "uuid", "key", "sku", "name", "first of an entry"] as const;
 type Name = (typeof ID_FIELDS)[number];
@@ -60,8 +60,8 @@ function matchUnchanged(oldText: readonly string[], newTexts: readonly string[])
 }
 
 /**
- * Also matches elements that kept their index and have a unique, unchanged set of string fields, for example because
- * only their numbers changed.
+ * Adds matches for elements that were changed in place, for example in a numeric field. An element matches the old
+ * element at its index if both have the same string fields, and no other element has that combination of strings.
  */
 function matchByPosition(before: List, after: List, origins: readonly Place[]): Place[] {
   const earlier = placesOf(before.map(signatureOf));
@@ -75,7 +75,7 @@ function matchByPosition(before: List, after: List, origins: readonly Place[]): 
 
 function nameOf(element: unknown, name: Name): unknown {
   if (name === "first of an entry") {
-    // A numeric first item may be a rank that moves between elements, so it does not identify one.
+    // Accept only a string as the key. A number may be a rank, which can pass from one element to another.
     return Array.isArray(element) && typeof element[0] === "string" ? element[0] : undefined;
   }
   return isJsonObject(element) ? element[name] : undefined;
@@ -119,8 +119,8 @@ function entryKey([first]: List): string {
 }
 
 /**
- * Returns false if the element at an index was replaced, that is, if it kept none of the old element's unique string
- * fields.
+ * Returns false if the element at an index was replaced instead of modified. An object counts as replaced if its
+ * strings have changed, and it kept none of the strings that were unique to the old object.
  */
 function keepsIdentity(place: number, listBefore: List, listAfter: List): boolean {
   const before = listBefore[place];

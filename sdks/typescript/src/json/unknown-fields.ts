@@ -67,8 +67,8 @@ function carryElements(
     const inner = { read: read[origin], known: known[origin], written: element, was: was?.inner[origin], is: fieldOf(is, index) };
     return carryUnknown(inner, `${place}[${index}]`);
   });
-  // The unknown fields of a removed element are not a loss. Report one only if an unmatched element might be that
-  // element.
+  // It is correct to drop the unknown fields of an element that the action removed. So report a loss only if the old
+  // element may still be in the array, as one of the elements that could not be matched.
   const mayBeThere = !sure && origins.some((origin, index) => origin === undefined && isJsonObject(written[index]));
   const left = mayBeThere && read.some((element, index) => !origins.includes(index) && dropsAny(element, known[index]));
   return left ? [...lost, place] : lost;

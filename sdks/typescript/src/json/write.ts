@@ -71,7 +71,7 @@ class JsonValidator {
     if (Number.isSafeInteger(Number(value))) {
       this.#refuse(
         `the bigint ${value}n`,
-        "use a number, because an integer of this size is decoded as one. To keep bigints of any size, give the type a codec",
+        "use a number, because an integer of this size would be decoded as a number. To keep bigints of any size, give the type a codec",
       );
     }
     this.native = false;

@@ -63,7 +63,7 @@ export function checkType(def: ActorDef): void {
     checkName("type", sent.name);
     sent.actions.forEach(({ name }) => checkAction(name));
     sent.subscriptions.forEach(({ channel }) => checkLabel("channel", channel));
-    ensure(sent.timers.every(({ intervalMs }) => intervalMs >= 10), "the interval of a timer is at least 10 ms");
+    ensure(sent.timers.every(({ intervalMs }) => intervalMs >= 10), "the interval of a timer must be at least 10 ms");
     bounds.forEach(([what, value, limit]) => ensure(value <= limit, `${what} is ${value}, the limit is ${limit}`));
   } catch (error) {
     throw new TypeError(`A node would refuse actor type "${sent.name}": ${messageOf(error)}.`);
@@ -74,8 +74,8 @@ export function checkType(def: ActorDef): void {
 export function checkCall({ target, payload, metadata = {}, requestId = "" }: CheckedCall): void {
   checkName("system", target.system || "default");
   checkName("type", target.type);
-  ensure(fits(target.key, KEY_BYTES_MAX), `an actor key has 1 to ${KEY_BYTES_MAX} bytes and no NUL`, "INVALID_ACTOR_KEY");
-  ensure(fits(requestId, REQUEST_ID_BYTES_MAX), `a request id has 1 to ${REQUEST_ID_BYTES_MAX} bytes and no NUL`);
+  ensure(fits(target.key, KEY_BYTES_MAX), `an actor key must have 1 to ${KEY_BYTES_MAX} bytes and no NUL`, "INVALID_ACTOR_KEY");
+  ensure(fits(requestId, REQUEST_ID_BYTES_MAX), `a request id must have 1 to ${REQUEST_ID_BYTES_MAX} bytes and no NUL`);
   const bytes = payload?.data.length ?? 0;
   if (bytes > SIZES.payloadBytesMax) {
     throw frames.overLimit("PAYLOAD_TOO_LARGE", "argument", bytes, SIZES.payloadBytesMax);
@@ -85,7 +85,7 @@ export function checkCall({ target, payload, metadata = {}, requestId = "" }: Ch
 
 /** @throws CallboardError if a node would reject this call from inside a turn. */
 export function checkTurnCall(call: CallRequest): void {
-  ensure(call.index < TURN_CALLS_MAX, `a turn makes at most ${TURN_CALLS_MAX} calls; split the work`);
+  ensure(call.index < TURN_CALLS_MAX, `a turn can make at most ${TURN_CALLS_MAX} calls; split the work`);
   checkAction(call.action.name);
   checkCall(call);
 }
@@ -115,9 +115,9 @@ function checkSideEffects({ effects: told, broadcasts, timers, next }: TurnWorkf
   const effects = [...told, ...timed];
   try {
     const outputs = told.length + broadcasts.length + timers.length;
-    ensure(outputs <= TURN_OUTPUTS_MAX, `a turn has at most ${TURN_OUTPUTS_MAX} effects and broadcasts, changes of timers included`);
+    ensure(outputs <= TURN_OUTPUTS_MAX, `a turn can have at most ${TURN_OUTPUTS_MAX} tells, broadcasts and timer changes in total`);
     for (const { delayMs, dueAtMs } of effects) {
-      ensure(delayMs <= DELAY_MAX_MS && dueAtMs >= 0 && dueAtMs <= DUE_MAX_MS, "a delay is at most 100 years, and a time between 1970 and 9999");
+      ensure(delayMs <= DELAY_MAX_MS && dueAtMs >= 0 && dueAtMs <= DUE_MAX_MS, "a delay must be at most 100 years, and a due time between 1970 and 9999");
     }
     for (const call of next === undefined ? effects : [...effects, next]) {
       checkAction(call.action.name);
@@ -134,7 +134,7 @@ function checkSideEffects({ effects: told, broadcasts, timers, next }: TurnWorkf
 }
 
 function checkName(what: string, name: string): void {
-  const rule = `a ${what} name has 1 to ${NAME_BYTES_MAX} ASCII letters, digits, ".", "_" or "-", unlike ${JSON.stringify(name)}`;
+  const rule = `a ${what} name needs 1 to ${NAME_BYTES_MAX} ASCII letters, digits, ".", "_" or "-"; got ${JSON.stringify(name)}`;
   ensure(/^[\w.-]+$/.test(name) && name.length <= NAME_BYTES_MAX, rule, "INVALID_ACTOR_KEY");
 }
 
@@ -144,7 +144,7 @@ function checkAction(name: string): void {
 }
 
 function checkLabel(what: string, name: string): void {
-  const rule = `${what} names have 1 to ${NAME_BYTES_MAX} bytes and no control characters, unlike ${JSON.stringify(name)}`;
+  const rule = `${what} names must have 1 to ${NAME_BYTES_MAX} bytes and no control characters; got ${JSON.stringify(name)}`;
   ensure(/^\P{Cc}+$/u.test(name) && fits(name, NAME_BYTES_MAX), rule);
 }
 

@@ -1,6 +1,6 @@
 /**
- * The named timers of the actor under test. As on a node, a timer is a delayed call that only runs while its name refers to
- * it.
+ * The named timers of the actor under test. As on a node, a timer is a delayed call. The call is dropped if the timer
+ * has been replaced or cancelled in the meantime.
  */
 import { CallboardError, Code } from "../errors.js";
 import type { TimerOut } from "../turn/outputs.js";

@@ -243,7 +243,7 @@ export class KitNode {
     this.#lastCallMs = this.#environment.now();
     await this.#activate();
     if (!this.outbox.timers.isCurrent(timer)) {
-      // A turn ahead of this call in the mailbox replaced or cancelled its timer.
+      // Skip the call: while it waited in the mailbox, an earlier turn replaced or cancelled its timer.
       return reply({ case: "cancelled" }, requestId, this.revision, {});
     }
     const known = this.#outcomes.get(requestId);

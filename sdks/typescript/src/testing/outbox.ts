@@ -91,7 +91,7 @@ export class KitOutbox {
   /** The pipe or forward of the latest committed turn. */
   next: NextMade | undefined;
   readonly #self: ActorAddress;
-  /** One queue for tells and timers, as on a node: while the head waits for a retry, the rest waits too. */
+  /** Tells and timers share one queue, as on a node. While the first call waits for a retry, the others wait too. */
   #own: SelfCall[] = [];
   /** The dead letter of each interval timer. Repeated failures update the same entry. */
   readonly #ofTimers = new Map<string, DeadLetterMade>();

@@ -66,7 +66,7 @@ export async function play(file: string | URL, binding: Binding, run: (turn: Rec
     }
   }
   if (own === 0) {
-    // Otherwise a test that expects no differences would pass without checking anything.
+    // Fail, because a test that expects no differences would otherwise pass without checking anything.
     const cut = cutLine === undefined ? "" : `; line ${cutLine} is truncated`;
     throw new Error(`${String(file)} has no turn of "${binding.def.type}"${cut}.`);
   }

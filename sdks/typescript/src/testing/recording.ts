@@ -31,7 +31,10 @@ const API_VERSION = "callboard.io/cli/v1";
 /** Error reasons that mean that the turn was interrupted, not that its action failed. */
 const INTERRUPTED_REASONS = new Set<unknown>(["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"]);
 const BASE64 = /^[A-Za-z\d+/]*={0,2}$/;
-/** The line length limit. It is well above the size of a turn with four maximum-size values. */
+/**
+ * The maximum length of a line. It is well above the combined size of a turn's argument, reply, and states before and
+ * after.
+ */
 const LINE_CHARS_MAX = 16 * 1024 * 1024;
 
 /**

@@ -19,7 +19,10 @@ import type { KitNamedTimers } from "./named-timers.js";
 export const DEFAULT_TIMEOUT_MS = 30_000;
 /** How often a turn that times out is run. */
 const TURN_ATTEMPTS_MAX = 3;
-/** A node waits this long before the last attempt. The kit only counts it against the caller's time. */
+/**
+ * A node waits this long before the last attempt. The kit does not wait, but subtracts this time from the caller's
+ * timeout.
+ */
 const LAST_ATTEMPT_PAUSE_MS = 3_000;
 /** The longest delay that `setTimeout` takes. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -68,8 +71,8 @@ export class KitRunner {
       turn.reader?.(execution, message);
     };
     for (let earlier = 0; earlier < TURN_ATTEMPTS_MAX; earlier += 1) {
-      // The default timeout only limits the number of attempts, so that tests of long jobs and slow readers need not
-      // set one.
+      // The default call timeout prevents further attempts, but never interrupts a running attempt. Tests of long jobs
+      // and slow readers therefore do not need to set a timeout.
       const callerMs = turn.callerMs === undefined ? Infinity : leftMs;
       const spec = { ...turn.spec, attempt: turn.spec.attempt + earlier, timeoutMs: Math.min(turn.spec.timeoutMs, callerMs) };
       const [beganMs, realMs] = [turn.now(), performance.now()];
@@ -135,7 +138,8 @@ export class KitRunner {
         const ended = execution.start(image, resolve);
         return ended === undefined ? watch() : resolve(ended);
       });
-      // No timer fires while an action blocks the thread, but a node ignores its late result too.
+      // Check the elapsed time too, because the timer cannot fire while an action blocks the thread. A node would
+      // ignore the late result of such an action.
       if (execution.aborted === "timeout" || (execution.aborted === undefined && realMsLeft() < 0)) {
         return undefined;
       }

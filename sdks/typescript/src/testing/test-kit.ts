@@ -81,7 +81,10 @@ export type KitActions<Actions extends ActionMap> = {
   readonly [K in keyof Actions]: (...args: KitArgs<Actions[K]>) => ResultOf<Actions[K]>;
 };
 
-/** A test kit with the actions of its actor as methods, except those whose names the kit uses itself. */
+/**
+ * A test kit that has a method for each action of its actor. If an action's name collides with a member of the kit,
+ * call it through `kit.actions`.
+ */
 export type KitOf<A> = TestKit<KitState<A>, DefOf<A>["actions"]> &
   Omit<KitActions<DefOf<A>["actions"]>, keyof TestKit<unknown, ActionMap>>;
 
@@ -127,7 +130,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     return kit as KitOf<A>;
   }
 
-  /** The committed state, read from its bytes; the initial one if nothing is committed yet. */
+  /** The committed state, decoded from its stored bytes. It is the initial state if nothing is committed yet. */
   get state(): State {
     const { state } = this.#node.image;
     return (isNoValue(state) ? this.#binding.initial() : this.#binding.state.read(state).value) as State;
@@ -176,7 +179,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     return this.#node.outbox.deadLetters;
   }
 
-  /** The pipe or forward of the latest committed turn; undefined if that turn replied itself. */
+  /** The pipe or forward of the latest committed turn; undefined if that turn replied directly. */
   get next(): NextMade | undefined {
     return this.#node.outbox.next;
   }
@@ -191,8 +194,8 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
   }
 
   /**
-   * Delivers the actor's calls to itself until none is due. A `fault` is injected into each of these turns, which is
-   * then redelivered as on a node.
+   * Delivers the actor's calls to itself until none is due. If `fault` is set, it is injected into each of these turns,
+   * and the call is then delivered again, as on a node.
    *
    * @returns The number of calls delivered.
    */
@@ -252,7 +255,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
 
   #checkTarget(target: ActorAddress): void {
     if (target.type !== this.self.type || target.key !== this.self.key) {
-      throw new CallboardError(Code.NOT_FOUND, "UNKNOWN_TYPE", "A test kit runs one actor only.");
+      throw new CallboardError(Code.NOT_FOUND, "UNKNOWN_TYPE", "A test kit can call only its own actor. Create another kit for the other actor.");
     }
   }
 }

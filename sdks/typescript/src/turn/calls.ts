@@ -32,13 +32,15 @@ export interface CallRequest {
 }
 
 /**
- * Assigns request ids that are stable across turns, so that a retried saga step repeats the same calls. Call number I
- * gets `PREFIX/I`. A failure that should be retried is stored under that id like any outcome, so the retry needs a new
- * id: `PREFIX/I/R` after R such failures.
+ * Assigns request ids that are stable across turns, so that a retried saga step repeats the same calls.
+ *
+ * Call number I gets the id `PREFIX/I`. If the call fails, for example with a crash, the node may store the error as
+ * the outcome for that id. A retry with the same id would get the same error, so it needs a new id. After R such
+ * failures, the call gets the id `PREFIX/I/R`.
  */
 export interface CallIdScheme {
   readonly prefix: string;
-  /** The number of such failures so far, by call number. */
+  /** How many times each call has needed a new id so far, by call number. */
   readonly again: Readonly<Record<string, number>>;
   /** Returns true if a retry after this error needs a new id. */
   readonly needsNewId: (error: CallboardError) => boolean;

@@ -112,7 +112,7 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   get timer(): string | undefined {
-    // Any caller can send the metadata entry, but only a timer's call comes from the actor itself.
+    // Check the caller, because any client can forge the metadata entry. A real timer call comes from the actor itself.
     return this.caller !== undefined && isSelf(this.caller, this.self) ? this.metadata[TIMER_ENTRY] : undefined;
   }
 
@@ -224,8 +224,8 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   /**
-   * Returns the target of a pipe or forward and, for a pipe, the encoded argument, which is sent as the turn's reply.
-   * @internal
+   * Returns the target of a pipe or forward. For a pipe, also returns the encoded argument, which is sent in place of
+   * the turn's reply. @internal
    */
   handOver({ kind, call }: NextCall): { readonly out: NextOut; readonly payload: Payload | undefined } {
     const { target, action, argument } = call;

@@ -103,8 +103,8 @@ const CHECK = "$check";
 /** The minimum interval between the heartbeats of a turn. */
 const HEARTBEAT_MS = 1_000;
 /**
- * A cancellation after this fraction of the timeout is logged as a timeout, because the node's timing differs slightly
- * from the host's.
+ * If a turn is cancelled after this fraction of its timeout, the host logs it as a timeout. The node may see the
+ * timeout expire slightly before the host does, and then cancels the turn.
  */
 const TIMEOUT_FRACTION = 0.9;
 
@@ -198,7 +198,7 @@ export class Execution {
       if (error instanceof BrokenSchemaError) {
         return this.#end(this.#failure(error));
       }
-      // Only a warning, because any caller can cause it.
+      // Log only a warning, because any caller can send an invalid argument.
       return this.#notRun(badArgument(this.spec.action, messageOf(error), error), "warn");
     }
     try {
@@ -228,7 +228,8 @@ export class Execution {
         return action.def.streaming === true ? (this.stream = new TurnStream(this)).run(action.def, returned) : returned;
       };
       const span = this.#span;
-      // Pass a small object instead of the spec: any resource that the action opens, such as a connection, retains it.
+      // Put a small object into the async context instead of the whole spec. Any resource that the action opens, such
+      // as a connection, keeps that object in memory.
       result = runAs({ actor, action: name }, span === undefined ? run : () => span.around(run));
     } catch (error) {
       return this.#end(this.#failure(error));
@@ -285,8 +286,8 @@ export class Execution {
   }
 
   /**
-   * Logs that the turn's result was replaced with an error, for example over a size limit. A one-way call leaves no
-   * other trace.
+   * Logs that the turn's result was replaced with an error, for example because it exceeded a size limit. For a one-way
+   * call, this log line is the only sign of the problem.
    */
   logIfDiscarded(end: TurnCompletion, sent: TurnCompletion): void {
     if (sent !== end && sent.outcome.case === "error") {
@@ -334,7 +335,7 @@ export class Execution {
     this.ended = true;
     this.#span?.end(end, this.#thrown);
     if (this.aborted === undefined && this.environment.now() > this.deadlineMs) {
-      // The deadline timer cannot fire while an action blocks the thread.
+      // Log the timeout here, because the deadline timer cannot fire while an action blocks the thread.
       this.#logTimeout("timeout", "a turn exceeded its timeout while blocking the event loop: await regularly, or use worker threads");
     }
     if (this.calls.open) {
@@ -380,7 +381,7 @@ export class Execution {
     const dropped = context.dropped();
     if (dropped !== undefined) {
       stopCheckingMutations(action);
-      this.log("warn", `a read-only action changed ${dropped}, and the change is dropped: move it to actions, or change a copy`);
+      this.log("warn", `a read-only action changed ${dropped}, and the change is dropped: move the action from reads to actions, or change a copy`);
     }
   }
 

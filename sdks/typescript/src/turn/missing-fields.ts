@@ -1,4 +1,4 @@
-/** Finds fields of the initial state that a stored state lacks, which is a common cause of failures after a deploy. */
+/** Finds fields that are in the initial state but not in a stored state. They often cause failures after a deploy. */
 import type { Binding } from "../binding.js";
 import { isNoValue, jsonText } from "../codec.js";
 import { isCallboardError } from "../errors.js";
@@ -49,7 +49,7 @@ export function withMissingFields(error: unknown, read: ReadState | undefined, b
 }
 
 /** The advice for a missing field. */
-export const ADVICE = "initial only applies to new actors, so make the field optional or add it in migrate";
+export const ADVICE = "initial() only applies to new actors, so make the field optional or add it in migrate";
 
 function isObject(value: unknown): value is object {
   return typeof value === "object" && value !== null && !Array.isArray(value);

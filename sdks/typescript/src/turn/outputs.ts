@@ -42,9 +42,9 @@ export interface EffectOut {
   readonly target: ActorAddress;
   readonly action: AnyAction;
   readonly payload: Payload | undefined;
-  /** 0 for none. */
+  /** The delay after the commit in milliseconds; 0 if unset. */
   readonly delayMs: number;
-  /** 0 for none. */
+  /** The due time in Unix milliseconds; 0 if unset. */
   readonly dueAtMs: number;
   readonly metadata: Readonly<Record<string, string>>;
 }

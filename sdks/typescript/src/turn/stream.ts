@@ -15,8 +15,8 @@ export interface MessageOut {
 /** The window bytes that a message uses in addition to its data. */
 const MESSAGE_COST = 64;
 /**
- * How often a generator that never waits yields to the event loop, so that messages are sent and cancellations
- * received.
+ * How often to yield to the event loop. Otherwise a generator that never waits would prevent the host from sending
+ * messages and receiving cancellations.
  */
 const SLICE_MS = 10;
 
@@ -60,7 +60,7 @@ export class TurnStream {
     const { signal, spec } = this.#turn;
     const messages = await returned;
     if (!isAsyncIterable(messages)) {
-      throw new TypeError(`"${action.name}" streams: write it as an async generator (async *), and yield its messages`);
+      throw new TypeError(`"${action.name}" is a streaming action: write it as an async generator (async *), and yield its messages`);
     }
     signal.addEventListener("abort", () => this.#wake?.(), { once: true });
     const isRead = spec.windowBytes > 0;
@@ -69,11 +69,11 @@ export class TurnStream {
       if (isRead) {
         await this.#awaitWindow();
       }
-      // Yield before sending: a test may advance its clock on receiving the message, and the turn must be waiting for
-      // the window by then.
+      // Yield to the event loop before sending the message, not after. A test may advance its clock as soon as it
+      // receives the message. By then the turn must be waiting for the window, which suspends its timeout.
       if (performance.now() - sliceMs >= SLICE_MS) {
-        // An abort skips this wait, so the generator's `finally` blocks have run by the time the reader has left the
-        // stream.
+        // End this wait immediately on an abort, so that the generator's `finally` blocks run before the reader
+        // continues.
         await setImmediate(undefined, { signal }).catch(() => undefined);
         sliceMs = performance.now();
       }

@@ -1,6 +1,6 @@
 /**
- * The rules for named timers. A host checks them where an action sets or cancels a timer, so that the stack trace shows the
- * call.
+ * Validates named timers. The checks run as soon as an action sets or cancels a timer, so that the stack trace of an
+ * error points to that line.
  */
 import { addressText } from "../address.js";
 import type { Binding } from "../binding.js";
@@ -33,9 +33,9 @@ export function isSelf({ system, type, key }: ActorAddress, self: ActorAddress):
 }
 
 function nameProblem(name: unknown): string | undefined {
-  // UTF-8 has no lone surrogates, so two such names could become one.
+  // Reject lone surrogates too. UTF-8 cannot encode them, so two different names could get the same bytes.
   const isValid = typeof name === "string" && /^[^\p{Cc}\p{Cs}]+$/u.test(name) && Buffer.byteLength(name) <= NAME_BYTES_MAX;
-  return isValid ? undefined : `a timer's name is a string of 1 to ${NAME_BYTES_MAX} bytes without control characters`;
+  return isValid ? undefined : `the name must be a string of 1 to ${NAME_BYTES_MAX} bytes without control characters`;
 }
 
 function typeProblem({ def: { type, settings = {} } }: Binding): string | undefined {
@@ -47,7 +47,7 @@ function typeProblem({ def: { type, settings = {} } }: Binding): string | undefi
 
 function callProblem(binding: Binding, self: ActorAddress, { target, action }: Call): string | undefined {
   if (!isSelf(target, self)) {
-    return `a timer calls its own actor, ${addressText(self)}, not ${addressText(target)}. Use ctx.tell with a delay`;
+    return `a timer can call only its own actor, ${addressText(self)}, not ${addressText(target)}. Use ctx.tell with a delay`;
   }
   const own = binding.actions.get(action.name)?.def;
   if (own === undefined) {

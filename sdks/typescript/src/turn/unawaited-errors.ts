@@ -60,8 +60,10 @@ function onUnhandled(reason: unknown): void {
 }
 
 /**
- * Handles a callback, such as a timer, that used its context after the turn. Node.js calls this monitor first, and then
- * exits unless there is an "uncaughtException" listener, so add one for this error only.
+ * Keeps the process alive when a callback, such as a timer, uses its context after the turn has ended.
+ *
+ * Node.js calls this monitor first, and then exits unless there is an "uncaughtException" listener. The monitor
+ * therefore adds a listener for this one error.
  */
 function onUncaught(error: unknown): void {
   const caller = callerOf(error);

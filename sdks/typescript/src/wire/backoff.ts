@@ -5,7 +5,7 @@
  * second.
  */
 export const RECONNECT_MAX_MS = 300;
-/** The longest delay after a node has refused something, such as a call to a full mailbox. */
+/** The longest delay after a node has rejected a request, such as a call to a full mailbox. */
 export const REFUSED_MAX_MS = 5_000;
 
 /** Delays that grow from `baseMs` to `maxMs`. */

@@ -1,7 +1,9 @@
 /**
  * Sends frames in batches. Frames that are queued in one event loop iteration, or during backpressure, go out as one
- * stream message. Concatenating encoded protobuf messages merges their repeated fields, so each frame is encoded once,
- * as a message of its own.
+ * stream message.
+ *
+ * Each frame is encoded once, as a message that contains only that frame. A batch is the concatenation of these
+ * messages, which protobuf parses as one message with all the frames.
  */
 
 import { MESSAGE_BYTES_MAX } from "./channel.js";

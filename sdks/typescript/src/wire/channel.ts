@@ -20,9 +20,9 @@ const CHANNEL_OPTIONS = {
   "grpc.keepalive_permit_without_calls": 1,
   "grpc.use_local_subchannel_pool": 1,
   "grpc.initial_reconnect_backoff_ms": 50,
-  // Unary calls keep their channel, and fail at once while it waits to reconnect.
+  // Keep the backoff short. Unary calls reuse their channel, and fail immediately while it is waiting to reconnect.
   "grpc.max_reconnect_backoff_ms": 200,
-  // A node may come back at another IP address. The default is 30 s.
+  // Allow frequent DNS lookups, because a node may restart with another IP address. gRPC's default is 30 s.
   "grpc.dns_min_time_between_resolutions_ms": 500,
   "grpc.enable_retries": 0,
   "grpc.max_receive_message_length": -1,

@@ -1,5 +1,6 @@
 /**
- * The only module that loads grpc-js, so that bundled-require.ts runs before it. package.json lists both under "sideEffects".
+ * The only module that loads grpc-js. This ensures that bundled-require.ts runs first. package.json lists both files
+ * under "sideEffects", so that bundlers keep the import.
  */
 import "./bundled-require.js";
 

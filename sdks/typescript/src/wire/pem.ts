@@ -64,5 +64,5 @@ function read(file: NamedFile): string {
 }
 
 function fileError({ setting, path }: NamedFile, why: string): TypeError {
-  return new TypeError(`The file ${path}, which ${setting} names, cannot be used: ${why}.`);
+  return new TypeError(`The file ${path} (set by ${setting}) cannot be used: ${why}.`);
 }

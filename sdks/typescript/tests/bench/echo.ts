@@ -1,6 +1,6 @@
 /**
- * Echo turns per second of this host, with 1, 64 and 256 turns in flight. The node runs in a process of its own; it is
- * written in TypeScript too, so on few cores the two share them and the figures are a lower bound.
+ * Measures how many echo turns per second this host runs, with 1, 64 and 256 turns in flight. The fake node is a
+ * separate TypeScript process. On a machine with few cores it competes with the host, so the figures are a lower bound.
  */
 import { fork } from "node:child_process";
 import { fileURLToPath } from "node:url";

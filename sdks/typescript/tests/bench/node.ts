@@ -1,6 +1,6 @@
 /**
- * The node half of the echo benchmark, as a process of its own: keeps `window` turns in flight, each for an actor of its
- * own and with 100 bytes of payload, and prints turns per second.
+ * The fake node of the echo benchmark, which runs as a separate process. It keeps `window` turns in flight and prints
+ * the turns per second. Each turn is for a different actor and has a 100-byte payload.
  */
 import type { NodeSession } from "../support/fake-node.js";
 import { FakeNode } from "../support/fake-node.js";

@@ -1,6 +1,7 @@
 /**
- * A host program whose actions do not await their work. With an argument, it also throws an unrelated error: outside
- * any action or, with "timer", in a timer that an action set.
+ * A host program whose actions do not await their work. If it is given an argument, it also throws an unrelated error.
+ * With the argument "timer", the error is thrown in a timer that an action set. Otherwise it is thrown outside any
+ * action.
  */
 import { defineActor, jsonAction, serve } from "@callboard/sdk";
 

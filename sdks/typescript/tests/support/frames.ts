@@ -14,7 +14,7 @@ export function json(value: unknown): Payload {
   };
 }
 
-/** Builds a turn. */
+/** The description of one turn for `runOf`. */
 export type TurnAsked = readonly [id: bigint, action: string, argument?: unknown, timeoutMs?: number];
 
 /** Builds a run of turns for one actor, with an optional state. */

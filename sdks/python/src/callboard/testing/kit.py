@@ -59,8 +59,8 @@ class TestKit(Generic[S, R]):
     `await kit.ref.add(AddRequest(amount=1))`.
 
     `state` is the initial committed state, and `now` is the start time. To test a migration, pass
-    `stored`, a state that another version wrote (JSON, a protobuf message or its bytes), and its
-    `stored_version`.
+    `stored` and `stored_version`. `stored` is a state as another version wrote it: JSON, a protobuf
+    message, or the bytes of a message.
     """
 
     __test__ = False  # stops pytest from collecting this class
@@ -169,8 +169,8 @@ class TestKit(Generic[S, R]):
 
     @property
     def next(self) -> NextCall | None:
-        """The pipe or forward of the actor's latest committed turn, or None if it
-        replied itself.
+        """The pipe or forward of the actor's latest committed turn, or None if that turn replied
+        directly.
         """
         return self._node.outgoing.next.get(self._id)
 
@@ -198,8 +198,11 @@ class TestKit(Generic[S, R]):
     ) -> None:
         """Replaces an actor type with a stub.
 
-        `answers` maps each action's wire name to a reply, an exception to raise, or a function that
-        takes the `Effect` and returns either of them.
+        `answers` maps each action's wire name to one of the following:
+
+        - A reply.
+        - An exception to raise.
+        - A function that takes the call, as an `Effect`, and returns a reply or an exception.
         """
         self._node.stubs[type_name(actor)] = answers
 

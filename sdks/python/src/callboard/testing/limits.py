@@ -76,10 +76,10 @@ def check_call(
     _check_name("system", target.system or "default")
     _check_name("type", target.type)
     if len(target.key.encode()) > KEY_BYTES_MAX or "\0" in target.key:
-        text = f"an actor key has 1 to {KEY_BYTES_MAX} bytes and no NUL"
+        text = f"an actor key must have 1 to {KEY_BYTES_MAX} bytes and no NUL"
         raise CallError(Code.INVALID_ARGUMENT, "INVALID_ACTOR_KEY", text)
     if len(request_id.encode()) > REQUEST_ID_BYTES_MAX or "\0" in request_id:
-        raise _invalid(f"a request id has 1 to {REQUEST_ID_BYTES_MAX} bytes and no NUL")
+        raise _invalid(f"a request id must have 1 to {REQUEST_ID_BYTES_MAX} bytes and no NUL")
     if payload is not None and len(payload.data) > PAYLOAD_BYTES_MAX:
         raise too_large("PAYLOAD_TOO_LARGE", "argument", len(payload.data), PAYLOAD_BYTES_MAX)
     _check_metadata(metadata)
@@ -135,7 +135,7 @@ def _check_timer_count(workflow: Workflow, timers: Iterable[str]) -> None:
 
 def _check_time(effect: Effect) -> None:
     if effect.delay_ms > DELAY_MAX_MS or not 0 <= effect.due_at_ms <= DUE_MAX_MS:
-        raise _invalid("a delay is at most 100 years, and a time between 1970 and 9999")
+        raise _invalid("a delay must be at most 100 years, and a due time between 1970 and 9999")
 
 
 def _check_side_effects(workflow: Workflow) -> None:
@@ -160,14 +160,14 @@ def _check_side_effects(workflow: Workflow) -> None:
 
 def _check_name(what: str, name: str) -> None:
     if not _NAME.fullmatch(name):
-        text = f"a {what} name has 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' or '-'"
-        raise CallError(Code.INVALID_ARGUMENT, "INVALID_ACTOR_KEY", f"{text}, unlike {name!r}")
+        text = f"a {what} name needs 1 to {NAME_BYTES_MAX} ASCII letters, digits, '.', '_' or '-'"
+        raise CallError(Code.INVALID_ARGUMENT, "INVALID_ACTOR_KEY", f"{text}; got {name!r}")
 
 
 def _check_label(what: str, name: str) -> None:
     if not 1 <= len(name.encode()) <= NAME_BYTES_MAX or _CONTROL.search(name):
-        rule = f"{what} names have 1 to {NAME_BYTES_MAX} bytes and no control characters"
-        raise _invalid(f"{rule}, unlike {name!r}")
+        rule = f"{what} names must have 1 to {NAME_BYTES_MAX} bytes and no control characters"
+        raise _invalid(f"{rule}; got {name!r}")
 
 
 def _check_metadata(metadata: Mapping[str, str]) -> None:

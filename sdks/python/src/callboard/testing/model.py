@@ -92,7 +92,8 @@ class ActorRecord:
     outcomes: dict[str, tuple[bytes, TurnResult, datetime]] = field(default_factory=dict)
     #: The next due time of each interval timer, by action.
     timers: dict[str, datetime] = field(default_factory=dict)
-    #: The named timers. A timer's call runs only while its name still refers to that timer.
+    #: The named timers that are set. A timer's call is dropped if its entry here has been replaced
+    #: or removed.
     named_timers: dict[str, PendingTimer] = field(default_factory=dict)
 
     def has_timer(self, timer: PendingTimer) -> bool:

@@ -77,7 +77,8 @@ class Outgoing:
         actor = request.target
         if workflow.delete:
             self._node.record(actor).named_timers.clear()
-        # A timer that is replaced or cancelled while it waits for a retry frees its queue at once.
+        # A timer that waits for a retry blocks the calls behind it. If this turn replaced or
+        # cancelled that timer, release those calls immediately.
         head = self._queues.retrying((actor, actor))
         if head is not None and self._is_cancelled(head):
             self._queues.unblock((actor, actor))
@@ -189,7 +190,7 @@ class Outgoing:
             self._queues.add(self._node.clock.now() + pause, effect, again, queue)
         elif request.named_timer is not None:
             record = self._node.record(request.target)
-            if record.has_timer(request.named_timer):  # unless its action set the name again
+            if record.has_timer(request.named_timer):  # false if the action replaced the timer
                 del record.named_timers[request.named_timer.name]
 
     async def _tried(self, effect: Effect, request: Request) -> CallError | None:

@@ -18,13 +18,14 @@ class Delivery:
     number: int
     effect: Effect = field(compare=False)
     request: Request = field(compare=False)
-    #: The source and target of a tell or timer. None for a channel's message, which blocks nothing.
+    #: Identifies the queue of a tell or timer by its source and target. None for a channel message,
+    #: which has no queue and never blocks other calls.
     queue: tuple[ActorId, ActorId] | None = field(compare=False)
 
 
 class DeliveryQueues:
-    """As on a node, due tells and timers pass through one queue per source and target. While the
-    head of a queue waits for a retry, the rest of that queue waits too.
+    """Keeps due tells and timers in one queue for each pair of source and target, as a node does.
+    While the first call in a queue waits for a retry, the calls behind it wait too.
     """
 
     def __init__(self) -> None:

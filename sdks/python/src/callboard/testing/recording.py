@@ -15,7 +15,8 @@ from ..protocol.callboard.type.v1.type_pb2 import Payload
 T = TypeVar("T")
 
 API_VERSION = "callboard.io/cli/v1"
-#: The line limit, which is well above the size of a turn's four values.
+#: The maximum length of a line. It is well above the combined size of a turn's argument, reply, and
+#: states before and after.
 LINE_BYTES_MAX = 16 * 1024 * 1024
 #: The reasons of errors that were not caused by the turn's action.
 _FROM_OUTSIDE = ("HOST_LOST", "TURN_TIMED_OUT", "CANCELLED")
@@ -38,7 +39,8 @@ class RecordedTurn:
     caller: str
     #: Reason and message.
     error: tuple[str, str] | None
-    #: False if a value was too large to be recorded, or the turn was ended from outside.
+    #: False if a value was too large to be recorded, or if the turn was interrupted by a lost host,
+    #: a timeout or a cancellation.
     playable: bool
     argument: Payload | None
     reply: Payload | None

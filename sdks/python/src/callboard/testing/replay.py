@@ -56,8 +56,8 @@ class Played:
 
     #: How many turns were run.
     played: int
-    #: The number of skipped turns: those with an omitted value, without a result, or of another
-    #: type.
+    #: The number of skipped turns. A turn is skipped if one of its values was not recorded, if it
+    #: was interrupted, or if it belongs to another actor type.
     skipped: int
     #: The differences, in file order.
     differences: list[Difference]

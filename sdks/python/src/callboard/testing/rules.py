@@ -51,8 +51,8 @@ def _span(given: timedelta | float | None) -> timedelta | None:
 
 
 def uncaught(result: TurnResult) -> None:
-    """Marks a platform error that the action did not catch, such as from a nested call,
-    as a crash.
+    """Marks the result as a crash if the action did not catch an error from Callboard, such as the
+    failure of a nested call.
     """
     error = result.error if result.HasField("error") else None
     if error is not None and not error.from_actor and error.reason not in NOT_RUN | TOO_LARGE:
@@ -60,8 +60,11 @@ def uncaught(result: TurnResult) -> None:
 
 
 def is_outcome(bound: BoundActor, request: Request, result: TurnResult) -> bool:
-    """Returns whether the result is stored as the call's outcome. It is not if nothing was run, the
-    actor requested a retry, or a one-way call will be retried.
+    """Returns whether the result is stored as the call's outcome. An error is not stored if:
+
+    - The action did not run.
+    - The action requested a retry.
+    - The call is a one-way call that will be retried.
     """
     if not result.HasField("error"):
         return True

@@ -31,7 +31,8 @@ from .rules import CALL_TIMEOUT, turn_timeout, uncaught
 
 #: The number of attempts for a turn that times out.
 TURN_ATTEMPTS_MAX = 3
-#: A node waits this long before the last attempt. The kit only counts it against the caller's time.
+#: A node waits this long before the last attempt. The kit does not wait, but subtracts this time
+#: from the caller's timeout.
 LAST_ATTEMPT_PAUSE_SECONDS = 3.0
 
 
@@ -60,7 +61,7 @@ class TurnRunner:
         clock: Callable[[], float],
         answer: Callable[[Request, TurnCall], Awaitable[Payload]],
     ) -> None:
-        """`answer` makes the calls that actions make inside their turns."""
+        """`answer` is the callback that executes the calls which actions make to other actors."""
         self.loop = asyncio.get_running_loop()
         self._executor = Executor(actors, clock)
         self._turns = self._executor.attach(self)
@@ -76,7 +77,8 @@ class TurnRunner:
         given = CALL_TIMEOUT if isinstance(request.timeout, str) else request.timeout
         left = math.inf if given is None else given.total_seconds()
         for earlier in range(TURN_ATTEMPTS_MAX):
-            # The default timeout limits only the retries, so tests of long jobs need not set one.
+            # The default call timeout prevents further attempts, but never interrupts a running
+            # attempt. Tests of long jobs therefore do not need to set a timeout.
             cutoff = math.inf if request.timeout == "default" else left
             began, timeout = self.loop.time(), min(limit, cutoff)
             attempt = _Attempt(request, self.loop.create_future())
@@ -101,7 +103,7 @@ class TurnRunner:
         self._attempts[turn_id] = attempt
         self._executor.run(run, self._turns)
         try:
-            # Heartbeats extend the turn's time, but not the caller's.
+            # Enforce the caller's timeout here. Heartbeats extend only the turn's timeout.
             await asyncio.wait({attempt.result}, timeout=None if left == math.inf else left)
         finally:
             del self._attempts[turn_id]
@@ -115,7 +117,8 @@ class TurnRunner:
 
     def frame(self, size: int) -> HostFrame | None:
         """Takes the executor's frames, as a session would."""
-        # A node ignores a late result, also from an action that blocks or catches its cancellation.
+        # Mark overdue turns as timed out, because a node would ignore their results. An action can
+        # return late if it blocks the loop or catches its cancellation.
         for turn_id, running in self._turns.running.items():
             late = running.timed_out or (not running.held and running.remaining() == 0)
             if late and turn_id in self._attempts:
@@ -150,7 +153,7 @@ class TurnRunner:
             return
         try:
             if call.call_index >= limits.TURN_CALLS_MAX:
-                text = f"a turn makes at most {limits.TURN_CALLS_MAX} calls; split the work"
+                text = f"a turn can make at most {limits.TURN_CALLS_MAX} calls; split the work"
                 raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
             limits.check_action(call.action)
             limits.check_call(call.target, call.payload, call.metadata, call.request_id)
@@ -176,7 +179,8 @@ def _run_of(record: ActorRecord, request: Request, earlier: int, timeout: float)
         metadata=_metadata(request),
         revision=record.revision + 1,
         read_only=action is not None and action.read_only,
-        # Stream one message at a time. A turn is rerun only if none of its messages was read.
+        # A window of 1 byte streams one message at a time. With a "before-commit" fault, send no
+        # messages, because a turn can be rerun only if none of its messages was read.
         window_bytes=1 if request.reader and request.fault != "before-commit" else 0,
     )
     if request.payload is not None:

@@ -267,7 +267,7 @@ class SimulatedNode:
                 "nothing was run",
             )
         if len(chain) > CHAIN_MAX:
-            text = f"a chain of calls has at most {CHAIN_MAX} actors that wait; use tell"
+            text = f"at most {CHAIN_MAX} actors can wait in a chain of nested calls; use ctx.tell"
             raise CallError(Code.FAILED_PRECONDITION, "CALL_CYCLE", text)
         refuse_stream(self.actors.get(target.type), call.action)
         inner = Request(
