@@ -77,7 +77,10 @@ export interface TurnFacts extends Invoker {
   readonly timer: string | undefined;
   /** The id of the logical call. It stays the same across retries and attempts. */
   readonly requestId: string;
-  /** An alias of `requestId`, for use as the idempotency key of requests to external systems. */
+  /**
+   * An idempotency key for requests to external systems. It usually equals `requestId`. Unlike `requestId`, it also
+   * stays the same across the attempts of a saga step, both in the step and in the actors that it calls.
+   */
   readonly idempotencyKey: string;
   /** When the logical call was first made, by the caller's clock. */
   readonly createdAt: Date;
