@@ -5,9 +5,11 @@ import java.util.Map;
 /**
  * Turn statistics for one action.
  *
- * @param action the action name, or {@code (other)} for all actions beyond the number that a node tracks individually
+ * @param action the action name. A node keeps separate statistics for a limited number of actions,
+ *     and combines the rest under the name {@code (other)}
  * @param waitTime the time from a call's arrival at its actor to the start of its turn
- * @param hostTime the time from the start of a turn to the host's result; its count is the number of turns
+ * @param hostTime the time from the start of a turn to the host's result; its count is the number
+ *     of turns
  * @param commitTime the time from the host's result until the turn was durable
  * @param failures the number of failed turns, by error reason
  */

@@ -1,11 +1,12 @@
 package io.callboard.sdk;
 
 /**
- * An actor implementation that a host can run. Classes generated from a proto service implement this interface, and so
- * does {@link JsonActor}.
+ * An actor implementation that a host can run. Classes generated from a proto service implement
+ * this interface, and so does {@link JsonActor}.
  *
- * <p>A host gets the object for each turn from the supplier that it was given, so instance fields do not persist. Keep
- * persistent data in the actor's state. Pass dependencies, such as a database pool, to the constructor in the supplier.
+ * <p>You give the host a supplier, such as {@code Counter::new}. The host calls the supplier for
+ * each turn, so instance fields do not persist between turns. Keep persistent data in the actor's
+ * state. Pass dependencies to the constructor, as in {@code () -> new Counter(database)}.
  *
  * @param <S> the type of the actor's state
  */

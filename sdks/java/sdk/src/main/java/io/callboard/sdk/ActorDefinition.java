@@ -92,7 +92,7 @@ public final class ActorDefinition<A, S> {
    * @param action the action
    * @param handler the code that runs the action
    * @param readOnly whether the action is read-only
-   * @param speculationOff whether the action runs only on committed state
+   * @param speculationOff whether the action waits until the actor's previous turn has committed
    * @param <A> the class of the actor object
    * @param <S> the type of the state
    * @param <I> the type of the argument
@@ -248,7 +248,7 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * Returns whether all actions run only on committed state.
+   * Returns whether each turn waits until the actor's previous turn has committed.
    *
    * @return false by default
    */
@@ -311,7 +311,8 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Adds an action that may change the state and runs only on committed state.
+     * Adds an action that may change the state. The action waits until the actor's previous turn
+     * has committed, so it never sees uncommitted state.
      *
      * @param action the action
      * @param handler the implementation of the action
@@ -363,7 +364,8 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Adds a streaming action that runs only on committed state.
+     * Adds a streaming action that waits until the actor's previous turn has committed, so that it
+     * never sees uncommitted state.
      *
      * @param action the action
      * @param handler the implementation of the action
@@ -405,12 +407,13 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Makes the type pooled. A pooled type has no keys and no stored state, and each call goes to any one of its
-     * instances. This overrides the kind and durability. Limits set with {@link ActorSettings#withPool} take precedence
-     * over these.
+     * Makes the type pooled. A pooled type has no keys and no stored state, and each call goes to
+     * any one of its instances. This method overrides the kind and durability. If
+     * {@link ActorSettings#withPool} is used too, its limits replace {@code min} and {@code max}.
      *
      * @param min the number of instances that always stay in memory
-     * @param max the maximum number of concurrent instances in the cluster; 0 for the server's default
+     * @param max the maximum number of concurrent instances in the cluster; 0 for the server's
+     *     default
      * @return this builder
      */
     public Builder<A, S> pooled(int min, int max) {
@@ -435,7 +438,8 @@ public final class ActorDefinition<A, S> {
     /**
      * Adds comments from the proto file.
      *
-     * @param pairs alternating full names of proto elements and their comments
+     * @param pairs names and comments in alternation: the full name of a proto element, its
+     *     comment, the next name, and so on
      * @return this builder
      */
     public Builder<A, S> comments(String... pairs) {
@@ -502,7 +506,8 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Disables speculative execution, so that all actions run only on committed state.
+     * Disables speculative execution. By default, a turn may start while the actor's previous turn
+     * is still committing. Without speculation, each turn waits for that commit.
      *
      * @param speculationOff true to disable speculative execution
      * @return this builder

@@ -5,7 +5,8 @@ import java.util.Objects;
 /**
  * Identifies an actor.
  *
- * @param system the system that the actor belongs to; empty for the system of the client or host that uses the id
+ * @param system the system that the actor belongs to. If it is empty, a client or host uses its own
+ *     system
  * @param type the actor type, for example {@code "Counter"}
  * @param key the key that identifies the actor within its type
  */
@@ -40,7 +41,7 @@ public record ActorId(String system, String type, String key) {
   }
 
   /**
-   * Returns the id of an actor in the system of the client or host that uses the id.
+   * Returns an actor id without a system. A client or host fills in its own system.
    *
    * @param type the actor type
    * @param key the key that identifies the actor within its type

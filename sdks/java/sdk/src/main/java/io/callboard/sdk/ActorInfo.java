@@ -15,12 +15,13 @@ import java.util.Optional;
  * @param nodeId the id of the node that owns the actor; 0 if it has no owner
  * @param mailbox the number of waiting and running calls
  * @param condition the actor's current condition
- * @param stuck whether the actor has calls and has completed none for five seconds
+ * @param stuck whether the actor has waiting or running calls, but has not completed a call for
+ *     five seconds
  * @param running the call that is running
  * @param waiting the first 20 waiting calls; empty in the results of {@link ActorTools#list}
  * @param trouble the most recent error that blocks the actor's calls
- * @param pending the first 100 undelivered timers, tells and broadcasts, by due time; empty in the results of
- *     {@link ActorTools#list}
+ * @param pending the first 100 undelivered timers, tells and broadcasts, by due time; empty in the
+ *     results of {@link ActorTools#list}
  * @param morePending whether the actor has more pending calls than {@code pending} contains
  */
 public record ActorInfo(

@@ -63,7 +63,8 @@ public final class ActorQuery {
   }
 
   /**
-   * Selects only actors that have calls and have completed none for five seconds.
+   * Selects only stuck actors. An actor is stuck if it has waiting or running calls, but has not
+   * completed a call for five seconds.
    *
    * @return the modified query
    */
@@ -101,8 +102,8 @@ public final class ActorQuery {
   }
 
   /**
-   * Sets a listener that is called when nodes do not respond to the request for a page. The page then lacks the
-   * in-memory data of those nodes.
+   * Sets a listener that is called if some nodes do not respond while a page of results is fetched.
+   * That page lacks the data that those nodes hold in memory.
    *
    * @param listener receives the ids of the unresponsive nodes
    * @return the modified query

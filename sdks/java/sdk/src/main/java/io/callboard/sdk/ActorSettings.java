@@ -120,9 +120,9 @@ public record ActorSettings(
   public record History(int revisions, Duration age) {}
 
   /**
-   * Adds a timer that runs an action at a fixed interval while the actor is in memory. The action receives no argument,
-   * and its metadata contains {@code callboard-timer}. Ticks that become due while an earlier tick is late are merged
-   * into one.
+   * Adds a timer that runs an action at a fixed interval while the actor is in memory. The action
+   * receives no argument, and its metadata contains {@code callboard-timer}. If the actor falls
+   * behind, the missed ticks are merged into one call.
    *
    * @param action the action
    * @param interval the interval, at least 10 ms
@@ -201,7 +201,8 @@ public record ActorSettings(
    */
   public ActorSettings withHistory(int revisions, Duration age) {
     if (revisions < 0 || age.isNegative() || revisions == 0 && age.isZero()) {
-      throw new IllegalArgumentException("a history needs a number of revisions, an age, or both");
+      throw new IllegalArgumentException("a history needs a retention limit:"
+          + " pass a positive number of revisions, an age, or both");
     }
     return new ActorSettings(timers, subscriptions, pool, new History(revisions, age), actions, outcomes, version);
   }

@@ -48,7 +48,8 @@ public final class ActorTools {
     if (query.request().getOrder() != ActorOrder.ACTOR_ORDER_STATE) {
       return actors;
     }
-    // Each page is sorted by size only within its own key range, so the pages must be merged here.
+    // Each page holds the largest actors of one key range. Merge the pages to find the largest
+    // actors overall.
     List<ActorInfo> best = new ArrayList<>();
     actors.forEach(
         actor -> {

@@ -117,7 +117,8 @@ public class CallException extends RuntimeException {
   }
 
   /**
-   * Sets the reply metadata of an error that was received. Actions use {@link ReadContext#setReplyMetadata}.
+   * Attaches the reply metadata that arrived with this error. To send reply metadata from an
+   * action, use {@link ReadContext#setReplyMetadata} instead.
    *
    * @param entries the reply metadata that arrived with the error
    * @return this exception

@@ -58,9 +58,12 @@ public final class CallOptions {
   }
 
   /**
-   * Sets the idempotency key, which is used as the request id. An actor applies an action at most once per key:
-   * repeating a call with the same key and argument returns the outcome of the first call. Not allowed for calls inside
-   * a turn, whose request ids are derived from the turn.
+   * Sets the idempotency key, which is used as the request id. An actor applies an action at most
+   * once per key: repeating a call with the same key and argument returns the outcome of the first
+   * call.
+   *
+   * <p>Do not set a key on a call that an action makes through its context. Such a call gets its
+   * request id from the turn.
    *
    * @param key the key, 1 to 128 bytes
    * @return the modified options
@@ -130,9 +133,12 @@ public final class CallOptions {
   }
 
   /**
-   * Sets a listener for the reply metadata, if the action sets any. The listener runs before the reply is returned. For
-   * a stream, it runs before the first message and at the end. If the call fails, use
-   * {@link CallException#replyMetadata}. Not supported for calls inside a turn.
+   * Sets a listener that receives the metadata that the action attached to its reply, if any. The
+   * listener runs before the reply is returned. For a stream, it runs before the first message and
+   * again at the end.
+   *
+   * <p>If the call fails, read the metadata from {@link CallException#replyMetadata} instead. A
+   * call that an action makes through its context cannot have a listener.
    *
    * @param listener the listener, for example {@code headers::putAll}
    * @return the modified options

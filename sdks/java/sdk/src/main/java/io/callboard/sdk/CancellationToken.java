@@ -4,9 +4,9 @@ import java.time.Duration;
 import java.util.concurrent.CancellationException;
 
 /**
- * Notifies an action that its turn was cancelled. If the action then throws, the turn is reported as cancelled and its
- * changes are discarded. If the action still returns normally, the turn is committed, provided that the node accepts
- * the result.
+ * Notifies an action that its turn was cancelled. Cancellation is cooperative. If the action then
+ * throws, the turn is reported as cancelled and its changes are discarded. If the action returns
+ * normally instead, the turn is committed, unless the node rejects the result.
  */
 public interface CancellationToken {
   /**

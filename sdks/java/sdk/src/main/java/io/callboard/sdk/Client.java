@@ -169,8 +169,8 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Returns the options with a request id, generating one if needed. {@link Accepted} needs the id, and replies on the
-   * invoke stream do not contain it.
+   * Returns the options with a request id, generating one if needed. The id is chosen here because
+   * {@link Accepted} must report it, and replies on the invoke stream do not repeat it.
    */
   private static CallOptions withRequestId(CallOptions options) {
     return options.idempotencyKey().isPresent()
@@ -191,20 +191,24 @@ public final class Client implements Caller, AutoCloseable {
    *
    * @param channel the channel
    * @param message the message
-   * @param options the call options; retries with the same idempotency key publish the message only once
+   * @param options the call options; retries with the same idempotency key publish the message only
+   *     once
    * @param <T> the type of the message
-   * @return a future that completes when delivery is guaranteed to all subscribers with exactly-once delivery
+   * @return a future that completes once the message is certain to reach every actor that
+   *     subscribes with {@link Deliver#EVERY}
    */
   public <T> CompletableFuture<Published> publishAsync(Channel<T> channel, T message, CallOptions options) {
     return new CallFuture<>(publication(channel, message, options), Client::published);
   }
 
   /**
-   * Publishes a message to a channel. Waits until delivery is guaranteed to all subscribers with exactly-once delivery.
+   * Publishes a message to a channel. Waits until the message is certain to reach every actor that
+   * subscribes with {@link Deliver#EVERY}.
    *
    * @param channel the channel
    * @param message the message
-   * @param options the call options; retries with the same idempotency key publish the message only once
+   * @param options the call options; retries with the same idempotency key publish the message only
+   *     once
    * @param <T> the type of the message
    * @return the request id and the number of subscribed actor types
    * @throws CallException if publishing failed
@@ -307,8 +311,8 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Returns the most recent failed turns, with stack traces. Nodes keep a few in memory for each action and error
-   * reason.
+   * Returns the most recent failed turns, with stack traces. Nodes keep only a few failures in
+   * memory for each combination of action and error reason.
    *
    * @param type the actor type; empty for all types
    * @param key the actor key; empty for all actors

@@ -33,8 +33,8 @@ public interface Codec<T> {
   String typeName();
 
   /**
-   * Returns whether decoded values can be modified in place. If so, the host must not reuse a value after a discarded
-   * turn.
+   * Returns whether decoded values can be modified in place. A failed turn may have modified such a
+   * value, so the host must decode the state again before the next turn.
    *
    * @return false only if values are immutable
    */

@@ -24,9 +24,12 @@ public final class Codecs {
   }
 
   /**
-   * Returns a JSON codec. It supports records, beans, sealed types, collections, maps, strings, numbers and
-   * {@code java.time} types. Encoding fails for a value that would not decode to an equal value. The exception is a
-   * number declared as {@code Object}, which may be decoded as an {@code Integer} or a {@code Double} if it fits.
+   * Returns a JSON codec. It supports records, beans, sealed types, collections, maps, strings,
+   * numbers and {@code java.time} types.
+   *
+   * <p>Encoding fails if the JSON would not decode to an equal value. However, a number that is
+   * declared as {@code Object} may change its class. It may be decoded as an {@code Integer} or a
+   * {@code Double}, if that class can hold its value.
    *
    * @param type the type; {@code Void.class} for "no value"
    * @param <T> the type

@@ -94,7 +94,8 @@ public interface Context<S> extends ReadContext<S> {
   }
 
   /**
-   * Cancels a named timer with this turn's commit, even if it is already due. Does nothing if there is no such timer.
+   * Cancels a named timer when this turn commits. The timer then does not fire, even if it is
+   * already due. Does nothing if there is no such timer.
    *
    * @param name the timer's name
    */
@@ -124,8 +125,9 @@ public interface Context<S> extends ReadContext<S> {
   }
 
   /**
-   * Delegates the reply to another actor, which is called with the given argument. This action's caller receives that
-   * actor's reply. The action must return the result of this method for it to take effect.
+   * Delegates the reply to another actor, which is called with the given argument. This action's
+   * caller receives that actor's reply. The call is made only if the action returns the result, as
+   * in {@code return context.pipe(call)}.
    *
    * @param call the call to the next actor
    * @param <T> the type of the reply
@@ -136,8 +138,9 @@ public interface Context<S> extends ReadContext<S> {
   }
 
   /**
-   * Delegates the reply to another actor, which is called with this action's original argument. The action must return
-   * the result of this method for it to take effect.
+   * Delegates the reply to another actor, which is called with this action's original argument. The
+   * call is made only if the action returns the result, as in
+   * {@code return context.forward(action)}.
    *
    * @param action the next actor's action, which must take the same argument type
    * @param <T> the type of the reply

@@ -88,8 +88,8 @@ public final class DeadLetterFilter {
   }
 
   /**
-   * Converts to epoch milliseconds, at least 1. In the protocol 0 means "no condition", so
-   * {@code diedBefore(Instant.EPOCH)} would otherwise match every dead letter.
+   * Converts a time to epoch milliseconds, but never returns less than 1. The protocol reads 0 as
+   * "no condition", which would make {@code diedBefore(Instant.EPOCH)} match every dead letter.
    */
   private static long millis(Instant time) {
     return Math.max(1, time.toEpochMilli());

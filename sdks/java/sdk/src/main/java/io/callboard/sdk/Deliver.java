@@ -7,8 +7,9 @@ public enum Deliver {
   /** The actors that are in memory receive each message at most once. */
   ACTIVE,
   /**
-   * Every actor with stored state receives each message exactly once, from its first commit until it is deleted. The
-   * actor of a NAMED type receives messages even without stored state. Only for durable types.
+   * Every actor with stored state receives each message exactly once. An actor is subscribed from
+   * its first commit until the actor is deleted. The actor of a NAMED type receives messages even
+   * without stored state. Only durable types can use this mode.
    */
   EVERY
 }

@@ -160,11 +160,12 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets the addresses of the nodes through which the host discovers the cluster. In sidecar mode, sets the single
-     * node to serve.
+     * Sets the addresses of the nodes through which the host discovers the cluster. With
+     * {@link HostMode#SIDECAR}, pass exactly one address. The host then serves only that node.
      *
-     * @param servers {@code host:port} addresses or comma-separated lists of them, prefixed with {@code https://} for
-     *     TLS. Default: the environment variable CALLBOARD_SERVER, or 127.0.0.1:7070
+     * @param servers {@code host:port} addresses or comma-separated lists of them, prefixed with
+     *     {@code https://} for TLS. Default: the environment variable CALLBOARD_SERVER, or
+     *     127.0.0.1:7070
      * @return this builder
      */
     public Builder server(String... servers) {
@@ -286,7 +287,8 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets the maximum number of concurrent turns. The credits are divided evenly among the nodes.
+     * Sets the host's credits: the maximum number of turns that it accepts at a time. The host
+     * divides this number evenly among the nodes.
      *
      * @param credits the number of turns; 1,024 by default
      * @return this builder
@@ -300,8 +302,9 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets the number of threads for CPU-bound turns. The host adds a thread for each blocked turn, up to its credits.
-     * Has no effect on Java 24 and later, where each turn runs on a virtual thread.
+     * Sets the number of threads for CPU-bound turns. The host adds a thread for each blocked turn,
+     * up to the limit set by {@link #credits}. This setting has no effect on Java 24 and later,
+     * where each turn runs on a virtual thread.
      *
      * @param threads the number of threads. Default: twice the number of processors, but at least 8
      * @return this builder
@@ -312,7 +315,8 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets how long a drain waits for running turns before it abandons them.
+     * Sets how long the host waits for running turns when it shuts down. Turns that take longer are
+     * abandoned.
      *
      * @param timeout the timeout; 25 seconds by default
      * @return this builder
@@ -323,11 +327,15 @@ public final class Host implements AutoCloseable {
     }
 
     /**
-     * Sets whether SIGTERM and SIGINT drain the host and then exit the process with code 0. If the process has a
-     * client, the host first waits for the other shutdown hooks, for at most the drain timeout. This lets a web server
+     * Sets whether SIGTERM and SIGINT shut the host down gracefully. The host drains (finishes the
+     * turns that it has accepted), and the process then exits with code 0.
+     *
+     * <p>If the process also has a {@link Client}, the host keeps running until the JVM's other
+     * shutdown hooks have finished, but no longer than the drain timeout. This lets a web server
      * finish requests that call actors.
      *
-     * @param drain true by default; if false, the program must handle signals and call {@link Host#close} itself
+     * @param drain true by default; if false, the program must handle signals and call
+     *     {@link Host#close} itself
      * @return this builder
      */
     public Builder drainOnSignal(boolean drain) {

@@ -394,9 +394,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets the schema version of a protobuf state whose earlier versions were JSON, and the migration from them.
+     * Sets the schema version of the state, and the migration from earlier versions. Use this
+     * method if the state used to be JSON and is now a protobuf message.
      *
-     * @param number the version, which must be higher than all earlier ones; unversioned state has version 0
+     * @param number the version, which must be higher than all earlier ones; unversioned state has
+     *     version 0
      * @param migration converts a JSON state before any action sees it
      * @return this builder
      */
@@ -406,10 +408,11 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets the schema version of a protobuf state in which a field's type or number has changed, and the migration from
-     * earlier versions.
+     * Sets the schema version of a protobuf state, and the migration from earlier versions. Use
+     * this method if a field's type or number has changed.
      *
-     * @param number the version, which must be higher than all earlier ones; unversioned state has version 0
+     * @param number the version, which must be higher than all earlier ones; unversioned state has
+     *     version 0
      * @param migration converts the stored bytes of an older state
      * @return this builder
      */

@@ -21,8 +21,8 @@ public interface Migration {
    * @param state the stored bytes, with their content type
    * @param version the schema version of the stored state; 0 if it is unversioned
    * @return the state in the current schema
-   * @throws Exception if the conversion fails; the stored state is then left unchanged, and calls need a host that can
-   *     read it
+   * @throws Exception if the conversion fails. The stored state is then left unchanged, and the
+   *     actor's calls can run only on a host that can read that state
    */
   Payload migrate(Payload state, int version) throws Exception;
 

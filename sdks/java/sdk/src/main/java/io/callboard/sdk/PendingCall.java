@@ -10,7 +10,8 @@ import java.util.Optional;
  * @param target the actor to call; empty for a broadcast
  * @param action the action to call; empty for a broadcast
  * @param channel the channel of a broadcast; empty for a call
- * @param requestId the request id, which {@link ActorTools#cancel(ActorId, String)} accepts until the call is due
+ * @param requestId the request id. Until the call is due, you can cancel it by passing this id to
+ *     {@link ActorTools#cancel(ActorId, String)}
  * @param dueAt the due time; empty if the call is due immediately
  * @param createdAt when the turn that created the call ended
  */

@@ -52,7 +52,8 @@ public interface ReadContext<S> extends Caller {
    * @return the name, or empty if the call is not from a named timer
    */
   default Optional<String> timer() {
-    // Any caller can send the metadata entry, but only a timer's call comes from the actor itself.
+    // Check the caller too, because anyone can send this metadata entry. A real timer's call comes
+    // from the actor itself.
     return caller().filter(self()::equals).map(self -> metadata().get(TimerRules.TIMER_ENTRY));
   }
 
@@ -64,7 +65,7 @@ public interface ReadContext<S> extends Caller {
    * @param value the value, which replaces any earlier value
    */
   default void setReplyMetadata(String name, String value) {
-    throw new UnsupportedOperationException("this context does not belong to a turn");
+    throw new UnsupportedOperationException("this context does not support reply metadata");
   }
 
   /**
@@ -96,8 +97,8 @@ public interface ReadContext<S> extends Caller {
   String requestId();
 
   /**
-   * Returns an idempotency key for external systems. This is the request id, except in a {@link Saga} step, where it is
-   * a key that all attempts of the step share.
+   * Returns an idempotency key for external systems. The key is normally the request id. In a
+   * {@link Saga} step, the key identifies the step instead, so it is the same for every attempt.
    *
    * @return the key
    */

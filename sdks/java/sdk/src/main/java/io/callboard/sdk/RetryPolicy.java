@@ -4,14 +4,15 @@ import java.time.Duration;
 import java.util.List;
 
 /**
- * How one-way calls (tells, delayed calls and scheduled calls) are retried when the action throws an unexpected
- * exception or an error marked with {@link ActorError#tryAgain()}. After the last attempt, the call becomes a dead
- * letter. Immutable.
+ * The retry policy for one-way calls (tells, delayed calls and scheduled calls). A call is retried
+ * if its action throws an unexpected exception, or an error marked with
+ * {@link ActorError#tryAgain()}. If the last attempt fails, the call becomes a dead letter. A
+ * policy is immutable.
  *
  * @param attempts the total number of attempts; 1 disables retries
  * @param pause the delay after the first attempt; it doubles after each further attempt
  * @param maxPause the maximum delay
- * @param reasons the reasons of additional {@link ActorError}s that are retried
+ * @param reasons an {@link ActorError} with one of these reasons is retried too
  */
 public record RetryPolicy(int attempts, Duration pause, Duration maxPause, List<String> reasons) {
   /** The default policy: 10 attempts, delays from one second to one minute, and no additional reasons. */

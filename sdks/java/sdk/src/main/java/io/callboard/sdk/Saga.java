@@ -17,9 +17,10 @@ import java.util.function.BiFunction;
 import java.util.function.Function;
 
 /**
- * A sequence of steps across several actors that either completes or is compensated. A saga belongs to one durable
- * actor, the coordinator. Its progress is stored in the coordinator's state, and each turn runs one step. A
- * {@code Saga} object is stateless and thread-safe, so create one per coordinator type.
+ * A sequence of steps that change several actors. If a step fails, the saga undoes the earlier
+ * steps by running their compensations. A saga belongs to one durable actor, the coordinator. The
+ * saga's progress is stored in the coordinator's state, and each turn runs one step. A {@code Saga}
+ * object is stateless and thread-safe, so create one per coordinator type.
  *
  * <pre>{@code
  * static final Saga<State, Order> SAGA =
@@ -30,8 +31,8 @@ import java.util.function.Function;
  *         .build();
  * }</pre>
  *
- * <p>A step that runs out of attempts is compensated too, although it may never have taken effect. A compensation must
- * therefore check that its step happened.
+ * <p>A step that runs out of attempts is compensated too, although it may never have taken effect.
+ * A compensation must therefore check that its step happened.
  *
  * <p>The guarantees are the same in every SDK; see {@code sdks/SAGA.md}.
  *
@@ -43,7 +44,10 @@ public final class Saga<S, D> {
   public static final Action<SagaTurn, Void> ACTION = Action.json("saga", SagaTurn.class, Void.class);
 
   private static final Codec<JsonNode> JSON = Codecs.json(JsonNode.class);
-  /** The first retry delay. It doubles with each attempt, so ten attempts outlast a bad deployment of one minute. */
+  /**
+   * The delay before the first retry. The delay doubles with each attempt. Ten attempts therefore
+   * span more than a minute, long enough to survive a brief faulty deployment.
+   */
   private static final long RETRY_MS_FIRST = 200;
   private static final int RETRY_DOUBLED_MAX = 20;
   /**
@@ -70,15 +74,18 @@ public final class Saga<S, D> {
   @FunctionalInterface
   public interface Do<S, D> {
     /**
-     * Runs the action or compensation. Calls made through the context keep their request ids across attempts of the
-     * same step.
+     * Runs the action or compensation. Calls made through the context keep their request ids across
+     * attempts of the same step.
+     *
+     * <p>If a step throws an {@link ActorError}, the saga assumes that the step had no effect, and
+     * compensates only the earlier steps. A step should therefore make only one call that changes
+     * something, or undo its own changes before it throws. After any other error, including a crash
+     * of a called actor, the step is retried.
      *
      * @param context the context of the turn
      * @param data the saga's data
      * @return the data for later steps and for the compensations
-     * @throws Exception if the step fails. An {@link ActorError} declares that the step had no effect, so only the
-     *     earlier steps are compensated. A step should therefore make only one call that changes something, or undo its
-     *     own changes before it throws. Any other error, including a crash of a called actor, causes a retry
+     * @throws Exception if the step fails
      */
     D run(Context<S> context, D data) throws Exception;
   }
@@ -215,7 +222,10 @@ public final class Saga<S, D> {
     return Reply.of(null);
   }
 
-  /** Returns why this version of the code cannot continue a saga that another version stored, or null if it can. */
+  /**
+   * Checks whether this host can continue the saga, which another version of the code may have
+   * stored. Returns null if it can, and the reason otherwise.
+   */
   private String incompatibility(SagaProgress progress) {
     if (index(progress) < 0) {
       return "it is at step \"" + progress.step() + "\", which this host does not have; list the name in formerly(...) if the step was"
@@ -263,8 +273,8 @@ public final class Saga<S, D> {
   }
 
   /**
-   * Returns the delay before a step is retried. It is capped at half the watch interval, so that the watchdog does not
-   * mistake a delayed turn for a lost one.
+   * Returns the delay before a step is retried. The delay is at most half the watchdog's interval.
+   * Otherwise the watchdog could conclude that the delayed turn was lost.
    */
   private long pauseMs(int attempt, Throwable cause) {
     long askedMs = cause instanceof CallException error ? error.retryAfter().toMillis() : 0;
@@ -302,12 +312,16 @@ public final class Saga<S, D> {
     tell(context, next, 0);
   }
 
-  /** Returns the progress after the current step has failed. A null cause means that the step's turn was lost. */
+  /**
+   * Returns the new progress after a failure of the current step. {@code cause} is null if the
+   * step's turn was lost to a timeout or a host crash.
+   */
   private SagaProgress failed(SagaProgress progress, Map<String, Integer> again, Throwable cause) {
     boolean exhausted = progress.attempt() + 1 >= attempts;
     SagaProgress.Failure error = failure(progress.step(), cause);
     if (progress.status() == SagaStatus.COMPENSATING) {
-      // Keep the error that caused the compensation, unless the compensation itself has run out of attempts.
+      // While the compensation is being retried, keep reporting the original step's error. Report
+      // the compensation's own error only once it has run out of attempts.
       return exhausted
           ? progress.failed(SagaStatus.FAILED, again, error)
           : progress.failed(SagaStatus.COMPENSATING, again, progress.error());
@@ -396,7 +410,8 @@ public final class Saga<S, D> {
     if (cause == null) {
       return new SagaProgress.Failure(step, "TURN_VANISHED", "the turn timed out, or its hosts crashed");
     }
-    // Callers can read the progress in replies and in the state, where the node cannot redact an exception's text.
+    // Keep the text of an exception out of the progress. Callers can read the progress in replies
+    // and in the state, and the node cannot redact it there.
     String hidden = "the step failed with an unexpected error; see the host's log for the cause";
     if (cause instanceof CallException error) {
       boolean quotesException = error.crashed() || QUOTE_EXCEPTIONS.contains(error.reason());
@@ -527,9 +542,11 @@ public final class Saga<S, D> {
     }
 
     /**
-     * Sets the interval of the watchdog, which retries a step whose turn was lost to a timeout or a host crash.
+     * Sets how often the watchdog checks that the saga is making progress. If a step's turn was
+     * lost to a timeout or a host crash, the watchdog retries the step.
      *
-     * @param watch the interval, which must be longer than the type's turn timeout; one minute by default
+     * @param watch the interval, which must be longer than the type's turn timeout; one minute by
+     *     default
      * @return this builder
      */
     public Builder<S, D> watch(Duration watch) {

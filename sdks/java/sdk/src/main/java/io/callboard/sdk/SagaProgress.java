@@ -13,11 +13,14 @@ import java.util.Map;
  * @param step the name of the next step to run or compensate; the last step once the saga has ended
  * @param turn the number of the current turn, used to ignore stale calls
  * @param attempt the number of failed attempts of the current step or compensation
- * @param refused always 0, except in sagas that an earlier SDK version was compensating
- * @param again for each call of the current step, by call index, how often it needed a new request id
+ * @param refused the number of rejected compensations. Only older SDK versions counted them, so
+ *     this is otherwise 0
+ * @param again how many times each call of the current step has been given a new request id, for
+ *     example after the called actor crashed. The keys are the calls' indexes within the step
  * @param data the saga's data
- * @param error while the saga runs, the latest failure of the current step; while it compensates, the failure that
- *     caused the compensation; once it has failed, the failure of the compensation. Null if there is none
+ * @param error the failure, or null if there is none. In the status RUNNING, this is the current
+ *     step's latest failure. In COMPENSATING, it is the failure that started the compensation. In
+ *     FAILED, it is the failure of the compensation itself
  */
 public record SagaProgress(
     String id,
@@ -37,7 +40,7 @@ public record SagaProgress(
   }
 
   /**
-   * Creates a progress in which no call needs a new request id.
+   * Creates a progress record with an empty {@code again} map.
    *
    * @param id the saga's id
    * @param status the saga's status

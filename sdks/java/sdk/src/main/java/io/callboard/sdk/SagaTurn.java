@@ -3,7 +3,9 @@ package io.callboard.sdk;
 import com.fasterxml.jackson.annotation.JsonInclude;
 
 /**
- * The argument of the one-way calls that the coordinator of a {@link Saga} sends to itself.
+ * The argument of the one-way calls that the coordinator of a {@link Saga} sends to itself. Such a
+ * call either runs the saga's next turn, or is a watchdog call, which checks that an earlier turn
+ * was not lost.
  *
  * @param saga the saga's id
  * @param turn the number of the turn to run; 0 for a watchdog call

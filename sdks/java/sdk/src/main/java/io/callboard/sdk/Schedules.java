@@ -74,8 +74,9 @@ public final class Schedules {
   }
 
   /**
-   * Creates a schedule, or replaces the existing schedule with this name. A delay is counted from the time of this
-   * call. Use it to set a reminder without checking whether one exists.
+   * Creates a schedule, or replaces the existing schedule with this name. A delay set with
+   * {@link When#after} is counted from now. Use this method to set a reminder without checking
+   * whether one exists.
    *
    * @param name the name of the schedule, unique within the system
    * @param call the call to make

@@ -128,7 +128,8 @@ public final class ServiceClient implements AutoCloseable {
   }
 
   private static void set(Metadata headers, String name, String value) {
-    // gRPC would replace other characters with question marks, or drop the header.
+    // Reject characters outside printable ASCII. gRPC would replace them with question marks, or
+    // drop the header.
     if (value.chars().anyMatch(c -> c < ' ' || c > '~')) {
       throw new IllegalArgumentException("the header " + name + " may contain only printable ASCII characters");
     }

@@ -106,10 +106,12 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
   }
 
   /**
-   * Returns the position after the last message that was read. Pass it to {@link Client#subscribeFrom} to continue with
-   * the next message, as long as the nodes still retain it.
+   * Returns the position after the last message that was read. Pass it to
+   * {@link Client#subscribeFrom} to continue with the next message, as long as the nodes still
+   * retain it.
    *
-   * @return the token; it may be empty until the first message is read, unless this subscription was itself resumed
+   * @return the token. A subscription that was not started from a token may return an empty string
+   *     until its first message is read
    */
   public String resumeToken() {
     String newest = resumeToken;

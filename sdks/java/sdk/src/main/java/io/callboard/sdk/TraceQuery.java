@@ -82,7 +82,7 @@ public final class TraceQuery {
   /**
    * Limits the rate of reported turns. Turns beyond the limit are dropped.
    *
-   * @param rate the turns per second and node; 10 by default, at most 1,000
+   * @param rate the maximum number of turns per second from each node; 10 by default, at most 1,000
    * @return the modified query
    */
   public TraceQuery withRate(int rate) {

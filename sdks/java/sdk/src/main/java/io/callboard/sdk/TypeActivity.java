@@ -8,7 +8,7 @@ import java.util.List;
  * @param type the name of the actor type
  * @param active the number of actors in memory
  * @param busy the number of actors that have waiting or running calls
- * @param stuck the number of actors that have calls and have completed none for five seconds
+ * @param stuck the number of busy actors that have not completed a call for five seconds
  * @param mailboxCalls the number of calls that are running or waiting in mailboxes
  * @param storedCalls the number of accepted calls that wait in the store until memory is available
  * @param sessions the number of host sessions that registered the type

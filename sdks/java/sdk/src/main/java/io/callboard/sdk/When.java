@@ -55,8 +55,9 @@ public final class When {
   }
 
   /**
-   * Runs at an interval of calendar months, on the day and time of {@link #withStart} or of the schedule's creation. In
-   * a month without that day, the last day is used.
+   * Runs at an interval of calendar months. The day of the month and the time come from
+   * {@link #withStart}, or else from the schedule's creation time. In a month without that day, the
+   * schedule runs on the last day.
    *
    * @param months the number of months, at least 1
    * @return the timing
@@ -109,8 +110,11 @@ public final class When {
   }
 
   /**
-   * Sets how late a run may start. A run that would start later is counted as missed. By default, a missed run starts
-   * late unless the next run is already due, and a one-time run starts however late it is.
+   * Sets how late a run may start, for example after an outage. A run that is later than this is
+   * skipped and counted as missed.
+   *
+   * <p>By default, a late run may start until the next run is due, and always within the first
+   * minute. A one-time schedule has no default limit.
    *
    * @param window the maximum lateness
    * @return the modified timing

@@ -245,8 +245,8 @@ class HostTest {
   void resultsOfOneTickShareAMessage() throws Exception {
     FakeSession session = node.session();
     int before = session.messages();
-    // Turns of an unknown type fail on the event loop, so their results are in one tick regardless of thread
-    // scheduling.
+    // Use an unknown type, whose turns fail directly on the event loop. All results are then
+    // produced in one tick, regardless of thread scheduling.
     session.send(run("Unknown", "a", 1, "add", "{}", "add", "{}"), run("Unknown", "b", 3, "add", "{}"));
     for (int turn = 1; turn <= 3; turn++) {
       assertEquals(turn, session.result().getTurnId());

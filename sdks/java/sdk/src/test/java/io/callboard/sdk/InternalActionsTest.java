@@ -16,7 +16,7 @@ import java.util.List;
 import matrix.internal.InternalProto;
 import org.junit.jupiter.api.Test;
 
-/** Internal actions in the test kit, and with a node that is too old for them. */
+/** Tests internal actions in the test kit, and against a node that does not support them. */
 class InternalActionsTest {
   private static final Action<Empty, Empty> PAY = rpc("Pay");
   private static final Action<Empty, Empty> REFUND = rpc("Refund");

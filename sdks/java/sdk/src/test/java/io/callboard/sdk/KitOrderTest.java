@@ -9,7 +9,10 @@ import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 
-/** The order in which the test kit delivers tells and timers, and the attempt that actions see. */
+/**
+ * Tests the order in which the test kit delivers tells and timers, and the attempt numbers that
+ * actions see.
+ */
 class KitOrderTest {
   record Ran(List<String> calls) {}
 

@@ -25,7 +25,7 @@ import java.util.Map;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.Test;
 
-/** Named timers in the test kit, and with a node that is too old for them. */
+/** Tests named timers in the test kit, and against a node that does not support them. */
 class NamedTimersTest {
   private static final Action<Void, Void> SCRIPT = Action.json("script", Void.class, Void.class);
 

@@ -147,7 +147,8 @@ class PlayTest {
                 })
             .build();
     ObjectNode turn = (ObjectNode) new ObjectMapper().readTree(lines.get(lineOf("sell") - 1));
-    // The field appears twice, and the last value wins. This encodes 5 with other bytes than Java writes, and then 6.
+    // Record the states 5 and 6 in an unusual encoding: the field appears twice, and the last value
+    // wins. The replay produces 5, so only the second state may be reported as different.
     StringBuilder text = new StringBuilder();
     for (byte last : new byte[] {5, 6}) {
       turn.putObject("stateAfter").put("contentType", "application/protobuf").put("data", new byte[] {8, 1, 8, last});

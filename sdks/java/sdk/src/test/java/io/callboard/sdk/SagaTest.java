@@ -32,7 +32,10 @@ class SagaTest {
   /** A counter, and the calls that reached it. */
   record Count(long total, List<String> changes) {}
 
-  /** The saga's data. {@code wrong} maps STEP or STEP/undo to the number of failures to inject, or to REFUSE. */
+  /**
+   * The saga's data. {@code wrong} lists the failures to inject. A key names a step ("one") or its
+   * compensation ("one/undo"). The value is the number of failures, or REFUSE.
+   */
   record Work(long amount, Map<String, Integer> wrong, List<String> seen) {}
 
   /** The coordinator's state. */

@@ -70,7 +70,8 @@ class SignalTest {
   private static ProcessBuilder program(String... arguments) {
     List<String> command = new ArrayList<>();
     command.add(ProcessHandle.current().info().command().orElseThrow());
-    // Otherwise the JVM warns on standard output if its perf data file is locked, as in containers that share /tmp.
+    // Disable perf data. The JVM prints a warning to standard output if its perf data file is
+    // locked, which happens in containers that share /tmp.
     command.addAll(List.of("-XX:-UsePerfData", "-XX:TieredStopAtLevel=1"));
     command.addAll(List.of("-cp", System.getProperty("java.class.path"), Program.class.getName()));
     command.addAll(List.of(arguments));

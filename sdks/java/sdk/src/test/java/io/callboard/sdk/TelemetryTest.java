@@ -131,7 +131,7 @@ class TelemetryTest {
     GlobalOpenTelemetry.set(SDK);
     within("outer", () -> node.client.call(ActorId.of("Desk", "d"), SERVE, null, CallOptions.DEFAULT.withIdempotencyKey("r1")));
     NOTES.acquire();
-    // This turn runs after the NOTE turn, so the NOTE span has ended when it returns.
+    // This call runs after the NOTE turn. Once it returns, the NOTE span is known to have ended.
     assertThrows(ActorError.class, () -> node.client.call(C, CRASH, null));
     Map.of("Desk/serve", "outer", "inner", "Desk/serve", "Clerk/ask", "inner", "continued", "inner", "Clerk/note", "Desk/serve")
         .forEach(

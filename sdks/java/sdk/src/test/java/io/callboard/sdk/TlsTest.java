@@ -62,7 +62,10 @@ class TlsTest {
   private static Certificates files;
 
   private final FakeAuthenticator auth = new FakeAuthenticator();
-  /** Nodes are closed first, because a closing host waits for the nodes that are still running. */
+  /**
+   * The resources to close after the test. Nodes are closed first, because a closing host waits for
+   * the nodes that are still running.
+   */
   private final List<AutoCloseable> open = new ArrayList<>();
 
   @BeforeAll
@@ -191,8 +194,8 @@ class TlsTest {
       replies.forEach(
           (client, reply) -> {
             String message = failure(reply).getMessage();
-            // A call may time out before its handshake fails, and the node's TLS alert is sometimes lost when it
-            // disconnects.
+            // Repeat until the expected hint appears. A call may time out before its handshake
+            // fails, and the node's TLS alert is sometimes lost when the node disconnects.
             if (message.contains(lost.get(client))) {
               lost.remove(client);
             } else {

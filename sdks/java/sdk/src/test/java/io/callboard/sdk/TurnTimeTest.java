@@ -80,7 +80,7 @@ class TurnTimeTest {
   void aWaitingTurnSendsKeepalives() throws Exception {
     FakeSession session = node.session();
     session.send(run("T", "a", 1, "block", ""));
-    // The first turn also sends a keepalive if its thread started late.
+    // Discard any keepalive from the first turn, which sends one if its thread started late.
     atWork.await();
     session.drainKeepalives();
     session.send(hasty(run("T", "a", 2, "block", "")));

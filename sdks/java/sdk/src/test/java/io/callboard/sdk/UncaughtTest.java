@@ -25,7 +25,10 @@ import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** Tests who is blamed for a rejected call: the caller for its own argument, and otherwise the action. */
+/**
+ * Tests how an invalid call is reported. An invalid argument from the caller is the caller's error.
+ * An invalid call that the action makes is the action's error.
+ */
 @Timeout(180)
 class UncaughtTest {
   private static final Action<Long, Void> TAKE = Action.json("take", Long.class, Void.class);

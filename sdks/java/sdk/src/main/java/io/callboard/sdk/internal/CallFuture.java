@@ -5,8 +5,8 @@ import java.util.concurrent.CompletionException;
 import java.util.function.Function;
 
 /**
- * The future of a call that is returned to user code. It completes off the event loop, and cancelling it cancels the
- * call.
+ * The future that user code receives for a call. It completes on a thread other than the event
+ * loop. Cancelling the future cancels the call.
  *
  * @param <R> the type of the raw response
  * @param <O> the type of the decoded result

@@ -7,16 +7,21 @@ import java.util.TreeSet;
 import java.util.function.Consumer;
 
 /**
- * Keeps the unanswered calls of one client to one actor in order. It decides when each call is sent, and which earlier call
- * the node must have accepted first. It does no I/O and is not thread-safe.
+ * Keeps one client's unanswered calls to one actor in order. The queue decides when each call is
+ * sent. It also picks each call's predecessor: the earlier call that the node must accept first.
+ * The queue does no I/O and is not thread-safe.
  *
- * <p>Calls are sent at once until one is refused. Then the oldest refused call backs off, and sending resumes in order
- * with a window that starts at one call and grows with each answer.
+ * <p>Calls are sent immediately until the node refuses one. The queue then waits for a backoff
+ * delay, and resends the calls in order. As in TCP slow start, a window limits the number of calls
+ * in flight. The window restarts at one call and grows with each answer.
  */
 final class CallQueue {
   /** The maximum number of unanswered calls to one actor. This equals the largest possible mailbox. */
   static final int CALLS_MAX = 100_000;
-  /** After this long without a refusal, the calls in flight are assumed to be accepted and merely slow. */
+  /**
+   * How long a full window may block sending. If no call is refused in this time, the queue assumes
+   * that the calls in flight are merely slow, and doubles the window.
+   */
   static final long STALL_MS = 50;
 
   private static final long STALL_MS_MAX = 1_000;
@@ -30,16 +35,22 @@ final class CallQueue {
 
   private final Scheduler scheduler;
   private final Runnable whenEmpty;
-  /** The calls that a later call may name as its predecessor: all except duplicates. */
+  /**
+   * The calls that can be the predecessor of a later call. Excludes duplicates, which have the same
+   * request id as an earlier call in the queue.
+   */
   private final TreeSet<Call> predecessors = new TreeSet<>(OLDEST_FIRST);
   private final TreeSet<Call> unsent = new TreeSet<>(OLDEST_FIRST);
   private final Map<String, Call> newestById = new HashMap<>();
   private int size;
   private long lastNumber;
-  /** Counts restarts of the window. A burst of refusals restarts it once, because they belong to the same round. */
+  /**
+   * The current round. A new round starts whenever a refusal resets the window. Refusals of calls
+   * from earlier rounds do not reset it again, so a burst of refusals counts only once.
+   */
   private int round;
   private int window = CALLS_MAX;
-  /** Calls of this round that are in flight. */
+  /** The number of calls in flight that were sent since the window was last reset. */
   private int inFlight;
   private boolean sending;
   private boolean stopped;
@@ -66,8 +77,9 @@ final class CallQueue {
     if (sameId == null) {
       predecessors.add(call);
     } else {
-      // The node cannot distinguish a duplicate from its original. Using the duplicate as a predecessor would let a
-      // later call overtake the calls between the two.
+      // Do not use a duplicate as a predecessor. The node identifies a predecessor by request id,
+      // so it would wait only for the original. A later call could then overtake the calls between
+      // the original and the duplicate.
       sameId.duplicate = call;
     }
     return call;
@@ -100,7 +112,10 @@ final class CallQueue {
     }
   }
 
-  /** The node does not acknowledge an ask before its reply. Without this timer, one slow ask would block all later calls. */
+  /**
+   * Starts a timer that resumes sending if no answer arrives. The node acknowledges a synchronous
+   * call only by replying, so one slow call would otherwise block all later calls.
+   */
   private void startStallTimer(Call next) {
     if (cancelStallTimer != null) {
       return;
@@ -136,11 +151,14 @@ final class CallQueue {
     private final Consumer<String> send;
     /** The next call with the same request id. */
     private Call duplicate;
-    /** The predecessor of the last attempt, and how often that predecessor had been sent at the time. */
+    /**
+     * The predecessor that this call named in its last attempt. {@code predecessorSends} is the
+     * number of times that the predecessor had been sent by then.
+     */
     private Call predecessor;
     private int predecessorSends;
     private int sends;
-    /** The round of the attempt in flight; -1 if there is none. */
+    /** The value of {@code round} when this call was sent, or -1 if the call is not in flight. */
     private int sentInRound = -1;
     private boolean outOfOrder;
     private long probeMs = STALL_MS;
@@ -249,7 +267,10 @@ final class CallQueue {
       unsent.add(this);
     }
 
-    /** Returns true if an attempt of the current round was in flight. */
+    /**
+     * Marks the call as no longer in flight. Returns true if it was in flight and was sent after
+     * the window was last reset.
+     */
     private boolean endAttempt() {
       boolean current = sentInRound == round;
       sentInRound = -1;

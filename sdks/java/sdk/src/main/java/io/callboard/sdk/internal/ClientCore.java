@@ -317,7 +317,10 @@ public final class ClientCore {
     return send(link, call, request);
   }
 
-  /** Returns a gRPC deadline slightly later than the call's own, so that the call's own timeout error is reported. */
+  /**
+   * Returns a gRPC deadline that is slightly later than the call's timeout. The caller then gets
+   * Callboard's timeout error instead of gRPC's.
+   */
   private static CallOptions deadlineOptions(long remainingMs) {
     return CallOptions.DEFAULT.withDeadlineAfter(remainingMs + RetryingCall.GRACE_MS + 50, TimeUnit.MILLISECONDS);
   }

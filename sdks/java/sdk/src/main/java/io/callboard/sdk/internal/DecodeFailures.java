@@ -15,8 +15,9 @@ import java.util.List;
 import java.util.NoSuchElementException;
 
 /**
- * Decides which exceptions from an argument's decoder may be quoted in the error. Any caller can read that error, and
- * the text of an unexpected exception may contain addresses or secrets.
+ * Decides whether the error for an undecodable argument may include the exception's text. Any
+ * caller can read that error, and the text of an unexpected exception may contain addresses or
+ * secrets.
  */
 final class DecodeFailures {
   /** The exceptions that constructors, setters and parsers conventionally throw for an invalid value. */
@@ -49,7 +50,10 @@ final class DecodeFailures {
     return INVALID_VALUE.stream().anyMatch(type -> type.isInstance(thrown)) ? null : thrown;
   }
 
-  /** Describes a failure that has an {@link #unexpected} exception, without that exception's text. */
+  /**
+   * Describes a failure that an {@link #unexpected} exception caused. The description names the
+   * exception's class but omits its message.
+   */
   static String redacted(Throwable thrown) {
     String path = "";
     Throwable cause = thrown;

@@ -13,7 +13,10 @@ import java.util.regex.Pattern;
  * otherwise forge a log line or send escape sequences to the reader's terminal.
  */
 final class EscapingLogger implements System.Logger {
-  /** Control characters except the tab, Unicode's line separators, and its text direction overrides. */
+  /**
+   * Matches the characters to escape: Unicode line separators, text direction overrides, and all
+   * control characters except the tab.
+   */
   private static final Pattern UNSAFE = Pattern.compile("[\\x00-\\x08\\x0a-\\x1f\\x7f-\\x9f\\x{2028}-\\x{202e}\\x{2066}-\\x{2069}]");
 
   private final System.Logger base;
@@ -35,7 +38,7 @@ final class EscapingLogger implements System.Logger {
   @Override
   public void log(Level level, ResourceBundle bundle, String message, Throwable thrown) {
     if (base.isLoggable(level)) {
-      // An exception that needs no escaping is passed as it is, for error trackers that look at its class.
+      // Copy the exception only if it needs escaping, because error trackers rely on its class.
       base.log(level, escaped(message), isUnsafe(thrown, identitySet()) ? copy(thrown, identitySet()) : thrown);
     }
   }
@@ -88,7 +91,8 @@ final class EscapingLogger implements System.Logger {
     try {
       return String.valueOf(thrown.toString());
     } catch (RuntimeException | StackOverflowError e) {
-      // An exception's methods are user code. If they throw, the turn must still get its result.
+      // Fall back to the class name. An exception's methods are user code and may throw, which must
+      // not prevent the turn's result from being sent.
       return thrown.getClass().getName();
     }
   }

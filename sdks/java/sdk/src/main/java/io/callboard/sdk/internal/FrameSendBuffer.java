@@ -6,9 +6,10 @@ import io.grpc.ClientCall;
 import java.util.ArrayDeque;
 
 /**
- * The send buffer for frames to the node. Any thread may add frames. The event loop sends the frames that accumulated
- * since its last tick as one message. While the transport is congested, frames queue up here, bounded by the session's
- * credits.
+ * The send buffer for frames to the node. Any thread may add frames. The event loop sends the
+ * frames that accumulated since its last tick as one message. While the transport is congested,
+ * frames queue up here. The queue is bounded, because the session accepts only a limited number of
+ * turns at a time.
  */
 final class FrameSendBuffer {
   private final IoLoop loop;
@@ -96,7 +97,7 @@ final class FrameSendBuffer {
 
   private ConnectRequest take() {
     ConnectRequest.Builder message = ConnectRequest.newBuilder();
-    // The tag and length of a repeated field of this size take at most 6 bytes.
+    // Allow 6 extra bytes per frame, the most that its protobuf tag and length can take.
     int bytes = 0;
     while (!frames.isEmpty()) {
       int size = frames.peek().getSerializedSize() + 6;

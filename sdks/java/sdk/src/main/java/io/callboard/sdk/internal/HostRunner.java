@@ -28,7 +28,10 @@ public final class HostRunner implements NodeLink.Owner {
   private final HostSettings settings;
   private final ExecutorService executor;
   private final ExecutorService callbackRunner;
-  /** Is complete while the host has a session. Replaced by a new future when the last session is lost. */
+  /**
+   * A future that is complete while the host has a session. It is replaced by a new future when the
+   * last session is lost.
+   */
   private volatile CompletableFuture<Void> ready = new CompletableFuture<>();
 
   private volatile HostHealth health = new HostHealth(false, List.of(), Optional.of("not connected yet"));
@@ -36,7 +39,7 @@ public final class HostRunner implements NodeLink.Owner {
   // On the event loop only.
   private final SessionPlanner planner;
   private final Map<String, NodeLink> links = new HashMap<>();
-  /** Links that were removed and are finishing their turns. */
+  /** The node connections that are no longer needed, but are still finishing their turns. */
   private final Set<NodeLink> drainingLinks = new HashSet<>();
   private CallException refusal;
   private boolean everRegistered;
@@ -131,7 +134,8 @@ public final class HostRunner implements NodeLink.Owner {
       links.remove(link.address(), link);
       drainingLinks.add(link);
     }
-    // Deferred so that the link is live, and gets a share of the credits, when this runs.
+    // Redistribute the credits in the next tick. This link does not count as live until this
+    // callback returns, so it would get no share now.
     loop.nextTick(this::reconcileLinks);
     return serves;
   }
@@ -166,7 +170,8 @@ public final class HostRunner implements NodeLink.Owner {
   @Override
   public boolean refused(NodeLink link, CallException cause) {
     if (everRegistered) {
-      // The registration was accepted before. This node may run another version, so keep retrying until it is replaced.
+      // Keep retrying, because a node has accepted this registration before. The rejecting node may
+      // run a different version and be replaced soon.
       return false;
     }
     LOG.log(System.Logger.Level.ERROR, "the node at {0} rejected this host: {1}", link.address(), cause);
@@ -183,7 +188,10 @@ public final class HostRunner implements NodeLink.Owner {
 
   // === link management ===
 
-  /** Opens and closes links to match the wanted addresses, and redistributes the credits. */
+  /**
+   * Opens and closes node connections to match {@link SessionPlanner#wanted}. Then divides the
+   * host's credits (its limit on concurrent turns) among the connections.
+   */
   private void reconcileLinks() {
     if (draining) {
       return;

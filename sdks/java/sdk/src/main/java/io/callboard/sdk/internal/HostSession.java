@@ -51,8 +51,8 @@ final class HostSession {
   private static final long WELCOME_MS_MAX = 10_000;
   // How long to wait for the node to close its side of the stream.
   private static final long HALF_CLOSED_MS_MAX = 2_000;
-  // Far more than the number of turns in flight, which the credits bound. A duplicate turn arrives soon after the
-  // original, if at all.
+  // How many recent turn ids are remembered to detect duplicates. This is far more than the number
+  // of turns in flight, and a duplicate arrives soon after its original.
   private static final int TURN_IDS_REMEMBERED = 16_384;
   private static final long CHECK_MS_MIN = 50;
   private static final long CHECK_MS_MAX = 1_000;
@@ -227,8 +227,8 @@ final class HostSession {
       }
       case TOPOLOGY -> owner.topology(frame.getTopology());
       default -> {
-        // Deactivated needs no handling because this SDK caches no state. Other frames are from a later minor version
-        // and must be ignored.
+        // Ignore the frame. It is either Deactivated, which matters only to hosts that cache state,
+        // or a frame from a later minor version of the protocol.
       }
     }
   }
@@ -282,7 +282,8 @@ final class HostSession {
 
   private void run(TurnRun run) {
     if (run.hasStateToken() && run.getTurnsCount() > 0) {
-      // This SDK caches no state between runs, as declared in Hello. The node will resend the run with the full state.
+      // The node sent a reference to a cached state, but this SDK has no state cache, as it
+      // declared in Hello. Ask the node to resend the turns with the full state.
       long first = run.getTurns(0).getTurnId();
       sendBuffer.add(
           HostFrame.newBuilder().setStateMissing(StateMissing.newBuilder().setTurnId(first)).build());
@@ -399,15 +400,15 @@ final class HostSession {
   }
 
   /**
-   * Sends the result of a turn. Returns the outcome that was sent, which is a failure if the node would not accept the
-   * original.
+   * Sends the result of a turn. An outcome that the node would not accept, such as an oversized
+   * reply, is replaced with a failure. Returns the outcome that was actually sent.
    */
   TurnOutcome sendResult(RunningTurn turn, TurnOutcome outcome) {
     TurnOutcome checked = ResultLimits.enforce(features.supported(outcome), limits);
     TurnLog.ended(turn, checked);
     HostFrame frame = HostFrame.newBuilder().setResult(result(turn, checked)).build();
-    // Keep the turn in the map until its result is buffered, because a draining session half-closes as soon as the map
-    // is empty.
+    // Buffer the result before removing the turn from the map. A draining session closes its side
+    // of the stream as soon as the map is empty, so the result could otherwise be lost.
     turns.computeIfPresent(
         turn.turn().getTurnId(),
         (id, answered) -> {

@@ -13,7 +13,10 @@ public final class InitAction {
 
   private InitAction() {}
 
-  /** Warns about init actions that are probably unintended: one that takes an argument, or one that is named setup. */
+  /**
+   * Warns if an action has probably become the init action by accident. This is assumed if the
+   * action takes an argument or is named setup.
+   */
   static void warn(ActorDefinition<?, ?> definition) {
     for (String name : NAMES) {
       var binding = definition.binding(name);

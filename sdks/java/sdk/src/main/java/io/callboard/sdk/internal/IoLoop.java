@@ -16,8 +16,8 @@ import java.util.concurrent.TimeUnit;
 public final class IoLoop {
   private static final long BACKOFF_FIRST_MS = 50;
   /**
-   * The maximum delay while a node is unreachable. With it, a client with three addresses finds a restarted node within
-   * a second.
+   * The maximum retry delay while a node is unreachable. It is short enough for a client to try
+   * three addresses within a second, so a restarted node is found quickly.
    */
   private static final long RECONNECT_MAX_MS = 300;
   /** The maximum delay after a node has rejected a request, such as a call to a full mailbox. */
@@ -63,7 +63,7 @@ public final class IoLoop {
     try {
       loop.execute(task);
     } catch (RejectedExecutionException closed) {
-      // The loop is closed, and closing it already failed all pending work.
+      // Drop the task. The loop is closed, and all pending work was failed when it closed.
     }
   }
 

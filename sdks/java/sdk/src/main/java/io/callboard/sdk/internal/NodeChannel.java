@@ -23,9 +23,10 @@ public final class NodeChannel {
    * @param loop the event loop that serves the connection
    * @param access the connection settings
    * @param address host:port
-   * @param failover true if the client has other nodes. Keepalive then detects an unresponsive node early enough to
-   *     retry its calls within the default timeout
-   * @throws IllegalArgumentException if the address is invalid, or the token would be sent without TLS
+   * @param failover true if the client has other nodes to fail over to. Keepalive pings then detect
+   *     an unresponsive node sooner, so that calls can be retried before their default timeout
+   * @throws IllegalArgumentException if the address is invalid, or the token would be sent without
+   *     TLS
    */
   public NodeChannel(IoLoop loop, ConnectionSettings access, String address, boolean failover) {
     this.loop = loop;

@@ -18,7 +18,7 @@ final class NodeLink implements HostSession.Owner {
 
   /** Callbacks for the host. They run on the event loop. */
   interface Owner {
-    /** Returns the credits to announce in the Hello of a new session. */
+    /** Returns how many concurrent turns a new session offers in its Hello frame. */
     int credits();
 
     /** Called when the node replies to Hello. Returns false if another link already serves the node. */

@@ -48,8 +48,8 @@ public final class NodeSelector<T> {
   }
 
   /**
-   * Returns the connection to the current node. It stays open after a failover, for the calls that the node has
-   * accepted.
+   * Returns the connection to the current node. A connection stays open after a failover, so that
+   * the calls that its node has accepted can finish.
    *
    * @return the connection
    */

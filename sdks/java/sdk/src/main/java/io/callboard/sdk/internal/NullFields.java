@@ -4,7 +4,10 @@ import java.lang.reflect.RecordComponent;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Lists the null fields of an argument, for the error of a call that failed with a NullPointerException. */
+/**
+ * Lists the null fields of an argument. If an action throws a NullPointerException, the list is
+ * added to the error message as a hint.
+ */
 final class NullFields {
   private NullFields() {}
 
@@ -27,7 +30,8 @@ final class NullFields {
           component.getAccessor().setAccessible(true);
           collect(component.getAccessor().invoke(value), path + "." + component.getName(), missing);
         } catch (ReflectiveOperationException | RuntimeException e) {
-          // The module is not open, or the accessor threw. Still report the other fields.
+          // Skip this field and report the others. Either its module does not allow reflection, or
+          // its accessor threw.
         }
       }
     }

@@ -19,7 +19,10 @@ import java.util.concurrent.Executor;
 /** The implementation of {@link Telemetry} that is used when the OpenTelemetry API is on the class path. */
 final class OpenTelemetryBridge {
   private static final System.Logger LOG = new EscapingLogger("io.callboard.sdk");
-  /** Nodes read the W3C format, regardless of the propagators that the program has configured. */
+  /**
+   * The SDK always propagates traces in the W3C format, because nodes read that format. The
+   * propagators that the program has configured are ignored.
+   */
   private static final W3CTraceContextPropagator W3C = W3CTraceContextPropagator.getInstance();
 
   private static final Callable<Boolean> HAS_GLOBAL = hasGlobal();
@@ -40,8 +43,9 @@ final class OpenTelemetryBridge {
   private OpenTelemetryBridge() {}
 
   /**
-   * Returns a check for whether the global instance is set. Getting the instance before the program sets it would
-   * permanently install a no-op instance.
+   * Returns a function that checks whether the program has set the global OpenTelemetry instance.
+   * The SDK must not get the instance any earlier, because that would permanently install a no-op
+   * instance.
    */
   private static Callable<Boolean> hasGlobal() {
     if (ClassLoader.getSystemResource("io/opentelemetry/javaagent/OpenTelemetryAgent.class") != null) {
@@ -80,8 +84,9 @@ final class OpenTelemetryBridge {
   }
 
   /**
-   * Starts the span of a turn. Without a global instance, uses the node's span instead, so that spans from the
-   * program's own instances become its children.
+   * Starts the span of a turn. If the program has no global OpenTelemetry instance, no span is
+   * created, and the node's span is used instead. Any spans that the action creates then become
+   * children of the node's span.
    */
   static Telemetry.TurnSpan begin(TurnInput input) {
     Turn turn = input.turn();

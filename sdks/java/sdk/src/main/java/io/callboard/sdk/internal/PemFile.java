@@ -29,7 +29,9 @@ import java.util.regex.Pattern;
  * @param path the path of the file
  */
 record PemFile(String name, String path) {
-  /** Several times the size of a bundle of all public CA certificates. */
+  /**
+   * The maximum file size, which is several times that of a bundle of all public CA certificates.
+   */
   private static final int BYTES_MAX = 4 * 1024 * 1024;
   private static final Pattern BLOCK = Pattern.compile("-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \\1-----", Pattern.DOTALL);
 

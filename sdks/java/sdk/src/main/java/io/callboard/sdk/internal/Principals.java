@@ -6,12 +6,12 @@ import java.util.Map;
 import java.util.Optional;
 
 /**
- * Reads and writes the principal of the original caller. It is stored in a metadata entry of the turn that only nodes
- * can set.
+ * Reads and writes the principal (the authenticated identity) of the original caller. The principal
+ * is stored in an entry of the turn's metadata. Only nodes can set that entry.
  */
 public final class Principals {
   private static final String ENTRY = "callboard-principal";
-  /** The principal that a node assigns to an admitted caller without credentials. */
+  /** The principal of a caller that the node let in without credentials. */
   private static final String ANONYMOUS = "anonymous";
 
   private Principals() {}

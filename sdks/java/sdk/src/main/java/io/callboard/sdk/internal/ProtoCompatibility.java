@@ -15,8 +15,9 @@ import java.util.Optional;
 import java.util.stream.Stream;
 
 /**
- * Compares stored protobuf bytes with a message type. Parsers skip or truncate values that do not fit their field, without
- * an error. A state that was written with another schema would then be read, and stored again, with wrong values.
+ * Checks that stored protobuf bytes match a message type. A parser silently skips or truncates a
+ * value that does not fit its field. Without this check, a state from another schema could be read
+ * with wrong values, and then be stored that way.
  */
 final class ProtoCompatibility {
   /** The maximum nesting depth, which matches the limit of the protobuf parser. */
@@ -27,7 +28,10 @@ final class ProtoCompatibility {
 
   /** Descriptions of the values that a parser would drop or change, each with its path. */
   private final List<String> conflicts = new ArrayList<>();
-  /** Unknown fields whose wire type matches an unset declared field, which suggests that the field was renumbered. */
+  /**
+   * Descriptions of the fields that were probably renumbered. Such a field is stored under an
+   * unknown number, while a declared field of the same wire type has no value.
+   */
   private final List<String> moved = new ArrayList<>();
 
   private final List<String> unknown = new ArrayList<>();
@@ -85,13 +89,14 @@ final class ProtoCompatibility {
         .ifPresent(
             field ->
                 moved.add(
-                    path + " has a field " + number + ", which is neither declared nor reserved and may be " + field.getName()
+                    path + " has a field " + number + ", which is neither declared nor reserved;"
+                        + " if it was renumbered, it may be " + field.getName()
                         + " now (if it was removed, add `reserved " + number + ";`)"));
   }
 
   private void field(FieldDescriptor field, List<Stored> values, String path, int depth) {
     if (values.size() > 1 && !field.isRepeated()) {
-      conflicts.add(path + " is stored as a list");
+      conflicts.add(path + " is stored as a list, but the field is not repeated");
       return;
     }
     for (Stored value : values) {

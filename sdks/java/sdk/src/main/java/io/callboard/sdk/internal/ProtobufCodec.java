@@ -100,8 +100,9 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
   }
 
   /**
-   * Returns {@code next} with the unknown fields of {@code before}. A message that was modified through its builder
-   * keeps unknown fields, but one that was built from scratch has lost them.
+   * Returns {@code next} with the unknown fields of {@code before} added. This is needed if an
+   * action builds its new state from scratch, because only {@code toBuilder()} keeps unknown
+   * fields.
    */
   static Message carry(Message before, Message next) {
     Message.Builder changed = null;

@@ -16,8 +16,8 @@ import java.util.List;
 /** Builds the message with which a host registers its types, including proto descriptors and JSON schemas. */
 public final class Registration {
   /**
-   * A node rejects a type whose schemas exceed this size. Applying the limit to the whole host also keeps the message
-   * small enough.
+   * The maximum total size of the JSON schemas. A node applies this limit to each type. The host
+   * applies it to all types together, which also keeps the Register message small enough to send.
    */
   private static final int SCHEMA_BYTES_MAX = 1024 * 1024;
 

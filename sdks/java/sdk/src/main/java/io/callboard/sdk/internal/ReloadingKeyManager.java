@@ -39,7 +39,7 @@ final class ReloadingKeyManager extends X509ExtendedKeyManager {
     List<X509Certificate> chain = cert.certificates();
     PrivateKey key = certKey.key();
     if (!matches(key, chain.get(0))) {
-      // Otherwise the handshake would fail with an error that does not mention the mismatch.
+      // Report the mismatch here, because the error from the TLS handshake would not explain it.
       throw certKey.error("is not the key of the first certificate in " + cert.path(), null);
     }
     return new Pair(chain, key);
@@ -64,7 +64,8 @@ final class ReloadingKeyManager extends X509ExtendedKeyManager {
     try {
       current = read();
     } catch (IllegalArgumentException e) {
-      // During a renewal, only one of the two files may have been written so far.
+      // Keep the previous certificate. A renewal may be in progress, with only one of the two files
+      // written so far.
       LOG.log(System.Logger.Level.WARNING, "failed to reload the client certificate; using the previous one: {0}", e.getMessage());
     }
     return List.of(kinds).contains(current.key().getAlgorithm()) ? ALIAS : null;

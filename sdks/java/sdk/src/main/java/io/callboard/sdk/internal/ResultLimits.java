@@ -18,7 +18,10 @@ public final class ResultLimits {
   /** The space reserved in a result for ids, metadata and tags. */
   private static final int RESULT_BYTES_EXTRA = 64 * 1024;
 
-  /** A node's default size limit for an argument, reply or message. */
+  /**
+   * The size above which a client refuses to send an argument or a channel message. The node
+   * enforces its own, lower limit.
+   */
   public static final int PAYLOAD_BYTES_MAX = 4 * 1024 * 1024;
 
   private ResultLimits() {}

@@ -16,7 +16,10 @@ import java.util.function.Consumer;
  * @param <R> the type of the response
  */
 final class RetryingCall<R> {
-  /** The maximum age of a call that is still retried. The server keeps outcomes for twice as long. */
+  /**
+   * A call is not retried once it is older than this. The server keeps outcomes for at least twice
+   * as long, so it still recognizes every retry.
+   */
   static final long HORIZON_MS = 5 * 60 * 1_000;
   /** Extra time to wait after the timeout, so that the node's more specific error can arrive first. */
   static final long GRACE_MS = 500;
@@ -71,7 +74,7 @@ final class RetryingCall<R> {
 
   private final IoLoop loop;
   private final OrderedSender<R> sender;
-  /** Null for a call that is independent of others. */
+  /** Adds the call to its actor's queue. Null if the order of the call does not matter. */
   private final Ordering ordering;
   private final String name;
   private final boolean retry;
@@ -85,7 +88,10 @@ final class RetryingCall<R> {
   private Runnable cancelAttempt;
   private Runnable cancelTimer;
   private Runnable cancelRetry;
-  /** Null while the call is in no queue. Otherwise the queue decides when it is sent. */
+  /**
+   * The call's entry in its actor's queue, which decides when the call is sent. Null while the call
+   * is not queued.
+   */
   private CallQueue.Call queued;
   private boolean inFlight;
   private boolean started;
@@ -110,7 +116,10 @@ final class RetryingCall<R> {
     return future;
   }
 
-  /** Makes the first attempt. Runs on the event loop, where {@code over} is also called when the call completes. */
+  /**
+   * Makes the first attempt. Must be called on the event loop. When the call completes,
+   * {@code over} is called, also on the event loop.
+   */
   void start(Consumer<RetryingCall<?>> over) {
     if (future.isDone()) {
       over.accept(this);
@@ -162,8 +171,8 @@ final class RetryingCall<R> {
     cancelAttempt = null;
     inFlight = false;
     if (error == null || error.fromActor()) {
-      // Leave the queue even if the action asked for a retry. The action may be waiting for a later call, which must
-      // not be blocked.
+      // Remove the call from the queue, even if the action asked for a retry. The retry may succeed
+      // only after a later call has run, so this call must not block later calls.
       leaveQueue(true);
     }
     if (error == null) {
@@ -195,7 +204,7 @@ final class RetryingCall<R> {
       finish();
       future.completeExceptionally(error);
     } else {
-      // The deadline expires before the next attempt, and its timer will fail the call.
+      // The call will time out before the next attempt is due. Let the timeout timer fail it.
       leaveQueue(false);
     }
   }
@@ -225,7 +234,8 @@ final class RetryingCall<R> {
         + lastFailure.getMessage();
     String message =
         attempt == 0
-            ? name + " timed out behind earlier calls to the same actor that are being retried; it was not sent"
+            ? name + " timed out while waiting for earlier calls to the same actor,"
+                + " which are being retried; it was not sent"
             : name + " timed out and may have run; a retry with the same request id is safe" + last;
     future.completeExceptionally(
         new CallException(ErrorCode.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, RetryAdvice.SAME_ID));
@@ -275,7 +285,8 @@ final class RetryingCall<R> {
       throw new CancellationException("interrupted while waiting for " + name);
     } catch (java.util.concurrent.ExecutionException e) {
       if (e.getCause() instanceof CallException error) {
-        // The event loop's stack trace would not show which user code made the call.
+        // Use this thread's stack trace. The exception was created on the event loop, so its own
+        // trace does not show which user code made the call.
         StackTraceElement[] trace = Thread.currentThread().getStackTrace();
         error.setStackTrace(Arrays.copyOfRange(trace, 2, trace.length));
         throw error;

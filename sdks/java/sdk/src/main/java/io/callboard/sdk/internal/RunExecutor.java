@@ -10,8 +10,9 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
- * Executes one run: consecutive turns of an actor, in order, each on the state that the previous turn produced. While
- * an asynchronous reply is pending, the thread is released, and the run continues on the executor afterwards.
+ * Executes a run, which is a batch of consecutive turns of one actor. Each turn starts from the
+ * state that the previous turn produced. If an action replies asynchronously, the thread is
+ * released. The remaining turns continue on the executor once the reply is ready.
  *
  * @param <S> the type of the state
  */
@@ -55,7 +56,8 @@ final class RunExecutor<S> {
       }
       session.onActionStart(turn);
       Payload before = cell.bytes();
-      // This thread and the completion callback race. The second one to clear the flag continues the run.
+      // The callback may run before or after engine.run() returns. The callback and this thread
+      // both clear the flag, and whichever does so last starts the next turn.
       AtomicBoolean first = new AtomicBoolean(true);
       engine.run(
           input(turn),
@@ -76,7 +78,8 @@ final class RunExecutor<S> {
   private void settle(RunningTurn turn, Payload before, TurnOutcome outcome) {
     TurnOutcome sent = session.sendResult(turn, outcome);
     if (sent != outcome) {
-      // The result could not be sent as it was, so the turn failed. Restore the earlier state.
+      // The result was replaced with a failure, for example because it was too large. Restore the
+      // state from before the turn.
       cell = engine.cell(before);
     }
     if (sent instanceof TurnOutcome.Replied replied && replied.tags() != null) {

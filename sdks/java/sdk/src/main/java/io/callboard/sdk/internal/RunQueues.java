@@ -8,8 +8,9 @@ import java.util.Queue;
 import java.util.concurrent.Executor;
 
 /**
- * Executes the runs of one activation sequentially, and those of different activations concurrently. An activation has
- * a queue only while one of its runs is executing.
+ * Schedules runs, which are batches of consecutive turns of one actor. The runs of one activation
+ * execute sequentially, and different activations execute concurrently. An activation has a queue
+ * only while one of its runs is executing.
  */
 final class RunQueues {
   private record Activation(ActorId actor, long activation) {}

@@ -18,7 +18,7 @@ import java.util.function.Consumer;
  */
 final class RunningTurn {
   private static final int TIMEOUT_MS_DEFAULT = 30_000;
-  /** If a turn waits less than this before it starts, the node is not asked to restart its timeout. */
+  /** If a turn waits longer than this to start, the host asks the node to restart its timeout. */
   private static final long WAIT_MS_UNNOTICED = 1_000;
   /** The minimum interval between heartbeats that are sent to the node. */
   private static final long HEARTBEAT_MS = 1_000;
@@ -38,7 +38,7 @@ final class RunningTurn {
   private long begun;
   private boolean notStarted = true;
   private boolean heartbeatSent;
-  /** The next time limit whose expiry is logged. */
+  /** How long the turn may run before it is next logged as overdue. */
   private long limitMs;
 
   /** Creates a turn. The node aborts it after {@code actionMs}, regardless of the caller's timeout. */
@@ -126,7 +126,8 @@ final class RunningTurn {
       return null;
     }
     boolean ofCaller = limitMs < actionMs && millis(since) < actionMs;
-    // The node counts from when it sent the turn, unless it was notified of a later start or a heartbeat.
+    // Include any time before the action began, as the node does. The node's timeout starts when it
+    // sends the turn, unless the host reports a late start or a heartbeat.
     Overdue overdue = new Overdue(Math.max(millis(begun), millis(since)), ofCaller ? limitMs : Math.max(limitMs, actionMs), ofCaller);
     limitMs = ofCaller ? actionMs : Long.MAX_VALUE;
     return overdue;

@@ -12,9 +12,12 @@ import java.util.Set;
 import java.util.TreeSet;
 
 /**
- * Generates the request ids for the calls of a saga step. The ids depend on the step instead of the turn, because a
- * later turn may retry the step. Call number I has the id {@code KEY/I}. A crash is stored as the call's outcome, so a
- * retry after a crash needs a new id: {@code KEY/I/R} after R crashes.
+ * Generates the request ids for the calls of a saga step. A later turn may retry the step and must
+ * use the same ids, so the ids are derived from the step and not from the turn.
+ *
+ * <p>A call's id is {@code KEY/I}, where KEY identifies the step and I is the call's index. If the
+ * called actor crashes, the crash is stored as the outcome for that id. A retry therefore needs a
+ * new id, which is {@code KEY/I/R} after R crashes.
  */
 public final class SagaCallIds {
   /** The metadata entry with the call's idempotency key, which stays the same when the request id changes. */
@@ -33,7 +36,8 @@ public final class SagaCallIds {
    *
    * @param key the id prefix, which identifies the step
    * @param again how often each call has needed a new id, by call index
-   * @param compensates whether this is a compensation, in which a rejected call also needs a new id
+   * @param compensates true for a compensation. Its calls also need a new id after the called actor
+   *     has rejected them
    */
   public SagaCallIds(String key, Map<String, Integer> again, boolean compensates) {
     this.key = key;
@@ -83,8 +87,11 @@ public final class SagaCallIds {
   }
 
   /**
-   * Returns the request id for a call made by a turn that was itself called from a saga step, and whose own request id
-   * may therefore change. Returns an empty string for other turns, for which the node derives the id.
+   * Returns the request id for a nested call: a saga step calls actor A, and A calls actor B. A's
+   * request id changes when it is retried after a crash. The id of the call to B is therefore
+   * derived from A's idempotency key, which does not change.
+   *
+   * <p>Returns an empty string if the turn is not part of a saga. The node then derives the id.
    */
   static String nestedCallId(TurnInput input, int number) {
     String key = input.turn().getMetadataMap().get(KEY_ENTRY);

@@ -23,7 +23,7 @@ import java.util.stream.StreamSupport;
 /** Makes blocking plain gRPC calls to the current node. */
 public final class ServiceCalls {
   private final IoLoop loop = new IoLoop("callboard-services");
-  /** Guarded by itself. */
+  /** Access only while synchronized on {@code nodes}. */
   private final NodeSelector<NodeChannel> nodes;
 
   private volatile boolean closed;
@@ -82,7 +82,7 @@ public final class ServiceCalls {
   /** Requests each message only after the previous one was read, so that a slow reader applies backpressure. */
   private final class Reader<P> extends Spliterators.AbstractSpliterator<P> {
     private final ClientCall<?, P> call;
-    /** At most one message, and an empty item for the end. */
+    /** Holds at most one unread message. An empty Optional marks the end of the stream. */
     private final BlockingQueue<Optional<P>> arrived = new LinkedBlockingQueue<>();
 
     private volatile CallException failure;
@@ -137,8 +137,9 @@ public final class ServiceCalls {
   }
 
   /**
-   * Converts a status to an exception. Servers other than nodes send no error details, and their INTERNAL or UNKNOWN
-   * must not be reported as a lost connection.
+   * Converts a gRPC status to an exception. Elsewhere in the SDK, INTERNAL or UNKNOWN without
+   * Callboard's error details means a lost connection. That rule does not apply here, because an
+   * ordinary gRPC server never sends those details.
    */
   private static CallException explain(Status status, Metadata trailers) {
     ErrorCode code = ErrorCode.of(status.getCode().value());

@@ -9,9 +9,12 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Decides which addresses a host keeps sessions with: the configured ones and, in cluster mode, the ones that nodes
- * advertise. {@link HostRunner} opens and closes the sessions. A node with several addresses is served only through the
- * first one that connects. This also works when the advertised addresses are unreachable from the host.
+ * Decides which addresses a host connects to. These are the configured addresses and, in cluster
+ * mode, the addresses that the nodes advertise. {@link HostRunner} opens and closes the sessions.
+ *
+ * <p>If a node has several addresses, the host uses only the first address that connects. A host
+ * can therefore serve a node through a configured address even if it cannot reach the advertised
+ * one.
  */
 public final class SessionPlanner {
   /**
@@ -39,7 +42,7 @@ public final class SessionPlanner {
   private long version;
 
   /**
-   * Creates a roster that contains only the configured addresses.
+   * Creates a planner that initially knows only the configured addresses.
    *
    * @param configured the configured addresses
    * @param discovers false to ignore advertised addresses
@@ -84,7 +87,8 @@ public final class SessionPlanner {
   }
 
   /**
-   * Records the membership at a version of the cluster view. Versions older than the latest known one are ignored.
+   * Records the cluster's nodes from a Topology frame. Ignores the frame if a newer version of the
+   * cluster view is already known.
    *
    * @param version the view's version
    * @param nodes all nodes
@@ -116,7 +120,8 @@ public final class SessionPlanner {
       connectedAt.remove(nodeId, address);
     }
     if (live == 0) {
-      // The next node may belong to a new cluster, whose view versions start again from zero.
+      // Forget the view version. The next node that the host connects to may belong to a new
+      // cluster, whose versions start again from zero.
       version = 0;
       departed.clear();
     }

@@ -6,8 +6,10 @@ import java.util.Set;
 import java.util.function.Predicate;
 
 /**
- * Lets one shutdown hook wait for the others, in which web servers finish their requests. The JVM runs hooks in no order
- * and does not list them. They are recognised as the threads that were created before the exit began, and started after it.
+ * Lets a shutdown hook wait for all other hooks, such as the hook in which a web server finishes
+ * its requests. The JVM starts hooks in no defined order and has no API to list them. This class
+ * therefore treats a thread as a hook if it was created before the exit began, but started only
+ * afterwards.
  */
 final class ShutdownHooks {
   private static final long POLL_MS = 10;
@@ -24,12 +26,14 @@ final class ShutdownHooks {
   /**
    * Waits until the other hooks have finished. Must be called from a shutdown hook.
    *
-   * @param ignored matches hooks that are waiting for this one, which would otherwise deadlock
-   * @return false if they took longer than the timeout
+   * @param ignored selects the hooks not to wait for. A hook that is waiting for the calling hook
+   *     must be ignored, or the two would deadlock
+   * @return false if the other hooks took longer than the timeout
    */
   boolean await(Duration timeout, Predicate<Thread> ignored) throws InterruptedException {
     long began = System.nanoTime();
-    // The exiting thread starts all hooks, and then waits for them.
+    // The exiting thread starts all hooks and then joins them. Until it is WAITING, some hooks may
+    // not have started yet.
     while (exiting.getState() != Thread.State.WAITING || !running().stream().allMatch(ignored)) {
       if (Duration.ofNanos(System.nanoTime() - began).compareTo(timeout) >= 0) {
         return false;

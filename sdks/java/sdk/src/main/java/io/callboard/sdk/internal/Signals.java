@@ -30,7 +30,7 @@ public final class Signals {
   private static boolean installed;
   private static boolean shutdownRequested;
   private static boolean hasClient;
-  /** Set if the hosts drain in a shutdown hook. */
+  /** The shutdown hooks to wait for. Null unless the hosts drain in a shutdown hook. */
   private static volatile ShutdownHooks otherHooks;
 
   private Signals() {}
@@ -63,7 +63,8 @@ public final class Signals {
    * thread has finished.
    */
   public static synchronized void beginAwait() {
-    // A pool thread outlives its task, so joining it would only time out.
+    // Do not wait for a thread of a pool. It keeps running after its task, so joining it would only
+    // time out.
     boolean pooled =
         StackWalker.getInstance().walk(frames -> frames.anyMatch(frame -> frame.getClassName().startsWith("java.util.concurrent.")));
     if (!pooled) {
@@ -86,7 +87,7 @@ public final class Signals {
     }
     try {
       if (!hooks.await(longestDrainTimeout(), Signals::isWaiting)) {
-        // The log may be closed by now.
+        // Write to stderr, because another shutdown hook may already have closed the log.
         System.err.println("A shutdown hook has not ended within the drain timeout; draining the Callboard host.");
       }
     } catch (InterruptedException e) {
@@ -113,7 +114,7 @@ public final class Signals {
    */
   private static synchronized void warn() {
     if (!shutdownRequested && !HOSTS.isEmpty()) {
-      // The log may be closed by now.
+      // Write to stderr, because another shutdown hook may already have closed the log.
       System.err.println("The program is exiting while its host is running: call awaitShutdown() at the end of main, or close() the host first.");
     }
   }

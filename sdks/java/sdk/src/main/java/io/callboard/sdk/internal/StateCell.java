@@ -13,8 +13,8 @@ import java.util.Set;
 import java.util.TreeSet;
 
 /**
- * Holds an actor's state between the turns of a run: the encoded bytes and a cached decoded value. Not thread-safe;
- * turns use it sequentially.
+ * Holds an actor's state between consecutive turns, both as encoded bytes and as a cached decoded
+ * value. It is not thread-safe, so only one turn may use it at a time.
  *
  * @param <S> the type of the state
  */
@@ -24,7 +24,10 @@ public final class StateCell<S> {
   private Payload bytes;
   /** The input for the codec: the bytes after migration, without the version in the content type. Computed lazily. */
   private Payload currentBytes;
-  /** The stored value as this codec re-encodes it, which is the baseline for detecting changes. Computed lazily. */
+  /**
+   * The stored state, decoded and then encoded again. A turn's new state is compared with these
+   * bytes to detect a change. Computed lazily.
+   */
   private Payload baseline;
   private S value;
   private boolean decoded;
@@ -85,8 +88,9 @@ public final class StateCell<S> {
       return bare;
     }
     Payload migrated = version.migration() == null ? bare : version.migration().migrate(bare, stored);
-    // A migration may return the bytes unchanged, or parse them with the current class, which keeps mismatched values
-    // as unknown fields.
+    // Check the migration's result too. The migration may have returned the old bytes unchanged. It
+    // may also have parsed them with the current class, which keeps mismatched values as unknown
+    // fields.
     requireFit(migrated, "it has version " + stored);
     return migrated;
   }
@@ -100,7 +104,8 @@ public final class StateCell<S> {
     if (problem.isPresent()) {
       throw new IllegalArgumentException(
           what + ", and the current " + codec.typeName() + " would misread it: " + problem.get()
-              + "; use a higher state version with Migration.fromBytes, parse the bytes with the old message there, and return the new"
+              + "; raise the state version and add a migration with Migration.fromBytes."
+              + " In the migration, parse the bytes with the old message class and return the new"
               + " message");
     }
   }
@@ -151,7 +156,8 @@ public final class StateCell<S> {
     newState = null;
     if (next == null) {
       if (exists()) {
-        throw new IllegalArgumentException("the state cannot be set back to null");
+        throw new IllegalArgumentException("the state cannot be set back to null;"
+            + " call context.delete() to delete the actor");
       }
       return null;
     }
@@ -189,14 +195,17 @@ public final class StateCell<S> {
     }
   }
 
-  /** Returns the stored state as this version encodes it, which is the baseline for detecting changes. */
+  /**
+   * Returns the stored state, decoded and then encoded again. A turn's new state is compared with
+   * these bytes to detect a change.
+   */
   private Payload baseline() {
     if (baseline == null) {
       try {
         baseline = write(value);
       } catch (IllegalArgumentException e) {
-        // An earlier version stored a value that this codec refuses to encode. It is still readable, and the turn may
-        // fix it.
+        // An earlier version stored a value that this codec can decode but refuses to encode. Use
+        // the stored bytes as the baseline instead of failing, because the turn may fix the value.
         baseline = currentBytes;
       }
     }

@@ -84,9 +84,12 @@ public final class Statuses {
   }
 
   /**
-   * Returns the error for the calls that were in flight when a stream ended. The calls may have run, and may be retried
-   * with the same ids. Only a rejection of the client itself is final. UNAUTHENTICATED on a stream that the node had
-   * accepted means that the token expired, so a retry with a new token may succeed.
+   * Returns the error for the calls that were in flight when a stream ended. The calls may have
+   * run, and may be retried with the same ids.
+   *
+   * <p>The calls are not retried if the node rejected the client itself, with PERMISSION_DENIED,
+   * UNIMPLEMENTED or UNAUTHENTICATED. However, if the node had already accepted the stream,
+   * UNAUTHENTICATED means that the token has expired. A retry with a new token may then succeed.
    *
    * @param status how the stream ended
    * @param trailers the trailers

@@ -38,8 +38,8 @@ public final class StreamingCall<P> {
   }
 
   /**
-   * Sets the future of the connection attempts, which completes when the first item arrives. Its failure is passed to
-   * the reader.
+   * Sets the future that tracks the attempts to open the stream. The future completes when the
+   * first item arrives. If it fails, the reader receives the error.
    */
   void setAttempts(CompletableFuture<Void> attempts) {
     opening = attempts;
@@ -69,7 +69,8 @@ public final class StreamingCall<P> {
 
           @Override
           public void onClose(Status status, Metadata trailers) {
-            // If the stream has already delivered its end item, this entry is never read.
+            // Create an error even for a normal close. A reader that has received the stream's end
+            // marker stops reading, and never sees this error.
             CallException cause = Statuses.exception(status, trailers);
             if (begun) {
               received.add(new Event<>(null, cause, status.isOk()));
@@ -82,7 +83,10 @@ public final class StreamingCall<P> {
     attempt.request(ITEMS_AHEAD);
   }
 
-  /** Waits for the next item of a stream that marks its last item explicitly. */
+  /**
+   * Waits for the next item. Use this method if the stream ends with an end marker, because it
+   * throws when the stream closes, even normally.
+   */
   P take() throws InterruptedException {
     return item(received.take());
   }

@@ -19,8 +19,8 @@ public final class Telemetry {
     void around(Runnable action);
 
     /**
-     * Returns the trace context for the action's outgoing calls. Threads that the action starts have no current span,
-     * so they use this one.
+     * Returns the trace context to send with the action's calls. If the action calls from a thread
+     * that has no current span, the turn's span is used.
      */
     Map<String, String> entries();
 

@@ -23,7 +23,10 @@ public final class TimerRules {
   public static final String TIMER_ENTRY = "callboard-timer";
 
   private static final int NAME_BYTES_MAX = 128;
-  /** Excludes lone surrogates. UTF-8 cannot encode them, so two different names could become equal. */
+  /**
+   * Matches valid timer names. Unpaired surrogates are invalid because UTF-8 cannot encode them, so
+   * two different names could be encoded to the same bytes.
+   */
   private static final Pattern NAME = Pattern.compile("[^\\p{Cc}\\p{Cs}]+");
 
   private final ActorDefinition<?, ?> type;

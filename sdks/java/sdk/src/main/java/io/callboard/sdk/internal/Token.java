@@ -76,7 +76,8 @@ public final class Token extends CallCredentials {
       return;
     }
     try {
-      // The call's own executor is the event loop, which must not run user code.
+      // Call the token function on a separate thread. The executor that gRPC provides is the event
+      // loop, which must not run user code.
       executor.execute(() -> fetchToken(applier));
     } catch (RejectedExecutionException e) {
       applier.fail(
@@ -89,7 +90,8 @@ public final class Token extends CallCredentials {
     try {
       text = function.call();
     } catch (Exception | LinkageError | AssertionError e) {
-      // UNAVAILABLE is retryable, because the token provider may be down only briefly.
+      // Fail with UNAVAILABLE so that the call is retried. The token provider may be down only
+      // briefly.
       applier.fail(Status.UNAVAILABLE.withDescription("the token function failed: " + e));
       return;
     }

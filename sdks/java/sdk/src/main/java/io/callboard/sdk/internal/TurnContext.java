@@ -227,7 +227,8 @@ public final class TurnContext<S> implements Context<S> {
   public void setState(S next) {
     checkWritable();
     if (next == null) {
-      throw new IllegalArgumentException("the state cannot be set to null");
+      throw new IllegalArgumentException("the state cannot be set to null;"
+          + " call context.delete() to delete the actor");
     }
     replaced = true;
     state = next;

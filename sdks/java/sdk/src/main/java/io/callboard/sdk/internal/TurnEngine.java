@@ -240,8 +240,8 @@ public final class TurnEngine<A, S> {
         return new TurnOutcome.Replied(reply, null, null, null);
       }
       Payload state = null;
-      // Store the initial state on the first turn, so that it does not change when a later version has another default.
-      // Pooled actors store no state.
+      // Store the initial state on the actor's first turn. Otherwise the actor's state would change
+      // if a later version of the code had a different initial state. Pooled actors store no state.
       boolean begins = !cell.exists() && definition.kind() != Kind.POOLED && settings.pool() == null;
       if (context.replaced() || context.exposed() || begins) {
         state = cell.changed(context.finalState());
@@ -286,7 +286,9 @@ public final class TurnEngine<A, S> {
       if (declared || !error.reason().equals(BAD_ARGUMENT)) {
         return new TurnOutcome.Failed(Wire.actionError(error), error);
       }
-      // Passing this reason on would wrongly tell the caller that nothing ran and that its own argument is invalid.
+      // The action called another actor with an invalid argument. Report this as a crash. The
+      // original reason would tell this action's caller that its own argument was invalid and that
+      // nothing ran.
       why = "a call that was rejected with " + BAD_ARGUMENT + ": " + error.getMessage();
     }
     String missing = cause instanceof NullPointerException ? NullFields.in(argument) : "";

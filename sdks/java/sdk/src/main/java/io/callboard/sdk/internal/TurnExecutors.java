@@ -25,9 +25,12 @@ public final class TurnExecutors {
   }
 
   /**
-   * Returns a virtual thread executor, or null before Java 24. Uses reflection because the SDK is built for Java 17. On
-   * Java 21 to 23, a virtual thread pins its carrier while it blocks in a synchronized method, as many database drivers
-   * do. A few such turns would starve all others.
+   * Returns a virtual thread executor, or null before Java 24. Uses reflection because the SDK is
+   * built for Java 17.
+   *
+   * <p>Virtual threads are not used on Java 21 to 23. There, a virtual thread pins its carrier
+   * thread while it blocks in a synchronized method. Many database drivers block that way, so a few
+   * turns could starve all others.
    */
   private static ExecutorService virtualThreads() {
     if (Runtime.version().feature() < 24) {

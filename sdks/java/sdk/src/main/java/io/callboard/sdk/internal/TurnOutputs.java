@@ -153,7 +153,7 @@ final class TurnOutputs {
           ErrorCode.INVALID_ARGUMENT,
           "INVALID_ARGUMENT",
           "a turn may have at most " + OUTPUTS_MAX + " effects and broadcasts, including timer changes; a retry fails the same"
-              + " way, so split the work",
+              + " way, so split the work across several turns",
           RetryAdvice.NEVER);
     }
   }

@@ -12,7 +12,10 @@ import java.util.function.Consumer;
 
 /** Handles a turn's reply metadata and its flow-controlled stream messages. Thread-safe. */
 public final class TurnReplies {
-  /** The fixed number of window bytes that each message uses in addition to its data. */
+  /**
+   * The overhead of one message, in bytes. Each message reduces the flow control window by its size
+   * plus this overhead.
+   */
   private static final int MESSAGE_COST = 64;
   /** The maximum total size of the names and values in reply metadata. */
   private static final int METADATA_BYTES_MAX = 8 * 1024;
@@ -91,7 +94,8 @@ public final class TurnReplies {
       message.putAllReplyMetadata(metadata);
       metadata = Map.of();
     }
-    // In the test kit, the reader blocks inside accept().
+    // Mark the turn as blocked to pause its timeout. In the test kit, accept() blocks until the
+    // test asks for the next message.
     blocked = true;
     try {
       reader.accept(message.build());
@@ -111,11 +115,12 @@ public final class TurnReplies {
   }
 
   /**
-   * Returns when the turn's timeout started. The timeout restarts with each message, and does not run while the turn is
-   * blocked by its reader.
+   * Returns when the turn's timeout started. The timeout restarts with each message, and does not
+   * run while the turn is blocked by its reader.
    *
-   * @param since when it would have started without messages, by {@link System#nanoTime}
-   * @return a time by the same clock
+   * @param since when the timeout started if messages are disregarded, as a {@link System#nanoTime}
+   *     value
+   * @return the actual start, as a {@link System#nanoTime} value
    */
   public long timeoutStart(long since) {
     if (blocked) {

@@ -97,9 +97,15 @@ public final class Wire {
   }
 
   /**
-   * Converts an exception that an action threw to a protocol error. An uncaught error from a nested call keeps its code
-   * and reason, and becomes the action's own outcome. It is marked as a crash unless an actor threw it deliberately. If
-   * the action made an invalid request, the code becomes INTERNAL, because the action's caller is not at fault.
+   * Converts an exception that an action threw to a protocol error. The exception may come from a
+   * failed call to another actor, which the action did not catch. In that case:
+   *
+   * <ul>
+   *   <li>The error becomes this action's outcome, with the same code and reason.
+   *   <li>The error is marked as a crash, unless an actor threw it deliberately.
+   *   <li>A crash with the code INVALID_ARGUMENT gets the code INTERNAL instead, because the
+   *       invalid request came from this action and not from its caller.
+   * </ul>
    *
    * @param error the exception
    * @return the message
@@ -107,7 +113,8 @@ public final class Wire {
   public static CallError actionError(CallException error) {
     boolean again = error.fromActor() && error.retry() == RetryAdvice.SAFE;
     boolean crashed = !error.fromActor() || error.crashed();
-    // A node reports every oversized payload as INVALID_ARGUMENT, and does not retry it.
+    // PAYLOAD_TOO_LARGE keeps its code, to match the node. A node reports every oversized payload
+    // as INVALID_ARGUMENT, and does not retry the call.
     boolean invalid = crashed && error.code() == ErrorCode.INVALID_ARGUMENT && !error.reason().equals("PAYLOAD_TOO_LARGE");
     return CallError.newBuilder()
         .setCode((invalid ? ErrorCode.INTERNAL : error.code()).number())

@@ -10,8 +10,9 @@ import java.util.Map;
 import java.util.PriorityQueue;
 
 /**
- * The order in which the kit delivers one-way calls. As on a node, due tells and timers pass through one queue per
- * source and target. While the head of a queue waits for a retry, the rest of that queue waits too.
+ * Determines the order in which the test kit delivers one-way calls. As on a node, each pair of
+ * sending actor and target actor has its own queue of due tells and timers. While the first call in
+ * a queue waits for a retry, the calls behind it wait too.
  */
 final class DeliveryQueues {
   /** Identifies a queue. */
@@ -80,7 +81,7 @@ final class DeliveryQueues {
     return null;
   }
 
-  /** Frees a queue whose head is a timer that was replaced or cancelled. */
+  /** Unblocks a queue if it is waiting to retry a timer that has been replaced or cancelled. */
   void unblockIfCancelled(Key key) {
     Blocked queue = blocked.get(key);
     if (queue != null && queue.head().isCancelled()) {

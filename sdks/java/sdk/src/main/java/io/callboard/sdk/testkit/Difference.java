@@ -17,7 +17,8 @@ public record Difference(int line, String key, String action, What what, String 
   /** The parts of a turn. */
   public enum What {
     /**
-     * Only one of the two runs failed, or they failed for different reasons. The reply and state are then not compared.
+     * Only one of the recorded turn and the replayed turn failed, or they failed for different
+     * reasons. The reply and state are then not compared.
      */
     ERROR,
     /** The reply. */

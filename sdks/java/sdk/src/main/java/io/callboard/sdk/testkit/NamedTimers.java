@@ -12,7 +12,10 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 
-/** The named timers of one actor. As on a node, a timer is a delayed call that only runs while its name refers to it. */
+/**
+ * The named timers of one actor. As on a node, each name maps to a delayed call. Replacing or
+ * cancelling a timer changes that mapping, and the old call is then skipped.
+ */
 final class NamedTimers {
   private static final int TIMERS_MAX = 1_024;
 

@@ -124,7 +124,10 @@ final class NodeLimits {
     }
   }
 
-  /** A node does not treat an uncaught size limit as a crash, because a retry would produce the same value. */
+  /**
+   * Clears the crash flag if the action failed with an uncaught size limit error. A node does not
+   * retry such a turn, because the retry would produce the same oversized value.
+   */
   private static TurnOutcome withoutRetry(TurnOutcome.Failed failed) {
     if (!failed.error().getCrashed() || !TOO_LARGE.contains(failed.error().getReason())) {
       return failed;

@@ -43,7 +43,8 @@ final class Recording {
    */
   static OptionalInt read(Path file, Consumer<Recorded> each) {
     OptionalInt broken = OptionalInt.empty();
-    // Files.newBufferedReader would throw on a file that ends in the middle of a character.
+    // Do not use Files.newBufferedReader, which throws if a truncated file ends in the middle of a
+    // character.
     try (BufferedReader lines = new BufferedReader(new InputStreamReader(Files.newInputStream(file), StandardCharsets.UTF_8))) {
       int line = 0;
       for (String whole = lines.readLine(); whole != null; whole = lines.readLine()) {

@@ -48,7 +48,7 @@ final class Replayer {
   Played play(Path file) {
     OptionalInt cutLine = Recording.read(file, this::play);
     if (!hasOwn) {
-      // Otherwise the test would pass without having compared anything.
+      // Fail, because the test would otherwise pass without having compared anything.
       String cut = cutLine.isEmpty() ? "" : "; line " + cutLine.getAsInt() + " is truncated";
       throw new IllegalArgumentException(file + " has no turn of " + engine.definition().name() + cut);
     }

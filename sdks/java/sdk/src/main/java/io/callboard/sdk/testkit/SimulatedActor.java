@@ -50,7 +50,10 @@ final class SimulatedActor<S> {
   private boolean active;
   private Instant lastCall;
   private int activations;
-  /** Never decreases, as on a node, not even after a deletion. {@link #exists} tracks whether the actor exists. */
+  /**
+   * The actor's revision. As on a node, deleting the actor does not reset it, so use
+   * {@link #exists} to find out whether the actor exists.
+   */
   private long revision;
   private boolean exists;
   private long lastTurnId;
@@ -90,7 +93,8 @@ final class SimulatedActor<S> {
   Payload answer(String action, Payload payload, String requestId, TestCall how, boolean counts, Recipient recipient, Duration timeout) {
     if (runner.isRunning()) {
       throw new CallException(
-          ErrorCode.FAILED_PRECONDITION, "CALL_CYCLE", self + " is waiting for itself, or one of its streams is still open", RetryAdvice.NEVER);
+          ErrorCode.FAILED_PRECONDITION, "CALL_CYCLE", self + " was called while its turn is still running:"
+              + " either the calls form a cycle, or the test has not closed one of its streams", RetryAdvice.NEVER);
     }
     if (counts) {
       lastCall = clock.instant();
@@ -110,7 +114,8 @@ final class SimulatedActor<S> {
           "request id " + requestId + " was used for another call; use one id per logical call",
           RetryAdvice.NEVER);
     } else if (recipient.windowBytes() > 0 && streams(action) && stored.outcome() instanceof TurnOutcome.Replied) {
-      String message = "this call has committed, and its messages are not stored";
+      String message = "a streaming call with this request id has already committed,"
+          + " and its messages are not stored; use a new request id to run the action again";
       throw new CallException(ErrorCode.FAILED_PRECONDITION, "MESSAGES_NOT_KEPT", message, RetryAdvice.NEVER);
     }
     if (how.fault() == Fault.AFTER_COMMIT) {

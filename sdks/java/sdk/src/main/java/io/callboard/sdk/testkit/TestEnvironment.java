@@ -73,7 +73,7 @@ final class TestEnvironment {
     return actor;
   }
 
-  /** Returns the actor with this id, or null if its type is neither under test nor added. */
+  /** Returns the actor with this id, or null if its type was not added to the test kit. */
   SimulatedActor<?> actor(ActorId id) {
     ActorId full = resolved(id);
     SimulatedActor<?> found = actors.get(full);
@@ -81,7 +81,7 @@ final class TestEnvironment {
     return found != null || engine == null ? found : put(new SimulatedActor<>(this, engine, full));
   }
 
-  /** Returns the id with the default system and the key of a named actor filled in. */
+  /** Completes an id by filling in the default system and, for a named actor, the key. */
   private ActorId resolved(ActorId id) {
     TurnEngine<?, ?> engine = types.get(id.type());
     boolean named = engine != null && engine.definition().kind() == Kind.NAMED && id.key().isEmpty();
@@ -345,7 +345,7 @@ final class TestEnvironment {
     clock.set(to);
   }
 
-  /** Returns the time of the next event, or null if there is none until {@code to}. */
+  /** Returns the time of the next event, or null if no event is due at or before {@code to}. */
   private Instant step(Instant to) {
     Instant next = queues.nextDue();
     for (SimulatedActor<?> actor : actors.values()) {

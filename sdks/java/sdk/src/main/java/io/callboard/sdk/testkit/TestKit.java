@@ -200,12 +200,14 @@ public final class TestKit<S> implements Caller {
   }
 
   /**
-   * Replays the turns that {@code callboard trace --record} recorded, each in isolation on its recorded state. Stubs
-   * and added actors handle their calls. The kit's own actor is not changed.
+   * Replays the turns that {@code callboard trace --record} recorded. Each turn runs in isolation,
+   * starting from its recorded state. If a turn calls another actor, a stub or an added actor
+   * handles the call. The kit's own actor is not changed.
    *
    * @param file the recording
    * @return the differences in replies, errors and states
-   * @throws IllegalArgumentException if the file is not a recording, or has no turn of the kit's actor type
+   * @throws IllegalArgumentException if the file is not a recording, or has no turn of the kit's
+   *     actor type
    */
   public Played play(Path file) {
     return new Replayer(environment, actor.engine()).play(file);

@@ -31,7 +31,10 @@ final class TurnRunner<S> {
   private static final Duration CALL_TIMEOUT_DEFAULT = Duration.ofSeconds(30);
   /** The maximum number of attempts of a turn that times out. */
   private static final int TURN_ATTEMPTS_MAX = 3;
-  /** A node waits this long before the last attempt. The kit only counts it against the caller's time. */
+  /**
+   * How long a node waits before the last attempt. The kit does not wait, but subtracts this time
+   * from the caller's remaining timeout.
+   */
   private static final Duration LAST_ATTEMPT_PAUSE = Duration.ofSeconds(3);
 
   /** The actor's state before a turn. */
@@ -66,8 +69,8 @@ final class TurnRunner<S> {
         token.cancel();
       }
       TurnReplies replies = recipient.replies(next, token);
-      // The default timeout only limits the number of attempts, so tests of long jobs and slow readers need not set a
-      // timeout.
+      // The default call timeout never interrupts a running attempt. It only prevents further
+      // attempts. Tests of long jobs and slow readers therefore need not set a timeout.
       Duration cutoff = timeout.isZero() ? NO_TIMEOUT : left;
       long began = System.nanoTime();
       TurnOutcome outcome = attempt(next, before, token, replies, cutoff);
@@ -77,7 +80,8 @@ final class TurnRunner<S> {
       }
       left = left.minus(Collections.max(List.of(shorter(limit, cutoff), Duration.ofNanos(System.nanoTime() - began))));
       if (left.toMillis() > 0 && replies.hasSent()) {
-        throw new CallException(ErrorCode.ABORTED, "STREAM_INTERRUPTED", "the turn timed out after its first message", RetryAdvice.SAME_ID);
+        throw new CallException(ErrorCode.ABORTED, "STREAM_INTERRUPTED", "the turn timed out after its first message was sent,"
+            + " so it was not retried", RetryAdvice.SAME_ID);
       }
       left = earlier == TURN_ATTEMPTS_MAX - 2 ? left.minus(LAST_ATTEMPT_PAUSE) : left;
       if (left.toMillis() <= 0) {

@@ -16,7 +16,7 @@ import java.util.Set;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
-/** The queue that keeps one client's calls to one actor in order, in virtual time. */
+/** Tests the queue that keeps one client's calls to one actor in order. Time is simulated. */
 class CallQueueTest {
   private static final ActorId ACTOR = ActorId.newBuilder().setType("Feed").setKey("a").build();
 

@@ -26,8 +26,10 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Measures how many echo turns a host runs: {@code node PORT WINDOW ROUNDS} in one process, {@code host} with
- * CALLBOARD_SERVER in another. Each turn carries 200 bytes of argument and 200 bytes of state both ways.
+ * Measures the throughput of a host with an action that echoes its argument. Start one process with
+ * the arguments {@code node PORT WINDOW ROUNDS}. Start a second process with the argument
+ * {@code host}, and with CALLBOARD_SERVER set to the first. Each turn carries 200 bytes of argument
+ * and 200 bytes of state in both directions.
  */
 public final class EchoBench {
   private static final int ACTORS = 1_000;

@@ -19,11 +19,12 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.PriorityBlockingQueue;
 
 /**
- * Detects collections in a state that would lose their comparator, capacity or eviction policy in JSON. {@code equals}
- * ignores these properties.
+ * Detects collections in a state that would lose their comparator, capacity or eviction policy in
+ * JSON. A separate check is needed because {@code equals} ignores these properties.
  */
 final class ContainerProperties {
-  private static final String REMEDY = "; restore it in the constructor of the type that holds it, or use a plain collection";
+  private static final String REMEDY = "; rebuild the collection in the constructor of the class"
+      + " that contains it, or use a plain collection";
 
   private final Set<Object> seen = Collections.newSetFromMap(new IdentityHashMap<>());
 
@@ -56,7 +57,8 @@ final class ContainerProperties {
     } else if (was instanceof Object[] array && is instanceof Object[] other) {
       compareElements(Arrays.asList(array), Arrays.asList(other), path);
     } else if (was instanceof Collection<?> some && is instanceof Collection<?> other) {
-      // The elements of two sets cannot be paired by their order.
+      // Skip the elements of a set. The decoded set may have a different order, so its elements
+      // cannot be paired with the originals.
       compareElements(was instanceof Set<?> ? List.of() : some, other, path);
     } else if (was instanceof Optional<?> some && is instanceof Optional<?> other) {
       compare(some.orElse(null), other.orElse(null), path);

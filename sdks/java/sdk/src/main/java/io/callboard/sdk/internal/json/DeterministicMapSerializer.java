@@ -18,8 +18,8 @@ import java.util.SortedMap;
 import java.util.TreeMap;
 
 /**
- * Serializes maps deterministically. Ordered maps, such as a LinkedHashMap, keep their order, and all others are sorted
- * by key, so that equal states have equal bytes.
+ * Serializes maps deterministically, so that equal states have equal bytes. An ordered map, such as
+ * a LinkedHashMap, keeps its order. Any other map is sorted by key.
  */
 final class DeterministicMapSerializer extends JsonSerializer<Object> implements ContextualSerializer {
   private final JsonSerializer<Object> maps;
@@ -69,7 +69,8 @@ final class DeterministicMapSerializer extends JsonSerializer<Object> implements
     try {
       return new TreeMap<>(map);
     } catch (ClassCastException | NullPointerException e) {
-      // The keys are not comparable, or one is null. The serializer reports a null key with its path.
+      // Leave the map unsorted, because its keys are not comparable or a key is null. The
+      // serializer will report a null key with its path.
       return map;
     }
   }

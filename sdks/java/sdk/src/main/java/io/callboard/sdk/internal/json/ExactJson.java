@@ -25,8 +25,14 @@ public final class ExactJson {
   public static final ObjectMapper MAPPER = mapper();
 
   /**
-   * A stricter mapper for arguments. It rejects a timestamp for a date, a number for a date or an enum, and "" for
-   * null. A caller can correct its argument, whereas stored states must remain readable.
+   * A stricter mapper for arguments, which a caller can correct. It is not used for stored states,
+   * because they must remain readable. This mapper rejects:
+   *
+   * <ul>
+   *   <li>a timestamp where a date is expected
+   *   <li>a number where a date or an enum is expected
+   *   <li>an empty string in place of null
+   * </ul>
    */
   static final ObjectMapper ARGUMENTS = arguments();
 
@@ -52,14 +58,16 @@ public final class ExactJson {
       SqlDates.addTo(exact);
     }
     return JsonMapper.builder(JsonFactory.builder().addDecorator((factory, generator) -> new Finite(generator)).build())
-        // Must come before the modules, which prepend their own introspectors.
+        // Set the introspector before adding modules. Modules add their own introspectors, which
+        // this call would replace.
         .annotationIntrospector(new SealedTypes())
         .addModule(new JavaTimeModule().disable(JavaTimeFeature.NORMALIZE_DESERIALIZED_ZONE_ID))
         .addModule(new Jdk8Module())
         // Register the Jackson modules on the application's class path automatically.
         .findAndAddModules()
         .addModule(exact)
-        // Another version of the code may have written the state. The codec preserves its unknown fields.
+        // Allow unknown fields, because another version of the code may have written the state. The
+        // codec preserves them.
         .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
         .disable(SerializationFeature.FAIL_ON_EMPTY_BEANS)
         .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)

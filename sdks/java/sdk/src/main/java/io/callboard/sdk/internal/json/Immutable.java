@@ -15,7 +15,7 @@ final class Immutable {
 
   private Immutable() {}
 
-  /** Returns false only if values of the type are deeply immutable. */
+  /** Returns true if values of the type may be mutable, and false if they are deeply immutable. */
   static boolean isNot(Class<?> type) {
     if (isValue(type)) {
       return false;

@@ -52,8 +52,8 @@ public final class InvalidValueException extends IllegalArgumentException {
   }
 
   /**
-   * Returns a message that explains how to correct the value, for cases in which Jackson only suggests changing its
-   * settings. Returns null for other cases.
+   * Returns a message that tells the caller how to correct the value. It replaces those Jackson
+   * messages that only suggest changing Jackson's settings. Returns null for all other errors.
    */
   private static String correctionHint(MismatchedInputException mismatch) {
     Class<?> type = mismatch.getTargetType();

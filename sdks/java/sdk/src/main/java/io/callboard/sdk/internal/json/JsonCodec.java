@@ -79,7 +79,8 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Returns the JSON Schema of the type. There is none for a user's mapper, which could use any format.
+   * Returns the JSON Schema of the type. A codec with a custom mapper has no schema, because that
+   * mapper could use any format.
    *
    * @param use what the schema describes
    * @return the schema, or an empty string if there is none
@@ -105,12 +106,12 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Returns whether the error shows a type that is write-only by design, such as a reply without a constructor that
-   * Jackson can use.
+   * Returns whether decoding failed only because the type is not meant to be decoded. An example is
+   * a reply class that has no constructor that Jackson can use.
    */
   private static boolean isWriteOnlyType(Throwable cause) {
-    // A map key without a deserializer is still an error: it was written with toString(), which need not identify the
-    // key.
+    // A map key without a deserializer does not count as write-only. Jackson wrote the key with
+    // toString(), which may return the same text for different keys.
     return cause instanceof InvalidDefinitionException definition
         && !definition.getOriginalMessage().startsWith("Cannot find a (Map) Key deserializer");
   }
@@ -222,7 +223,7 @@ public final class JsonCodec<T> implements Codec<T> {
    * Merges the unknown fields of the stored state into a turn's new state.
    *
    * @param stored the state before the turn
-   * @param known that state as this version re-encodes it
+   * @param known the stored state after decoding and encoding it again, which drops unknown fields
    * @param next the state after the turn
    * @return the merged state; {@code next} if there are no unknown fields
    */

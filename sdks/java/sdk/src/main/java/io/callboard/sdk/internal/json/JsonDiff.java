@@ -12,12 +12,13 @@ public final class JsonDiff {
   private JsonDiff() {}
 
   /**
-   * Compares two values.
+   * Finds where two values differ. Two kinds of change are ignored: a reordered list, and new empty
+   * entries in a map, which a lookup with {@code computeIfAbsent} can create.
    *
    * @param before the earlier value
    * @param after the later value
-   * @return a path such as {@code .items[2]}, or an empty string for the whole value. Null if lists were only
-   *     reordered, or maps only gained empty entries, as a lookup with {@code computeIfAbsent} creates them
+   * @return a path such as {@code .items[2]}, an empty string if the whole value differs, or null
+   *     if there is no relevant difference
    */
   public static String between(Payload before, Payload after) {
     if (!MediaType.bare(before.getContentType()).equals("application/json")) {

@@ -41,8 +41,9 @@ import java.util.Optional;
 import java.util.stream.Stream;
 
 /**
- * Derives a JSON Schema (2020-12) from the serializers and deserializers of the SDK's own mapper, so that it describes what
- * a host really reads and writes. Any part that has a custom form gets the schema {@code {}}, which allows every value.
+ * Derives a JSON Schema (2020-12) for a Java type. The schema is built from the serializers and
+ * deserializers of the SDK's mapper, so it describes what a host really reads and writes. A part
+ * with custom serialization gets the empty schema, which allows every value.
  */
 public final class JsonSchemas {
   /** What a schema describes. */
@@ -98,7 +99,8 @@ public final class JsonSchemas {
 
   private ObjectNode document(JavaType type) throws JsonMappingException {
     ObjectNode root = schema(type);
-    // Tools show an inline root better than a reference. Only a recursive type must stay among the definitions.
+    // Inline the root type, because tools display it better than a $ref. A recursive type refers to
+    // its own definition, so it must stay in $defs.
     String reference = root.path("$ref").asText();
     if (!reference.isEmpty() && !definitions.findValuesAsText("$ref").contains(reference)) {
       root = (ObjectNode) definitions.remove(reference.substring(DEFS.length()));
@@ -259,12 +261,13 @@ public final class JsonSchemas {
 
   private void addWrittenFields(ObjectNode object, JavaType type, BeanSerializer bean) throws JsonMappingException {
     ObjectNode fields = object.putObject("properties");
-    // A subclass may leave fields out.
+    // Mark fields as required only for a final class, because a subclass may omit fields.
     boolean writesAll = use == Use.REPLY && type.isFinal() && !annotations(type).hasAnnotation(JsonInclude.class);
     List<String> required = new ArrayList<>();
     for (Iterator<PropertyWriter> all = bean.properties(); all.hasNext(); ) {
       PropertyWriter next = all.next();
-      // Other writers, for unwrapped fields and any-getters, do not write a field under their own name.
+      // Skip the special writers for unwrapped fields and any-getters. They do not write a JSON
+      // field with the property's name.
       if (next.getClass() == BeanPropertyWriter.class) {
         BeanPropertyWriter field = (BeanPropertyWriter) next;
         fields.set(field.getName(), field(field, field.getSerializer()));

@@ -14,8 +14,9 @@ import java.io.IOException;
 import java.util.EnumSet;
 
 /**
- * Decodes an {@code EnumSet}, including the format of earlier releases. On JDKs where {@code EnumSet} is sealed, those
- * stored the class name too: {@code ["RegularEnumSet", ["MONDAY"]]}.
+ * Decodes an {@code EnumSet}, including the format of earlier releases. On JDKs where
+ * {@code EnumSet} is sealed, those releases stored the class name too:
+ * {@code ["RegularEnumSet", ["MONDAY"]]}.
  */
 final class LegacyEnumSetDeserializer extends DelegatingDeserializer {
   private static final long serialVersionUID = 1L;

@@ -6,7 +6,11 @@ import com.fasterxml.jackson.databind.node.ObjectNode;
 import java.util.Map;
 import java.util.regex.Pattern;
 
-/** Guesses from the known fields whether a turn modified a JSON object or replaced it with a different one. */
+/**
+ * Guesses whether a turn modified a JSON object or replaced it with a different object. A modified
+ * object keeps its unknown fields, but a replacement must not inherit them. The guess is based on
+ * the known fields.
+ */
 final class ObjectIdentity {
   private static final String TYPE = "@type";
   private static final Pattern ID_LIKE = Pattern.compile("@type|id|key|uuid|.*([a-z0-9]I[dD]|[_-]id)");
@@ -14,7 +18,9 @@ final class ObjectIdentity {
   private ObjectIdentity() {}
 
   /**
-   * Returns true if some non-default part of the value is unchanged and no id field has changed.
+   * Returns whether the two values appear to be the same object. This requires that no id field has
+   * changed, and that at least one field is unchanged. Common values such as 0 and null do not
+   * count as evidence.
    *
    * @param before the value before the turn
    * @param after the value after the turn
@@ -30,8 +36,9 @@ final class ObjectIdentity {
   }
 
   /**
-   * Returns whether a field's value was modified instead of replaced. An object with a single known field has nothing
-   * else that could stay equal, so that field may change unless it is an id.
+   * Returns whether a field's value was modified instead of replaced. This is like {@link #is},
+   * with one more case: an object that has only one known field. Such an object has no other fields
+   * to compare, so it counts as modified unless the changed field is an id.
    */
   static boolean isMember(JsonNode before, JsonNode after) {
     return is(before, after)
@@ -68,7 +75,10 @@ final class ObjectIdentity {
     return false;
   }
 
-  /** Returns whether the value is so common that two equal occurrences are no evidence of identity. */
+  /**
+   * Returns true for null, booleans, zero and empty values. Unrelated objects often share these
+   * values, so a match does not suggest that two objects are the same.
+   */
   private static boolean isDefault(JsonNode value) {
     return switch (value.getNodeType()) {
       case NULL, MISSING, BOOLEAN -> true;

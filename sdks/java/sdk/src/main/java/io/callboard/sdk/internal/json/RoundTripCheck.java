@@ -243,7 +243,8 @@ final class RoundTripCheck {
       back = "would be decoded with another value: make the type's constructor accept the value that its accessor returns";
     } else {
       back = "would be decoded as " + shown(is) + " instead of " + shown(was)
-          + ": make its type or format write the whole value, and its constructor or setter keep the value unchanged";
+          + ": check that its JSON format includes the whole value,"
+          + " and that its constructor or setter does not change the value";
     }
     return new InvalidValueException(path, named(was) + " " + back, null);
   }

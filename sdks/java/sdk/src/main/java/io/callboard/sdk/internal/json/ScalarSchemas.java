@@ -30,11 +30,11 @@ final class ScalarSchemas {
     add("integer", Byte.class, Short.class, Integer.class, Long.class, BigInteger.class);
     add("number", float.class, double.class, Float.class, Double.class, BigDecimal.class, Number.class);
     add("string", String.class, char.class, Character.class, char[].class, ZoneId.class);
-    // This type is written with its zone name, which no JSON Schema format allows.
+    // ZonedDateTime gets no format, because no JSON Schema format allows a zone name.
     add("string", ZonedDateTime.class);
     add("string", Instant.class, OffsetDateTime.class, Date.class).put("format", "date-time");
     add("string", OffsetTime.class).put("format", "time");
-    // The formats date-time and time require an offset, which these types refuse.
+    // Local times cannot use the formats date-time and time, which require a UTC offset.
     add("string", LocalDateTime.class).put("format", "date-time-local");
     add("string", LocalTime.class).put("format", "time-local");
     add("string", Duration.class, Period.class).put("format", "duration");

@@ -19,7 +19,10 @@ import java.util.Map;
  */
 final class SealedTypes extends JacksonAnnotationIntrospector {
   private static final long serialVersionUID = 1L;
-  /** Read from an annotation, because the other ways to create this value differ between Jackson versions. */
+  /**
+   * The Jackson setting that writes the class name to {@code "@type"}. It is read from an
+   * annotation, because the other ways to create it differ between Jackson versions.
+   */
   private static final JsonTypeInfo.Value NAMED = JsonTypeInfo.Value.from(Named.class.getAnnotation(JsonTypeInfo.class));
 
   @JsonTypeInfo(use = JsonTypeInfo.Id.SIMPLE_NAME, property = "@type")
@@ -53,13 +56,15 @@ final class SealedTypes extends JacksonAnnotationIntrospector {
 
   @Override
   public JsonIgnoreProperties.Value findPropertyIgnoralByName(MapperConfig<?> config, Annotated annotated) {
-    // Unknown fields never cause an error here, but the codec must be notified of them to preserve them.
+    // Turn off ignoreUnknown, which would hide unknown fields from the codec. The codec must see
+    // them to preserve them, and never treats them as an error.
     return super.findPropertyIgnoralByName(config, annotated).withoutIgnoreUnknown();
   }
 
   /**
-   * Returns whether the type is a sealed union. Excludes enums, which are sealed if their constants have bodies, and
-   * JDK classes, which are sealed only in some JDK versions.
+   * Returns whether the type should be treated as sealed. Enums are excluded, although Java seals
+   * an enum whose constants have bodies. JDK classes are excluded too, because they are sealed only
+   * in some JDK versions.
    */
   private static boolean isSealed(Annotated annotated) {
     return annotated instanceof AnnotatedClass

@@ -8,8 +8,9 @@ import com.fasterxml.jackson.databind.introspect.Annotated;
 import com.fasterxml.jackson.databind.introspect.AnnotationIntrospectorPair;
 
 /**
- * Wraps the annotation introspector of a user's mapper to disable {@code @JsonIgnoreProperties(ignoreUnknown = true)}.
- * Unknown fields never cause an error here, and the codec must be notified of them to preserve them.
+ * Wraps the annotation introspector of a user's mapper to disable
+ * {@code @JsonIgnoreProperties(ignoreUnknown = true)}. That annotation would hide unknown fields
+ * from the codec. The codec must see them to preserve them, and never treats them as an error.
  */
 final class UnknownFieldIntrospector extends AnnotationIntrospectorPair {
   private static final long serialVersionUID = 1L;

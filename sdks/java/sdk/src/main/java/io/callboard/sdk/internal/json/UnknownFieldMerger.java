@@ -14,8 +14,13 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Preserves JSON fields that this version of the code does not know. It merges three trees: {@code stored} is the
- * stored state, {@code known} is that state as this version re-encodes it, and {@code next} is the turn's new state.
+ * Preserves JSON fields that this version of the code does not know. It merges three trees:
+ *
+ * <ul>
+ *   <li>{@code stored} is the stored state.
+ *   <li>{@code known} is the stored state, decoded and encoded again. It has no unknown fields.
+ *   <li>{@code next} is the turn's new state.
+ * </ul>
  */
 final class UnknownFieldMerger {
   private static final List<String> NAMES = List.of("id", "key", "name");
@@ -28,8 +33,8 @@ final class UnknownFieldMerger {
   }
 
   /**
-   * Copies the unknown fields into {@code next}, in place. The roots are always merged, because they are states of the
-   * same actor.
+   * Copies the unknown fields into {@code next}, in place. The top-level object never counts as
+   * replaced, because it is always the state of the same actor.
    */
   void carry(JsonNode stored, JsonNode known, JsonNode next) {
     if (stored instanceof ObjectNode from && known instanceof ObjectNode seen && next instanceof ObjectNode to) {
@@ -82,8 +87,8 @@ final class UnknownFieldMerger {
     int[] origins = new int[next.size()];
     boolean[] taken = new boolean[known.size()];
     Map<JsonNode, Deque<Integer>> equal = indexes(known, null, taken);
-    // If the number of equal elements changed, it is unknown which one was added or removed, so match none of them
-    // here.
+    // First match the elements that are equal. Skip a value whose number of copies has changed, as
+    // in [a, a] to [a], because it is unknown which copy was added or removed.
     indexes(next, null, new boolean[next.size()])
         .forEach((element, now) -> equal.computeIfPresent(element, (same, were) -> were.size() == now.size() ? were : null));
     for (int i = 0; i < origins.length; i++) {
