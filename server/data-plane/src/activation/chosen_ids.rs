@@ -1,8 +1,8 @@
 //! An index of caller-chosen request ids whose outcomes have been spilled from the actor's row.
 //!
-//! A generated id contains its creation time, so it is known to be new if it is younger than every spilled outcome. A
-//! caller-chosen id such as `order-17` contains no time, and the time sent with the call may be the time of a retry.
-//! Only a complete index can prove that such an id is new. One scan of the actor's stored outcomes completes the index.
+//! A generated id contains its creation time. If that time is later than every spilled outcome, the id must be new. A
+//! caller-chosen id such as `order-17` contains no time, so the activation needs a list of all such ids to recognise a
+//! new one. It builds that list by scanning the actor's stored outcomes once.
 
 use std::collections::HashMap;
 

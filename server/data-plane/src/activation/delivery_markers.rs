@@ -1,17 +1,16 @@
-//! Delivery markers, which record the deliveries that have run for as long as their senders may retry them.
+//! Delivery markers, which keep an actor from running a call from another actor's outbox twice.
 //!
-//! An ordinary outcome is found by its call's creation time and expires after the outcome window. A delivery may be
-//! retried much later, with the time of its newest attempt, so it must be deduplicated by its id alone. The markers are
-//! stored in the actor's row, after the outcomes. A marker is removed when the sender confirms that it has deleted its
-//! outbox row.
+//! An ordinary outcome expires after the outcome window, but an outbox may retry its call (a delivery) much later. The
+//! target actor therefore also stores a marker with the call's request id in its row. It removes the marker when the
+//! sender confirms that it has deleted the outbox row.
 
 use callboard_types::{Millis, limits};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The maximum number of delivery markers per actor. Further deliveries are rejected with `MailboxFull`.
-pub const MARKS_MAX: usize = 1_024;
-/// How long a marker is kept after its confirmation, if attempts with other creation times may still arrive.
+pub const MARKERS_MAX: usize = 1_024;
+/// How long a confirmed marker is kept if the delivery was restamped. See [`DeliveryMarkers::confirm`].
 const KEPT_AFTER_MS: i64 = limits::OUTCOME_WINDOW_MS + limits::CREATED_AHEAD_MS;
 
 /// The marker of one delivery that has run.
@@ -55,10 +54,10 @@ impl DeliveryMarkers {
         self.0.is_empty()
     }
 
-    /// Returns true if the number of markers has reached [`MARKS_MAX`].
+    /// Returns true if the number of markers has reached [`MARKERS_MAX`].
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.0.len() >= MARKS_MAX
+        self.0.len() >= MARKERS_MAX
     }
 
     /// Returns true if the sender of any delivery has not confirmed it yet.
@@ -85,8 +84,9 @@ impl DeliveryMarkers {
 
     /// Records that the sender has deleted its outbox row. Returns true if the delivery had a marker.
     ///
-    /// `restamped` is true if late attempts may have a different creation time than the attempt that ran, so the marker
-    /// is kept for a while. Otherwise it is removed, because the ordinary outcome deduplicates late attempts.
+    /// `restamped` is true if the sender changed the call's creation time between attempts. Outcomes are looked up by
+    /// that time, so only the marker can recognise an attempt that is still in flight, and the marker is kept for a
+    /// while. Otherwise the marker is removed immediately.
     pub fn confirm(&mut self, request_id: &str, restamped: bool, wall: Millis) -> bool {
         let id = xxh3_128(request_id.as_bytes());
         let Some(at) = self.0.iter().position(|mark| mark.id == id) else { return false };

@@ -15,8 +15,8 @@ use crate::call::Call;
 /// The suffix of the request id of a timer's call.
 pub const ID_SUFFIX: &str = "/timer";
 
-/// Returns true if the call belongs to a named timer. The suffix can be trusted, because only a node chooses the
-/// request id of a call that has a calling actor and no chain.
+/// Returns true if the call belongs to a named timer. A client cannot forge such a call with its own request id,
+/// because the call must also come from an actor's outbox, where the node chooses the id.
 #[must_use]
 pub fn is_timer_call(call: &Call) -> bool {
     call.lineage.as_ref().is_some_and(|lineage| lineage.chain.is_empty())
@@ -55,8 +55,8 @@ pub struct NamedTimers(Option<Box<Timers>>);
 #[derive(Debug, Default)]
 struct Timers {
     by_name: BTreeMap<String, Timer>,
-    /// Replaced and cancelled timers, each with the number of the commit that drops it, or `None` until that commit is
-    /// built.
+    /// Timers that were replaced or cancelled. Each has the number of the commit that stores this change. The number is
+    /// `None` until that commit is built.
     dropped: Vec<(Option<u64>, Timer)>,
 }
 

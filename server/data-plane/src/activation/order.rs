@@ -1,7 +1,7 @@
 //! Tracks recently completed calls, for calls that must run after an earlier call from the same client.
 //!
-//! Forgetting a call is safe: its successor is rejected, and the client resends it once it has the earlier call's
-//! reply.
+//! It is safe to forget a completed call A. A call B that must run after A is then rejected, and the client sends B
+//! again after it has received A's reply.
 
 use std::collections::VecDeque;
 

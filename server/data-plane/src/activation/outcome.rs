@@ -1,8 +1,10 @@
 //! Stores the outcomes of an actor's completed calls, so that retries can be deduplicated.
 //!
-//! The newest outcomes are stored inline in the actor's row. When they outgrow it, the older ones are spilled together
-//! as one pack. The activation keeps the hash and creation time of each spilled outcome. A retry carries the creation
-//! time of its first attempt, so most new calls can be recognised as new without a store lookup.
+//! The newest outcomes are stored in the actor's row. When they no longer fit, the older ones are *spilled*: they move
+//! to a separate table, in a batch called a pack.
+//!
+//! The activation remembers the id hash and the creation time of each outcome that it has spilled. This lets it
+//! recognise most new calls without reading the store.
 
 mod stored;
 
@@ -36,7 +38,7 @@ pub enum OutcomeLookup<'a> {
     Marked(DeliveryMarker),
 }
 
-/// The age in milliseconds from which an outcome is renewed when it is requested.
+/// When a retry requests an outcome that is older than this, in milliseconds, the outcome's retention restarts.
 const RENEW_AFTER_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
 /// How long an actor waits for delivery confirmations before it is evicted, in milliseconds. This covers sending the
@@ -111,7 +113,7 @@ impl Outcomes {
             return known;
         }
         let hash = id_hash(request_id);
-        // An unknown time (0) counts as old enough to have been forgotten.
+        // A creation time of 0 means unknown. Such a call may be old, so it is also looked up in the store.
         let may_be_forgotten = self.forgotten_until.0 > 0 && created_at <= self.forgotten_until;
         match self.chosen.find(hash) {
             // An earlier attempt had a different creation time than the one in the id.
@@ -134,12 +136,12 @@ impl Outcomes {
         if let Some(known) = self.find_in_memory(request_id) {
             return known;
         }
-        let drawn = id_timestamp(request_id);
+        let id_time = id_timestamp(request_id);
         match self.chosen.find(id_hash(request_id)) {
             OutcomeLocation::At(created_at) => OutcomeLookup::AskStore(created_at),
             OutcomeLocation::Unknown => OutcomeLookup::AskStore(Millis(0)),
-            // An earlier call may have used the id with the creation time that the id contains.
-            OutcomeLocation::Nowhere if drawn.0 > 0 => self.find(request_id, drawn),
+            // The id contains a time, so an earlier call may have stored it as a generated id. Search those too.
+            OutcomeLocation::Nowhere if id_time.0 > 0 => self.find(request_id, id_time),
             OutcomeLocation::Nowhere => OutcomeLookup::New,
         }
     }
@@ -174,14 +176,13 @@ impl Outcomes {
             self.inline_bytes = 0;
         }
         self.inline_bytes += size;
-        // Spare capacity would be released as soon as the actor is idle.
+        // Reserve only one entry, because any spare capacity is freed again as soon as the actor is idle.
         self.inline.reserve_exact(1);
         self.inline.push_back(outcome);
     }
 
-    /// Extends the retention of an old outcome that was requested again, by recording it under the current time. A call
-    /// that the platform retries for hours, such as a saga step or a call from a rerun turn, is therefore still applied
-    /// only once.
+    /// Restarts the retention of an old outcome that a retry has requested. Some calls, such as saga steps, are retried
+    /// for hours. Without renewal, their outcomes would expire and they would be applied twice.
     pub fn renew(&mut self, found: &StoredOutcome, wall: Millis) {
         if found.created_at.plus(RENEW_AFTER_MS) > wall {
             return;
@@ -238,7 +239,7 @@ impl Outcomes {
 
     /// Returns true if no further delivery marker can be added.
     #[must_use]
-    pub fn marks_are_full(&self) -> bool {
+    pub fn markers_are_full(&self) -> bool {
         self.marks.is_full()
     }
 

@@ -1,8 +1,7 @@
 //! The side effects that a turn triggers if it commits, validated and with all request ids assigned.
 //!
-//! The session reader builds a workflow from each turn result, and the turn owns it until it has settled. Request ids
-//! are generated randomly and never derived, so the side effects of a rerun turn are distinct from those of its
-//! discarded attempt.
+//! The task that reads a host's session builds a workflow from each turn result. It assigns random request ids. If a
+//! turn is discarded and runs again, its new side effects therefore cannot be mistaken for the discarded ones.
 
 use callboard_types::{ActorId, CallError, ErrorKind, Millis};
 

@@ -3,8 +3,8 @@
 
 use callboard_statestore::ActorRecord;
 use callboard_types::{
-    CallError, DELAYED_CALL_ID_ENTRY, Durability, ErrorKind, Kind, Millis, Revision, Tick,
-    TypeDefinition, limits,
+    CallError, DELAYED_CALL_ID_ENTRY, Durability, ErrorKind, Kind, Millis, Tick, TypeDefinition,
+    limits,
 };
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     activation::{
-        delivery_markers::{DeliveryMarker, MARKS_MAX},
+        delivery_markers::{DeliveryMarker, MARKERS_MAX},
         operate::Tool,
         outcome::{OutcomeLookup, Outcomes, StoreLookup, StoredOutcome, id_hash},
     },
@@ -83,7 +83,7 @@ impl Activation {
         }
         if call.delivery {
             match self.check_delivery(env, call, keeps_outcome, work, fx) {
-                Some(goes_on) => call = goes_on,
+                Some(admitted) => call = admitted,
                 None => return Admission::Refused,
             }
         }
@@ -145,8 +145,8 @@ impl Activation {
 
     /// Applies the checks that are specific to deliveries, and returns the call if it should be queued.
     ///
-    /// The sender retries a delivery from its outbox row, so a delivery does not wait here for a host. A retry receives
-    /// the cached outcome of an earlier attempt if that outcome is not stored.
+    /// A delivery is rejected if no host is connected, because its sender will retry it from the outbox. If an earlier
+    /// attempt's outcome is in the in-memory cache, the delivery receives that outcome and does not run.
     fn check_delivery(
         &mut self,
         env: Env<'_>,
@@ -163,7 +163,7 @@ impl Activation {
             return None;
         }
         let needs_host = matches!(work, Work::Turn { .. }) && !env.hosted;
-        let markers_full = keeps_outcome && self.outcomes.marks_are_full();
+        let markers_full = keeps_outcome && self.outcomes.markers_are_full();
         if !needs_host && !markers_full {
             return Some(call);
         }
@@ -173,7 +173,7 @@ impl Activation {
         } else {
             let text = "this actor has reached the limit of deliveries that await their senders' confirmation; the call \
                  was not run";
-            CallError::new(ErrorKind::MailboxFull, text).with("limit", MARKS_MAX)
+            CallError::new(ErrorKind::MailboxFull, text).with("limit", MARKERS_MAX)
         };
         let error = call.refused_for(error);
         refuse(call.reply_to, error, fx);
@@ -289,11 +289,7 @@ impl Activation {
     ) -> Result<(), String> {
         let record = record.unwrap_or_default();
         self.outcomes = Outcomes::load(&record.outcomes, record.spilled_until)?;
-        self.revision = record.revision;
-        self.submitted = record.revision;
-        self.deleted_at = if record.deleted { record.revision } else { Revision::ZERO };
-        self.state = record.state;
-        self.tags = record.tags;
+        self.state.load(record);
         self.phase = Phase::Active;
         self.last_used = env.now;
         let waiting = self.busy.as_mut().map(|busy| std::mem::take(&mut busy.mailbox));
@@ -427,9 +423,9 @@ fn work_of(definition: &TypeDefinition, call: &Call) -> Option<Work> {
 
 /// Looks up a call's request id among the actor's outcomes.
 ///
-/// The lookup relies on the creation time only if the id contains that time, because a caller may send a new time with
-/// a retry. Deliveries are an exception: the platform sets their times, and delivery markers record which of them ran.
-/// A delayed call is not trusted in this way, because its caller may also have used the id for an immediate call.
+/// The fast lookup uses the call's creation time. A caller may send a different time with a retry, so the time is used
+/// in only two cases. Either the request id contains it, or the call comes from an outbox, where a node sets it.
+/// Delayed calls are excluded from the second case, because a caller may have used the same id for an immediate call.
 fn find_outcome<'a>(outcomes: &'a Outcomes, call: &Call) -> OutcomeLookup<'a> {
     let by_time = id_timestamp(&call.request_id) == call.created_at
         || call.delivery && !call.metadata.contains_key(DELAYED_CALL_ID_ENTRY);
@@ -516,7 +512,7 @@ pub(super) fn refuse(to: ReplyTo, error: CallError, fx: &mut Vec<Effect>) -> Adm
 
 pub(super) fn unknown_action(definition: &TypeDefinition, action: &str) -> CallError {
     let shown: String = action.chars().take(64).collect();
-    // End users receive this text.
+    // Leave out internal actions, because end users can see this error.
     let public =
         definition.actions.keys().filter(|it| !definition.annotations.internal.contains(*it));
     let known: Vec<&str> = public.map(String::as_str).take(20).collect();

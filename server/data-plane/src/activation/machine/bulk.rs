@@ -1,6 +1,6 @@
 //! Applies an import or a purge to one actor.
 
-use callboard_types::{CallError, Durability, ErrorKind, Revision};
+use callboard_types::{CallError, Durability, ErrorKind};
 
 use super::{Activation, Effect, Env, QueuedCall, Work, completion::payload_of};
 use crate::{
@@ -19,14 +19,13 @@ impl Activation {
                 return self.settle(env, item, Err(error), (false, Vec::new()), fx);
             }
         };
-        let exists = self.revision != Revision::ZERO && !self.is_deleted();
-        let same_state = match (&self.state, &state) {
+        let same_state = match (self.state.blob(), state.as_ref()) {
             (Some(own), Some(given)) => payload_of(own).is_equal_to(&payload_of(given)),
             (own, given) => own == given,
         };
-        let result = if exists && same_state && self.tags == tags {
+        let result = if self.state.exists() && same_state && *self.state.tags() == tags {
             ImportOutcome::Unchanged
-        } else if self.state.is_none() && self.tags.is_empty() {
+        } else if self.state.blob().is_none() && self.state.tags().is_empty() {
             ImportOutcome::Created
         } else if item.work == Work::Tool(Tool::Import { replace: true }) {
             ImportOutcome::Replaced
@@ -35,20 +34,18 @@ impl Activation {
         };
         let changes = matches!(result, ImportOutcome::Created | ImportOutcome::Replaced);
         if changes {
-            (self.state, self.tags) = (state, tags);
-            self.revision = self.revision.next();
-            self.record_history(env);
+            self.state.replace(env, state, tags);
             if env.definition.durability == Durability::Durable {
                 self.record_outcome(env, &item, &Ok(result.encode()), None, None);
             }
         }
         let reply = Reply {
             payload: result.encode(),
-            revision: self.revision,
+            revision: self.state.revision(),
             durable: true,
             ..Reply::default()
         };
-        // The identical state of a snapshot actor may exist only in memory, so it still has to be saved.
+        // Even if the import changed nothing, a snapshot actor's state may be unsaved. Save it before replying.
         let saves = changes || self.is_dirty();
         self.settle(env, item, Ok(reply), (saves, Vec::new()), fx);
     }
@@ -63,12 +60,11 @@ impl Activation {
         }
     }
 
-    /// Deletes the actor and clears the outcomes from its row. A tombstone would keep them forever, and replies can
-    /// reveal the state.
+    /// Deletes the actor and its stored outcomes. An ordinary deletion leaves the outcomes in the row, where the
+    /// replies could reveal the deleted state.
     pub(super) fn purge(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         if self.outcomes.clear_row(env.low_water) {
-            // If the row is already a tombstone, it has to be rewritten.
-            self.deleted_at = Revision::ZERO;
+            self.state.forget_deletion();
         }
         self.delete(env, item, fx);
         // Drop timer turns that are already queued and deactivate, or a timer would recreate the actor.

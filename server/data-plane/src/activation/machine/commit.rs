@@ -1,12 +1,11 @@
 //! The output gate: builds commits for the commit writer, and releases replies and outputs when they are durable.
 
-use bytes::Bytes;
 use callboard_statestore::{ActorCommit, ActorRecord, OutboxInsert};
-use callboard_types::{ActorId, Durability, Millis, Revision, Tick};
+use callboard_types::{ActorId, Durability, Millis, Tick};
 
 use super::{
-    Activation, Effect, Env, Phase, QueuedCall, SettledTurn, TurnOutputs, Work, accepted,
-    hand_back::hand_back,
+    Activation, ActorState, Effect, Env, Phase, QueuedCall, SettledTurn, SnapshotSchedule,
+    TurnOutputs, Work, accepted, hand_back::hand_back,
 };
 use crate::deliveries::{
     CallItem, Item,
@@ -27,8 +26,8 @@ pub struct CommitUnit {
 }
 
 impl SettledTurn {
-    /// Returns a dead letter if this is an accepted call that failed without a result from its action. No caller may be
-    /// waiting for such a call, so operators need to see the failure.
+    /// Returns a dead letter if this is an asynchronous call that failed with an error which its action did not
+    /// declare. No caller receives that error, so it must be kept for operators.
     fn dead_letter(&self, target: &ActorId) -> Option<FailedDelivery> {
         let accepted = self.item.sequence.is_some();
         let error = self.outcome.as_ref().err()?;
@@ -82,17 +81,16 @@ impl Activation {
         let id = id();
         let dead_letter = fresh().filter_map(|settled| settled.dead_letter(&id)).collect();
         inbox_done.append(&mut self.stale_rows);
-        let previous = self.submitted;
+        let previous = self.state.submit();
         let outbox = self.outbox_rows(next_row);
-        self.submitted = self.revision;
         self.submitted_count = up_to;
         self.outcomes.timers.submitted(up_to);
         self.outcomes.prune(env.low_water, env.wall);
         if env.definition.durability == Durability::Snapshot {
             // This commit writes the whole state, so no separate snapshot is needed.
-            self.save_at = Tick::NEVER;
+            self.snapshot.cancel();
         }
-        let forget = self.take_history_pruning(env);
+        let (history, history_cutoff) = self.state.take_history(env);
         let commit = ActorCommit {
             id,
             shard,
@@ -104,8 +102,8 @@ impl Activation {
             outbox,
             // The worker assigns ids to the dead letters and adds them.
             dead_letters: Vec::new(),
-            history: std::mem::take(&mut self.past),
-            history_cutoff: forget,
+            history,
+            history_cutoff,
         };
         self.outcomes.on_row_submitted();
         Some(CommitUnit { commit, up_to, dead_letters: dead_letter })
@@ -144,9 +142,9 @@ impl Activation {
 
     fn record(&self, env: Env<'_>) -> ActorRecord {
         ActorRecord {
-            revision: self.revision,
-            state: self.state.clone(),
-            tags: self.tags.clone(),
+            revision: self.state.revision(),
+            state: self.state.blob().cloned(),
+            tags: self.state.tags().clone(),
             outcomes: self.outcomes.encode_row(),
             spilled_until: self.outcomes.spilled_until(),
             updated_at: env.wall,
@@ -162,14 +160,12 @@ impl Activation {
         shard: u32,
         now: bool,
     ) -> Option<ActorCommit> {
-        let due = self.save_at <= env.now || (now && self.save_at != Tick::NEVER);
-        if env.definition.durability != Durability::Snapshot || self.saving || !due {
+        if env.definition.durability != Durability::Snapshot
+            || !self.snapshot.try_start(env.now, now)
+        {
             return None;
         }
-        self.save_at = Tick::NEVER;
-        self.saving = true;
-        let previous = self.submitted;
-        self.submitted = self.revision;
+        let previous = self.state.submit();
         Some(ActorCommit {
             id: id(),
             shard,
@@ -187,14 +183,14 @@ impl Activation {
 
     /// Records that the save of a snapshot type is durable.
     pub fn on_snapshot_saved(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
-        self.saving = false;
+        self.snapshot.on_saved();
         self.release_if_idle(env, fx);
     }
 
     /// Returns true if the actor is of a snapshot type and has unsaved state.
     #[must_use]
     pub fn is_dirty(&self) -> bool {
-        self.saving || self.save_at != Tick::NEVER
+        self.snapshot.is_dirty()
     }
 
     /// Opens the output gate for all turns up to number `up_to`, which are durable.
@@ -206,8 +202,8 @@ impl Activation {
             return;
         };
         for settled in busy.settled.iter_mut().take_while(|settled| settled.number <= up_to) {
-            // The turn committed before the call's inbox row did. The call counts as accepted even though the turn
-            // failed.
+            // The turn failed before its asynchronous caller was acknowledged. That caller only asked whether the call
+            // was accepted, so it receives a success.
             if settled.undurable && settled.item.sequence.is_some() && settled.outcome.is_err() {
                 let waiters = settled.item.acceptance.drain(..);
                 fx.extend(waiters.map(|(to, _)| Effect::Reply { to, outcome: Ok(accepted(true)) }));
@@ -261,8 +257,8 @@ impl Activation {
         let Some(busy) = self.busy.as_mut() else {
             return;
         };
-        let mut on_their_way = busy.settled.iter().take_while(|turn| turn.number <= submitted);
-        if on_their_way.any(|turn| turn.item.sequence == Some(sequence)) {
+        let mut committing = busy.settled.iter().take_while(|turn| turn.number <= submitted);
+        if committing.any(|turn| turn.item.sequence == Some(sequence)) {
             return;
         }
         if let Some(item) = busy.items_mut().find(|item| item.sequence == Some(sequence)) {
@@ -292,19 +288,12 @@ impl Activation {
             }
         }
         self.phase = Phase::Loading;
-        self.revision = Revision::ZERO;
-        self.submitted = Revision::ZERO;
+        self.state = ActorState::default();
         self.submitted_count = self.settled_count;
-        self.state = None;
-        self.tags = Bytes::new();
         self.outcomes = Default::default();
-        self.init_due = env.definition.init_action().is_some();
-        self.save_at = Tick::NEVER;
-        self.saving = false;
-        self.timers = Box::default();
-        self.deleted_at = Revision::ZERO;
-        self.past = Vec::new();
-        self.forget_below = Revision::ZERO;
+        self.init.require_again(env);
+        self.snapshot = SnapshotSchedule::default();
+        self.timers.stop();
     }
 
     /// If the actor is idle, frees its queues and starts the idle timeout.

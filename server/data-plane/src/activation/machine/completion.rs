@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use callboard_statestore::StateBlob;
 use callboard_types::{
-    CallError, Durability, ErrorKind, Kind, Retry, Revision, Tick, limits,
+    CallError, Durability, ErrorKind, Kind, Retry, limits,
     planted::{self, Bug},
 };
 
@@ -70,7 +70,7 @@ impl Activation {
             if outcome.is_ok() {
                 self.apply_state_change(env, end.state, end.tags, fx);
             }
-            self.advance_revision(env, outcome.is_ok());
+            self.state.advance(env, outcome.is_ok());
         }
         let SideEffectPlan { outputs, timers, link, checkpoint, deactivate, delete } = planned;
         self.outcomes.timers.apply(timers, env.wall);
@@ -83,7 +83,7 @@ impl Activation {
             let link = link.as_deref().filter(|_| !planted::is(Bug::LinkNotStored));
             self.record_outcome(env, &item, &outcome, link, extras.clone());
         }
-        let revision = self.revision;
+        let revision = self.state.revision();
         let outcome = outcome.map(|payload| match link {
             // The turn's reply becomes the next actor's argument. The caller receives that actor's reply.
             Some(_) => {
@@ -102,18 +102,6 @@ impl Activation {
         }
     }
 
-    /// Increments the revision. A failed turn does not create its actor: the row is a tombstone that only holds the
-    /// outcome.
-    fn advance_revision(&mut self, env: Env<'_>, succeeded: bool) {
-        let exists = self.revision != Revision::ZERO && !self.is_deleted();
-        self.revision = self.revision.next();
-        if succeeded || exists {
-            self.record_history(env);
-        } else if env.definition.durability == Durability::Durable {
-            self.deleted_at = self.revision;
-        }
-    }
-
     /// Discards a turn whose result is invalid. None of its changes are applied.
     pub(super) fn discard_turn(
         &mut self,
@@ -122,8 +110,8 @@ impl Activation {
         error: CallError,
         fx: &mut Vec<Effect>,
     ) {
-        let for_good = error.retry() == Retry::Never;
-        if !for_good && item.sequence.is_some() {
+        let is_permanent = error.retry() == Retry::Never;
+        if !is_permanent && item.sequence.is_some() {
             // An accepted call must run, and a retry may succeed. The host did not fail, so the attempt does not count.
             item.attempts = item.attempts.saturating_sub(1);
             self.abandon_run(fx);
@@ -133,9 +121,9 @@ impl Activation {
         let durable = env.definition.durability == Durability::Durable;
         let read_only = matches!(item.work, Work::Turn { read_only: true, .. });
         let delivered = item.call.delivery && durable && !read_only;
-        let stored = for_good && (item.sequence.is_some() || delivered);
+        let stored = is_permanent && (item.sequence.is_some() || delivered);
         if stored {
-            self.advance_revision(env, false);
+            self.state.advance(env, false);
             self.record_outcome(env, &item, &Err(error.clone()), None, None);
         }
         // Later turns of the run were computed on the discarded state.
@@ -152,7 +140,7 @@ impl Activation {
         link: Option<&Link>,
         extras: Option<Box<ReplyExtras>>,
     ) {
-        let stored = stored_outcome(env, item, self.revision.0, outcome, link, extras);
+        let stored = stored_outcome(env, item, self.state.revision().0, outcome, link, extras);
         let created_at = stored.created_at;
         let print = stored.fingerprint;
         self.outcomes.record(stored);
@@ -204,11 +192,9 @@ impl Activation {
         });
         match sized.and(planned) {
             Ok(planned) => {
-                self.init_due = false;
-                self.init_attempts = 0;
+                self.init.on_success();
                 self.apply_state_change(env, end.state, end.tags, fx);
-                self.revision = self.revision.next();
-                self.record_history(env);
+                self.state.advance(env, true);
                 self.outcomes.timers.apply(planned.timers, env.wall);
                 let durable = env.definition.durability == Durability::Durable;
                 let outputs = (durable, planned.outputs);
@@ -229,20 +215,21 @@ impl Activation {
                 error.message
             ),
         );
-        self.init_attempts = 0;
+        self.init.on_failure();
         let busy = self.busy.get_or_insert_with(Box::default);
         let (kept, failed): (Vec<_>, Vec<_>) =
             std::mem::take(&mut busy.mailbox).into_iter().partition(|item| item.sequence.is_some());
-        let unasked = env.keep_in_memory || !kept.is_empty();
+        let self_initiated = env.keep_in_memory || !kept.is_empty();
         busy.mailbox.extend(kept);
         for mut item in failed {
             item.call.begun = item.is_begun();
             let init_error = item.call.refused_for(init_error.clone());
             reply_to_all(item, Err(init_error), fx);
         }
-        if unasked {
-            self.init_not_before = env.now.plus_millis(INIT_RETRY_MS);
-            self.arm(self.init_not_before, fx);
+        if self_initiated {
+            let retry_at = env.now.plus_millis(INIT_RETRY_MS);
+            self.init.delay_until(retry_at);
+            self.arm(retry_at, fx);
         }
     }
 
@@ -258,16 +245,12 @@ impl Activation {
             return;
         }
         let changed = state.is_some() || tags.is_some();
-        if let Some(state) = state {
-            self.state = Some(state);
-        }
-        if let Some(tags) = tags {
-            self.tags = tags;
-        }
+        self.state.update(state, tags);
         let snapshot = env.definition.durability == Durability::Snapshot;
-        if snapshot && changed && self.save_at == Tick::NEVER {
-            self.save_at = env.now.plus_millis(env.definition.snapshot_interval_ms);
-            self.arm(self.save_at, fx);
+        if snapshot && changed && !self.snapshot.is_scheduled() {
+            let save_at = env.now.plus_millis(env.definition.snapshot_interval_ms);
+            self.snapshot.schedule(save_at);
+            self.arm(save_at, fx);
         }
     }
 
@@ -342,7 +325,7 @@ impl Activation {
             && let Some(work) = busy.mailbox.front().map(|item| item.work)
         {
             match work {
-                Work::Read if !self.init_due => {}
+                Work::Read if !self.init.is_pending() => {}
                 Work::Tool(tool) if self.run_tool(env, tool, fx) => continue,
                 Work::Turn { .. } if self.drop_replaced_timer(env, fx) => continue,
                 Work::Turn { .. } if self.choose_reader(env, fx) => continue,
@@ -350,9 +333,9 @@ impl Activation {
             }
             let Some(busy) = self.busy.as_mut() else { return };
             let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
-            let state = self.state.as_ref().filter(|_| !item.call.activates_only);
+            let state = self.state.blob().filter(|_| !item.call.activates_only);
             let payload = state.map_or_else(Payload::default, payload_of);
-            let reply = Reply { payload, revision: self.revision, ..Reply::default() };
+            let reply = Reply { payload, revision: self.state.revision(), ..Reply::default() };
             self.last_used = env.now;
             self.settle(env, item, Ok(reply), (false, Vec::new()), fx);
         }

@@ -16,16 +16,11 @@ impl Activation {
     /// afterwards.
     pub fn hand_back_all(&mut self, now: Tick, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.take() else { return };
-        let session = busy.session;
-        let turns = busy.run.iter().map(|running| running.turn_id);
-        fx.extend(turns.map(|turn_id| Effect::CancelTurn { session, turn_id }));
-        let items = (busy.settled.into_iter().map(|settled| settled.item))
-            .chain(busy.run.into_iter().map(|running| running.item))
-            .chain(busy.mailbox);
+        let (items, waits) = busy.cancel_all(fx);
         for item in items {
             hand_back(item, now, fx);
         }
-        fx.extend(busy.waits.into_iter().map(|wait| Effect::HandBack(Box::new(wait.call))));
+        fx.extend(waits.into_iter().map(|wait| Effect::HandBack(Box::new(wait.call))));
     }
 
     /// Hands back the waiting calls, because the shard is about to move. Calls that are running or waiting for their
@@ -58,18 +53,11 @@ impl Activation {
     }
 }
 
-impl QueuedCall {
-    /// Returns true if the inbox row of an accepted call has been submitted but is not durable yet.
-    fn is_row_pending(&self) -> bool {
-        self.sequence.is_some() && !self.row_held_back && !self.row_durable
-    }
-}
-
-/// Hands a call back, once per waiter. An accepted call with a durable inbox row is not handed back for its own sake,
-/// because the row is replayed.
+/// Hands back one copy of the call for each caller that waits for it. An accepted call needs no further copy if it has
+/// an inbox row, because the next owner replays that row.
 pub(super) fn hand_back(item: QueuedCall, now: Tick, fx: &mut Vec<Effect>) {
-    let unasked = matches!(item.work, Work::Tool(_)) && item.call.asynchronous;
-    if item.work == Work::Init || item.timer.is_some() || unasked {
+    let self_initiated = matches!(item.work, Work::Tool(_)) && item.call.asynchronous;
+    if item.work == Work::Init || item.timer.is_some() || self_initiated {
         return;
     }
     let begun = item.is_begun();
@@ -92,7 +80,8 @@ pub(super) fn hand_back(item: QueuedCall, now: Tick, fx: &mut Vec<Effect>) {
             return;
         }
         call.deadline = now.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
-        // The next owner may not have seen the predecessor, and no client would retry if it rejected the call.
+        // Drop the ordering constraint. The next owner could reject the call as out of order, and no client is waiting
+        // to retry it.
         call.after = 0;
     }
     give_back(call);

@@ -77,9 +77,8 @@ impl Activation {
         }
     }
 
-    /// Keeps an accepted delivery from leaving a marker when its sender has confirmed it before it ran. The sender
-    /// waited only for acceptance and will not confirm again, so the marker would stay. This is skipped for restamped
-    /// deliveries, whose late attempts need the marker.
+    /// Makes sure that a queued delivery adds no marker when it runs. Its sender has already confirmed it and will not
+    /// confirm it again, so the marker would never be removed.
     fn unflag_accepted(&mut self, request_id: &str) {
         let items = self.busy.iter_mut().flat_map(|busy| busy.items_mut());
         for item in items.filter(|item| item.call.asynchronous && item.call.delivery) {
@@ -123,16 +122,17 @@ impl Activation {
         if self.is_loading() {
             return self.keep_waiting(call, false, fx);
         }
-        // A renewed outcome is stored under its renewal time, so an older id's own time cannot be used for the lookup.
-        let drawn = Some(id_timestamp(id))
-            .filter(|drawn| drawn.plus(limits::OUTCOME_WINDOW_MS / 4) > env.wall);
-        match self.outcomes.find(id, drawn.unwrap_or_default()) {
+        // Look up a recent id by the time that it contains. An older outcome may have been renewed under a later time,
+        // so search all outcomes for an older id.
+        let id_time = Some(id_timestamp(id))
+            .filter(|id_time| id_time.plus(limits::OUTCOME_WINDOW_MS / 4) > env.wall);
+        match self.outcomes.find(id, id_time.unwrap_or_default()) {
             OutcomeLookup::InMemory(found) => {
                 let found = found.clone();
                 self.outcomes.renew(&found, env.wall);
                 send_outcome(call.reply_to, call.deadline, found.to_outcome(), fx);
             }
-            OutcomeLookup::AskStore(drawn) => self.look_up_outcome(call, drawn, fx),
+            OutcomeLookup::AskStore(id_time) => self.look_up_outcome(call, id_time, fx),
             OutcomeLookup::Marked(mark) => self.look_up_outcome(call, mark.created_at, fx),
             OutcomeLookup::New if self.is_outcome_expired(env, id) => {
                 refuse(call.reply_to, outcome_not_kept(), fx);
@@ -143,14 +143,14 @@ impl Activation {
 
     /// Returns true if the request id is so old that its outcome would have expired.
     fn is_outcome_expired(&self, env: Env<'_>, request_id: &str) -> bool {
-        let drawn = id_timestamp(request_id);
+        let id_time = id_timestamp(request_id);
         let kept_for = match env.definition.durability {
             Durability::Durable => env.definition.outcomes_ms(),
             Durability::Snapshot | Durability::Volatile => {
                 i64::try_from(CACHE_TTL_MS).unwrap_or(i64::MAX)
             }
         };
-        drawn.0 > 0 && drawn.plus(kept_for) < env.wall
+        id_time.0 > 0 && id_time.plus(kept_for) < env.wall
     }
 
     fn look_up_outcome(&mut self, call: Call, created_at: Millis, fx: &mut Vec<Effect>) {

@@ -1,7 +1,6 @@
-//! Executes operator tools between turns, and records the state history of types that keep one.
+//! Executes an operator's commands, such as delete and restore, between two turns of the actor.
 
-use callboard_statestore::{HistoryCutoff, HistoryInsert};
-use callboard_types::{CallError, Durability, ErrorKind, Kind, Millis, Revision, Tick};
+use callboard_types::{CallError, Durability, ErrorKind, Kind, Tick};
 
 use super::{Activation, Effect, Env, Phase, QueuedCall, Work};
 use crate::{
@@ -19,7 +18,7 @@ impl Activation {
         if busy.mailbox.front().is_none_or(|item| item.checking) {
             return false;
         }
-        let carry_out = match tool {
+        let execute = match tool {
             Tool::Checkpoint => Self::checkpoint,
             Tool::Deactivate => return self.deactivate(env, fx),
             Tool::Delete => Self::delete,
@@ -28,7 +27,7 @@ impl Activation {
             Tool::Purge => Self::purge,
         };
         let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
-        carry_out(self, env, item, fx);
+        execute(self, env, item, fx);
         true
     }
 
@@ -37,7 +36,7 @@ impl Activation {
         let durability = env.definition.durability;
         let saves = durability == Durability::Snapshot && self.is_dirty();
         let durable = durability != Durability::Volatile;
-        let reply = Reply { revision: self.revision, durable, ..Reply::default() };
+        let reply = Reply { revision: self.state.revision(), durable, ..Reply::default() };
         self.settle(env, item, Ok(reply), (saves, Vec::new()), fx);
     }
 
@@ -53,8 +52,8 @@ impl Activation {
             return false;
         }
         if self.is_dirty() {
-            if self.save_at != Tick::NEVER {
-                self.save_at = env.now;
+            if self.snapshot.is_scheduled() {
+                self.snapshot.schedule(env.now);
                 self.arm(env.now, fx);
             }
             return false;
@@ -66,7 +65,7 @@ impl Activation {
         }
         let busy = self.busy.take().unwrap_or_default();
         for item in busy.mailbox.into_iter().filter(leaves) {
-            let reply = Reply { revision: self.revision, ..Reply::default() };
+            let reply = Reply { revision: self.state.revision(), ..Reply::default() };
             super::reply_to_all(item, Ok(reply), fx);
         }
         // Prevent any further turn from starting.
@@ -78,30 +77,26 @@ impl Activation {
     /// Deletes the actor and leaves a tombstone, which preserves the revision and the stored outcomes.
     pub(super) fn delete(&mut self, env: Env<'_>, item: QueuedCall, fx: &mut Vec<Effect>) {
         let durability = env.definition.durability;
-        let nothing = self.revision == Revision::ZERO || self.is_deleted();
+        let existed = self.state.exists();
         let durable = durability != Durability::Volatile;
-        if !nothing {
-            self.revision = self.revision.next();
+        if existed {
+            self.state.advance(env, true);
             self.reset_to_deleted(env);
             if durability == Durability::Durable {
                 self.record_outcome(env, &item, &Ok(Payload::default()), None, None);
             }
         }
-        let reply = Reply { revision: self.revision, durable, ..Reply::default() };
-        self.settle(env, item, Ok(reply), (durable && !nothing, Vec::new()), fx);
+        let reply = Reply { revision: self.state.revision(), durable, ..Reply::default() };
+        self.settle(env, item, Ok(reply), (durable && existed, Vec::new()), fx);
     }
 
     /// Clears the actor's state and marks the newest revision as a deletion. The next call starts with a fresh actor.
     pub(super) fn reset_to_deleted(&mut self, env: Env<'_>) {
-        self.state = None;
-        self.tags = bytes::Bytes::new();
-        self.deleted_at = self.revision;
-        self.past.clear();
-        self.forget_below = self.revision;
-        self.save_at = Tick::NEVER;
-        self.init_due = env.definition.init_action().is_some();
-        self.init_not_before = env.now;
-        self.timers = Box::default();
+        self.state.delete();
+        self.snapshot.cancel();
+        self.init.require_again(env);
+        self.init.delay_until(env.now);
+        self.timers.stop();
         self.outcomes.timers.cancel_all();
         self.last_used = Tick::default();
     }
@@ -121,12 +116,9 @@ impl Activation {
                 return self.settle(env, item, Err(error), (false, Vec::new()), fx);
             }
         };
-        self.state = past.state;
-        self.tags = past.tags;
-        self.revision = self.revision.next();
+        self.state.replace(env, past.state, past.tags);
         self.record_outcome(env, &item, &Ok(Payload::default()), None, None);
-        self.record_history(env);
-        let reply = Reply { revision: self.revision, durable: true, ..Reply::default() };
+        let reply = Reply { revision: self.state.revision(), durable: true, ..Reply::default() };
         self.settle(env, item, Ok(reply), (true, Vec::new()), fx);
     }
 
@@ -148,43 +140,7 @@ impl Activation {
     /// Returns true if the newest revision is a deletion.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
-        self.deleted_at != Revision::ZERO && self.deleted_at == self.revision
-    }
-
-    // === state history ===
-
-    /// Adds the current revision to the history, if the type keeps one.
-    pub(super) fn record_history(&mut self, env: Env<'_>) {
-        let definition = env.definition;
-        if definition.durability == Durability::Durable && definition.settings.history.is_kept() {
-            self.past.push(HistoryInsert {
-                revision: self.revision,
-                at: env.wall,
-                state: self.state.clone(),
-                tags: self.tags.clone(),
-            });
-        }
-    }
-
-    /// Returns the range of past states that the next commit must delete.
-    pub(super) fn take_history_pruning(&mut self, env: Env<'_>) -> Option<HistoryCutoff> {
-        let history = env.definition.settings.history;
-        let mut forget = HistoryCutoff {
-            below: std::mem::take(&mut self.forget_below),
-            before: Millis::default(),
-        };
-        if !self.past.is_empty() && history.is_kept() {
-            if history.revisions > 0 {
-                let kept_from = (self.revision.0 + 1).saturating_sub(u64::from(history.revisions));
-                forget.below = forget.below.max(Revision(kept_from));
-            }
-            if history.age_ms > 0 {
-                let age = i64::try_from(history.age_ms).unwrap_or(i64::MAX);
-                forget.before = env.wall.plus(-age);
-            }
-        }
-        (forget != HistoryCutoff { below: Revision::ZERO, before: Millis::default() })
-            .then_some(forget)
+        self.state.is_deleted()
     }
 }
 

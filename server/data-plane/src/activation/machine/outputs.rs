@@ -192,6 +192,6 @@ fn in_system(env: Env<'_>, mut target: ActorId) -> ActorId {
 fn id_time_or_now(env: Env<'_>, id: &str) -> Millis {
     match id_timestamp(id) {
         Millis(0) => env.wall,
-        drawn => drawn,
+        id_time => id_time,
     }
 }

@@ -1,8 +1,8 @@
 //! Retries failed turns: turns that a host did not understand, that crashed, or whose action requested a retry.
 //!
-//! A waiting caller receives the error immediately. A call without a waiting caller must not be lost: a delivery is
-//! retried by its sender, and an accepted call is retried here. It becomes a dead letter only when the action's
-//! attempts are used up.
+//! If a caller is waiting, it receives the error immediately. Other calls must not be lost, so they are retried. The
+//! sender retries a call from an outbox, and this module retries an accepted asynchronous call. A call becomes a dead
+//! letter when it has used up its attempts.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use callboard_types::{
 };
 
 use super::{Activation, Effect, Env, QueuedCall, TurnCompletion, Work};
-use crate::call::{Payload, ReplyTo};
+use crate::call::Payload;
 
 /// The result of a turn: a reply or an error.
 type TurnOutcome = Result<Payload, CallError>;
@@ -36,7 +36,7 @@ impl Activation {
             }
         };
         if error.is_host_mismatch() {
-            self.on_not_understood(env, item, error, fx);
+            self.on_host_mismatch(env, item, error, fx);
             return None;
         }
         let named = env.settings.actions.get(&item.call.action);
@@ -69,7 +69,7 @@ impl Activation {
 
     /// Handles a host whose version lacks the action or cannot decode its input. Another host may be able to run the
     /// turn.
-    fn on_not_understood(
+    fn on_host_mismatch(
         &mut self,
         env: Env<'_>,
         mut item: QueuedCall,
@@ -136,7 +136,7 @@ impl Activation {
 
     /// Records that no connected host has the next action.
     pub fn on_unserved(&mut self, env: Env<'_>) {
-        if self.blocking_error.as_ref().is_some_and(|trouble| trouble.kind == ErrorKind::NoHost) {
+        if self.blocking_error.as_ref().is_some_and(|error| error.kind == ErrorKind::NoHost) {
             return;
         }
         let Some(action) = self.next_action() else { return };
@@ -145,8 +145,8 @@ impl Activation {
                  deadline; the call was not run. Start such a host and retry",
             env.definition.name
         );
-        let trouble = CallError::new(ErrorKind::NoHost, text).retry_after(1_000);
-        self.blocking_error = Some(Box::new(trouble));
+        let error = CallError::new(ErrorKind::NoHost, text).retry_after(1_000);
+        self.blocking_error = Some(Box::new(error));
     }
 
     /// Returns true if the next call has waited so long that any host version will do: for
@@ -197,15 +197,6 @@ impl Activation {
         item.stopped = true;
         self.end_turn(env, item, TurnCompletion::failed(cancelled_by_operator()), fx);
         true
-    }
-}
-
-impl QueuedCall {
-    /// Returns true if the sender retries the call from its own outbox row and no caller waits for the outcome.
-    fn is_retried_by_sender(&self) -> bool {
-        let by_row =
-            matches!(self.call.reply_to, ReplyTo::Delivery(_)) || self.call.reply_to.is_peer();
-        self.call.delivery && by_row && self.call.hops.is_none() && self.link_waiters.is_empty()
     }
 }
 

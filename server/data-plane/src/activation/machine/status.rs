@@ -18,7 +18,7 @@ pub enum Condition {
     Committing,
     /// No host has the next action.
     NoHost,
-    /// No host has credit, or the node is holding turns back.
+    /// Every host is at its concurrency limit, or the node is holding turns back.
     Queued,
     /// A call is waiting for its next attempt.
     Retrying,
@@ -82,7 +82,7 @@ impl Activation {
     /// Returns true if the activation has calls or a save is in progress.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        self.call_count() > 0 || self.saving
+        self.call_count() > 0 || self.snapshot.is_saving()
     }
 
     /// Returns the number of calls at the front of the mailbox whose action satisfies `able`.
@@ -95,7 +95,7 @@ impl Activation {
     /// Returns the action at the front of the mailbox, or `None` if the initialisation must run first.
     #[must_use]
     pub fn next_action(&self) -> Option<&str> {
-        if self.init_due {
+        if self.init.is_pending() {
             return None;
         }
         let busy = self.busy.as_ref()?;
@@ -105,7 +105,7 @@ impl Activation {
     /// Returns the newest revision, committed or not.
     #[must_use]
     pub fn revision(&self) -> Revision {
-        self.revision
+        self.state.revision()
     }
 
     /// Returns the session, turn id and call of the running turn.
@@ -172,9 +172,9 @@ impl Activation {
             return Condition::Loading;
         }
         let Some(busy) = self.busy.as_ref() else { return Condition::Idle };
-        let unserved =
-            self.blocking_error().is_some_and(|trouble| trouble.kind == ErrorKind::NoHost);
-        let pauses = busy.paused_until(env.now).is_some() || self.init_not_before > env.now;
+        let unserved = self.blocking_error().is_some_and(|error| error.kind == ErrorKind::NoHost);
+        let pauses =
+            busy.paused_until(env.now).is_some() || self.init.delayed_until(env.now).is_some();
         match busy.mailbox.front() {
             _ if !busy.run.is_empty() => Condition::Running,
             _ if !busy.settled.is_empty() => Condition::Committing,

@@ -33,13 +33,6 @@ pub enum MessageRoute<'a> {
     WindowExceeded,
 }
 
-impl Env<'_> {
-    /// Returns true if a connected host declares the action as streaming.
-    pub(super) fn streams(&self, action: &str) -> bool {
-        self.settings.actions.get(action).is_some_and(|action| action.streaming)
-    }
-}
-
 impl PendingWork {
     /// Opens a window at the start of a run, if its turn streams to a reader.
     pub(super) fn open_window(&mut self, env: Env<'_>) {
@@ -136,8 +129,8 @@ impl Activation {
         self.release_if_idle(env, fx);
     }
 
-    /// Cancels a turn whose reader has disconnected, even if retries wait for it, because its window would never
-    /// reopen. The host has one turn timeout to respond.
+    /// Cancels a streaming turn whose reader has disconnected. Without a reader, flow control would block the turn
+    /// forever. The host must confirm the cancellation within the turn timeout.
     pub(super) fn cancel_if_reader_gone(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         if let Some(busy) = self.busy.as_mut()
             && let Some(window) = busy.window.as_mut().filter(|window| !window.cancelled)

@@ -10,14 +10,18 @@ mod retries;
 mod simulation;
 mod timers;
 
-use callboard_statestore::ActorRecord;
-use callboard_types::{Action, ErrorKind, Kind, Retry, limits};
+use bytes::Bytes;
+use callboard_statestore::{ActorRecord, StateBlob};
+use callboard_types::{
+    Action, ActorId, Epoch, ErrorKind, Kind, Millis, Retry, Revision, TypeDefinition,
+    host_settings::HostSettings, limits,
+};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::*;
 use crate::{
     activation::outcome::{StoreLookup, StoredOutcome, fingerprint},
-    call::{Metadata, Payload},
+    call::{Call, Metadata, Outcome, Payload, ReplyTo},
 };
 
 const SESSION: SessionId = SessionId(7);

@@ -2,7 +2,8 @@
 
 use callboard_types::{CallError, Durability, ErrorKind, Tick};
 
-use super::{Activation, Effect, Env, QueuedCall, ReplyTo};
+use super::{Activation, Effect, Env, QueuedCall};
+use crate::call::ReplyTo;
 
 /// The worker's next step after a wake-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,22 +34,22 @@ impl Activation {
         self.expire_turn(env, fx);
         self.expire_calls(env, fx);
         self.fire_timers(env);
-        // A save that is due is made at the end of the round.
-        let save_at = if self.save_at > env.now { self.save_at } else { Tick::NEVER };
-        let mut next = save_at.min(self.next_firing());
-        if self.init_due && self.init_not_before > env.now {
-            next = next.min(self.init_not_before);
+        let mut next = self.snapshot.next_wake_up(env.now).min(self.timers.next_firing());
+        if self.init.is_pending()
+            && let Some(retry_at) = self.init.delayed_until(env.now)
+        {
+            next = next.min(retry_at);
         }
         if self.is_busy() || self.is_loading() {
             next = next.min(self.next_deadline(env));
         } else {
             self.release_if_idle(env, fx);
             let idle_at = self.last_used.plus_millis(env.definition.idle_timeout_ms);
-            // Cached delivery outcomes exist only in memory.
-            let asked_for = env.keep_in_memory
+            // An actor with cached outcomes stays in memory, because eviction would lose them.
+            let is_needed = env.keep_in_memory
                 || self.outcome_cache.is_some()
                 || self.outcomes.awaits_confirmation(env.now);
-            let idle = idle_at <= env.now && !asked_for && !self.is_dirty();
+            let idle = idle_at <= env.now && !is_needed && !self.is_dirty();
             // Confirmed markers are removed from the row at the end of this round, and the actor is evicted at the next
             // check.
             if idle && !self.outcomes.save_confirmed() {
@@ -67,11 +68,11 @@ impl Activation {
     #[must_use]
     pub fn idle_since(&self, env: Env<'_>) -> Option<Tick> {
         let is_stored = env.definition.durability != Durability::Volatile;
-        let asked_for = env.keep_in_memory
-            || !self.timers.is_empty()
+        let is_needed = env.keep_in_memory
+            || self.timers.are_running()
             || self.outcome_cache.is_some()
             || self.outcomes.awaits_confirmation(env.now);
-        let idle = is_stored && !asked_for && !self.is_busy() && !self.is_loading();
+        let idle = is_stored && !is_needed && !self.is_busy() && !self.is_loading();
         idle.then_some(self.last_used)
     }
 
@@ -108,7 +109,7 @@ impl Activation {
     fn expire_calls(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         let Some(busy) = self.busy.as_mut() else { return };
         let unserved =
-            self.blocking_error.as_deref().filter(|trouble| trouble.kind == ErrorKind::NoHost);
+            self.blocking_error.as_deref().filter(|error| error.kind == ErrorKind::NoHost);
         let waiting = match unserved {
             _ if !env.hosted => no_host(env),
             Some(unserved) => unserved.clone(),
@@ -190,8 +191,8 @@ impl Activation {
         let next = items.map(QueuedCall::next_deadline).chain(waits).min();
         let paused = busy.paused_until(env.now).unwrap_or(Tick::NEVER);
         let called = busy.run.front().is_some_and(|head| !head.called.is_empty());
-        let keep_at = if called { busy.keep_at } else { Tick::NEVER };
-        next.unwrap_or(Tick::NEVER).min(self.turn_deadline(env)).min(paused).min(keep_at)
+        let renew_at = if called { busy.renew_at } else { Tick::NEVER };
+        next.unwrap_or(Tick::NEVER).min(self.turn_deadline(env)).min(paused).min(renew_at)
     }
 }
 

@@ -6,17 +6,64 @@
 use callboard_types::Tick;
 
 use super::{Activation, Effect, Env, Phase, QueuedCall, Work};
-use crate::call::{Call, Metadata};
-use crate::{activation::named_timers::is_timer_call, call::Reply};
+use crate::{
+    activation::named_timers::is_timer_call,
+    call::{Call, Metadata, Reply},
+};
 
 /// The metadata key that marks a call as a timer firing. Its value is the action.
 pub const TIMER_ENTRY: &str = "callboard-timer";
 
 /// A running interval timer.
 #[derive(Debug)]
-pub(super) struct IntervalTimer {
+struct IntervalTimer {
     interval_ms: u64,
     next: Tick,
+}
+
+/// The running interval timers of one actor, in the order in which its type declares them.
+#[derive(Debug, Default)]
+pub(super) struct IntervalTimers(Box<[IntervalTimer]>);
+
+impl IntervalTimers {
+    pub(super) fn are_running(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.0 = Box::default();
+    }
+
+    /// Returns when the next timer is due, or [`Tick::NEVER`] if there are no timers.
+    pub(super) fn next_firing(&self) -> Tick {
+        self.0.iter().map(|timer| timer.next).min().unwrap_or(Tick::NEVER)
+    }
+
+    /// Starts the type's timers. Returns false if they are already running with the same intervals.
+    fn start(&mut self, env: Env<'_>) -> bool {
+        let intervals = env.definition.settings.timers.iter().map(|timer| timer.interval_ms);
+        if self.0.iter().map(|timer| timer.interval_ms).eq(intervals.clone()) {
+            return false;
+        }
+        let start =
+            |interval_ms| IntervalTimer { interval_ms, next: env.now.plus_millis(interval_ms) };
+        self.0 = intervals.map(start).collect();
+        true
+    }
+
+    /// Returns the indexes of the timers that are due, and schedules their next firings.
+    fn take_due(&mut self, now: Tick) -> Vec<u8> {
+        let mut due = Vec::new();
+        for (timer, number) in self.0.iter_mut().zip(0_u8..) {
+            if timer.next <= now {
+                let interval_us = timer.interval_ms.saturating_mul(1_000).max(1);
+                let passed = now.micros_since(timer.next) / interval_us + 1;
+                timer.next = timer.next.plus_millis(passed.saturating_mul(timer.interval_ms));
+                due.push(number);
+            }
+        }
+        due
+    }
 }
 
 impl Activation {
@@ -39,28 +86,18 @@ impl Activation {
 
     /// Starts the timers once the actor is ready, and restarts them when the type's intervals change.
     pub(super) fn start_timers(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
-        let wanted = &env.definition.settings.timers;
-        if wanted.is_empty() {
-            self.timers = Box::default();
-            return;
+        if env.definition.settings.timers.is_empty() {
+            return self.timers.stop();
         }
-        let ready = self.phase == Phase::Active && !self.init_due;
-        let intervals = self.timers.iter().map(|timer| timer.interval_ms);
-        if !ready || intervals.eq(wanted.iter().map(|timer| timer.interval_ms)) {
-            return;
+        if self.phase == Phase::Active && !self.init.is_pending() && self.timers.start(env) {
+            self.arm(self.timers.next_firing(), fx);
         }
-        let going = wanted.iter().map(|timer| IntervalTimer {
-            interval_ms: timer.interval_ms,
-            next: env.now.plus_millis(timer.interval_ms),
-        });
-        self.timers = going.collect();
-        self.arm(self.next_firing(), fx);
     }
 
     /// Queues a firing for each due timer. Firings are skipped, and not made up later, while the node must not start
     /// work or no host is connected.
     pub(super) fn fire_timers(&mut self, env: Env<'_>) {
-        if self.timers.is_empty() || self.phase != Phase::Active || self.init_due {
+        if !self.timers.are_running() || self.phase != Phase::Active || self.init.is_pending() {
             return;
         }
         if !env.hosted
@@ -69,38 +106,17 @@ impl Activation {
             // Queued firings would keep the actor in memory although no host can run them.
             busy.mailbox.retain(|item| item.timer.is_none());
         }
-        let mut due = Vec::new();
-        for (timer, number) in self.timers.iter_mut().zip(0_u8..) {
-            if timer.next <= env.now {
-                let interval_us = timer.interval_ms.saturating_mul(1_000).max(1);
-                let passed = env.now.micros_since(timer.next) / interval_us + 1;
-                timer.next = timer.next.plus_millis(passed.saturating_mul(timer.interval_ms));
-                due.push(number);
-            }
-        }
+        let due = self.timers.take_due(env.now);
         if env.quiet || !env.hosted {
             return;
         }
         for number in due {
-            if !self.holds_firing(number)
+            if !self.busy.as_ref().is_some_and(|busy| busy.has_firing(number))
                 && let Some(item) = firing(env, number)
             {
                 self.busy_mut().mailbox.push_back(item);
             }
         }
-    }
-
-    /// Returns when the next timer is due, or [`Tick::NEVER`] if there are no timers.
-    pub(super) fn next_firing(&self) -> Tick {
-        self.timers.iter().map(|timer| timer.next).min().unwrap_or(Tick::NEVER)
-    }
-
-    /// Returns true if a firing of the timer is waiting or running.
-    fn holds_firing(&self, number: u8) -> bool {
-        self.busy.iter().any(|busy| {
-            let running = busy.run.iter().map(|running| &running.item);
-            running.chain(&busy.mailbox).any(|item| item.timer == Some(number))
-        })
     }
 }
 

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use callboard_statestore::StateBlob;
-use callboard_types::{CallError, Durability, ErrorKind, SessionId, Tick, limits};
+use callboard_types::{CallError, ErrorKind, SessionId, Tick, limits};
 
 use super::{
-    Activation, Effect, Env, PendingWork, Phase, QueuedCall, RunningTurn, Tool, TurnCall, Work,
+    Activation, Effect, Env, PendingWork, Phase, QueuedCall, RunningTurn, TurnCall, Work,
     is_last_attempt, retries::cancelled_by_operator,
 };
 use crate::{
-    activation::{named_timers::is_timer_call, workflow::Workflow},
+    activation::{named_timers::is_timer_call, operate::Tool, workflow::Workflow},
     call::{Call, Metadata, Payload, ReplyTo},
     deliveries::outcome_call,
 };
@@ -87,7 +87,7 @@ impl Activation {
         if self.busy.as_ref().is_some_and(|busy| !busy.run.is_empty()) {
             return 0;
         }
-        if self.init_due {
+        if self.init.is_pending() {
             return usize::from(self.wants_init(env));
         }
         let busy = self.busy.as_ref().filter(|busy| busy.paused_until(env.now).is_none());
@@ -98,7 +98,7 @@ impl Activation {
         // Do not initialise an actor only to deactivate it.
         let stays = |item: &QueuedCall| item.work != Work::Tool(Tool::Deactivate);
         let waiting = self.busy.as_ref().is_some_and(|busy| busy.mailbox.iter().any(stays));
-        (waiting || env.keep_in_memory) && env.now >= self.init_not_before
+        (waiting || env.keep_in_memory) && self.init.delayed_until(env.now).is_none()
     }
 
     /// Assigns up to `max` turns to a session and returns their number. `turn_id` generates an id for each turn. Read
@@ -115,31 +115,17 @@ impl Activation {
         if ready == 0 {
             return 0;
         }
-        let init = if self.init_due { self.init_item(env) } else { None };
+        let init = self.init.next_attempt(env, self.state.revision());
         let busy = self.busy.get_or_insert_with(Box::default);
         busy.session = session;
         (busy.head_began, busy.head_since) = (env.now, env.now);
-        busy.keep_at = env.now.plus_millis(RENEW_INTERVAL_MS);
+        busy.renew_at = env.now.plus_millis(RENEW_INTERVAL_MS);
         if let Some(item) = init {
-            let turn_id = turn_id();
-            busy.run.push_back(RunningTurn {
-                turn_id,
-                item,
-                calls_made: 0,
-                called: Vec::new(),
-                cancelled: false,
-            });
+            busy.run.push_back(RunningTurn::new(turn_id(), item));
         } else {
             for mut item in busy.mailbox.drain(..ready) {
                 item.attempts += 1;
-                let turn_id = turn_id();
-                busy.run.push_back(RunningTurn {
-                    turn_id,
-                    item,
-                    calls_made: 0,
-                    called: Vec::new(),
-                    cancelled: false,
-                });
+                busy.run.push_back(RunningTurn::new(turn_id(), item));
             }
         }
         busy.open_window(env);
@@ -152,7 +138,7 @@ impl Activation {
     pub fn run(&self) -> impl Iterator<Item = TurnView<'_>> {
         let run = self.busy.iter().flat_map(|busy| busy.run.iter());
         let is_read = self.busy.as_ref().is_some_and(|busy| busy.window.is_some());
-        run.zip(self.revision.0 + 1..).map(move |(running, revision)| TurnView {
+        run.zip(self.state.revision().0 + 1..).map(move |(running, revision)| TurnView {
             turn_id: running.turn_id,
             call: &running.item.call,
             attempt: running.item.tried(),
@@ -181,7 +167,7 @@ impl Activation {
     /// Returns the state and encoded tags that the next turn starts from.
     #[must_use]
     pub fn state(&self) -> (Option<&StateBlob>, &Bytes) {
-        (self.state.as_ref(), &self.tags)
+        (self.state.blob(), self.state.tags())
     }
 
     /// Handles a host's result for a turn.
@@ -204,7 +190,7 @@ impl Activation {
         busy.close_window(&end);
         let running = busy.run.pop_front().expect("the position is 0");
         (busy.head_began, busy.head_since) = (env.now, env.now);
-        busy.keep_at = env.now.plus_millis(RENEW_INTERVAL_MS);
+        busy.renew_at = env.now.plus_millis(RENEW_INTERVAL_MS);
         // Drop the turn's calls that were parked and never sent.
         busy.parked.clear();
         if running.item.timer.is_none() {
@@ -269,7 +255,7 @@ impl Activation {
         if paused {
             let at = env.now.plus_millis(pause);
             match is_init {
-                true => self.init_not_before = at,
+                true => self.init.delay_until(at),
                 false => self.busy_mut().last_attempt_at = at,
             }
             self.arm(at, fx);
@@ -296,8 +282,8 @@ impl Activation {
     /// Renews the outcomes of the calls that the running turn has made. A turn may run for hours, and if it runs again
     /// after its host died, its calls must still be deduplicated.
     pub(super) fn renew_outcomes(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
-        let Some(busy) = self.busy.as_mut().filter(|busy| busy.keep_at <= env.now) else { return };
-        busy.keep_at = env.now.plus_millis(RENEW_INTERVAL_MS);
+        let Some(busy) = self.busy.as_mut().filter(|busy| busy.renew_at <= env.now) else { return };
+        busy.renew_at = env.now.plus_millis(RENEW_INTERVAL_MS);
         let until = env.now.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
         for (target, request_id) in busy.run.front().iter().flat_map(|head| &head.called) {
             let call = outcome_call(ReplyTo::Discard, until, request_id.clone());
@@ -331,29 +317,6 @@ impl Activation {
             fx.push(Effect::Route(Box::new(call)));
         }
         Ok(())
-    }
-
-    /// Returns the request id for the initialisation.
-    ///
-    /// A durable actor reuses the id if an uncommitted initialisation runs again, so that its calls are applied once.
-    /// Other actors never reuse an id, because their revisions restart with each activation.
-    fn init_id(&self, env: Env<'_>) -> String {
-        let id = format!("init-{}-{}", env.epoch, self.revision.next());
-        match env.definition.durability {
-            Durability::Durable => id,
-            Durability::Snapshot | Durability::Volatile => format!("{id}-{}", env.wall.0),
-        }
-    }
-
-    fn init_item(&mut self, env: Env<'_>) -> Option<QueuedCall> {
-        let action = env.definition.init_action()?.to_owned();
-        self.init_attempts += 1;
-        let request_id = self.init_id(env);
-        let call = Call { request_id, created_at: env.wall, ..Call::of(action) };
-        Some(QueuedCall {
-            attempts: self.init_attempts,
-            ..QueuedCall::new(call, Work::Init, env.now)
-        })
     }
 }
 

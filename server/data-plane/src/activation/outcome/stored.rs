@@ -25,8 +25,8 @@ pub struct StoredOutcome {
     pub revision: u64,
     /// The reply, error or link.
     pub end: StoredResult,
-    /// Optional reply data. The encoding of an outcome is frozen, so extras are stored as a separate outcome after this
-    /// one, under an id that no call can have. Earlier releases preserve that entry but never match it.
+    /// The reply's metadata and streaming flag, if any. The stored format cannot gain a field, so they are stored as a
+    /// second outcome with a reserved request id. Earlier releases keep that entry and otherwise ignore it.
     #[serde(skip)]
     pub extras: Option<Box<ReplyExtras>>,
 }

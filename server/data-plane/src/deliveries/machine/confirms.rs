@@ -14,7 +14,7 @@ use crate::deliveries::confirm::Confirmation;
 pub const GATHER_MS: u64 = 50;
 /// The batch size at which confirmations to one target are sent immediately. It is small because each unconfirmed
 /// delivery occupies a marker in the target's row. All senders in the cluster share that row's
-/// [`MARKS_MAX`](crate::activation::delivery_markers::MARKS_MAX) markers.
+/// [`MARKERS_MAX`](crate::activation::delivery_markers::MARKERS_MAX) markers.
 pub const GATHER_MAX: usize = 32;
 /// The maximum number of pending confirmations per worker. When it is reached, all of them are sent.
 pub const GATHERED_MAX: usize = 4_096;

@@ -133,7 +133,7 @@ impl Recorder {
             return self.complete(request, shard, ShardResult::Declined);
         };
         state.messages += 1;
-        // The sequence rises with each owner, and with each message within an epoch.
+        // Put the epoch in the high bits, so that a new owner's messages sort after those of the previous owner.
         let sequence = (state.epoch.0 << 32) | u64::from(state.messages);
         let write = Write::Record { shard, epoch: state.epoch, request, id: id.clone() };
         let step = BroadcastStep::Record { sequence, at, item: self.encode(message) };

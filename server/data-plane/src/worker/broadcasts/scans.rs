@@ -354,8 +354,8 @@ impl ShardScan {
         });
     }
 
-    /// Lets actors behind the durable cursor drop their delivery markers. The scan never calls them again for this message,
-    /// and no earlier attempt can still arrive, because only this worker makes attempts.
+    /// Removes this message's delivery markers from the actors that the stored cursor has passed. The markers are no
+    /// longer needed: only this worker delivers the message to those actors, and it will not do so again.
     fn confirm(&self, executor: &mut Executor, keys: &[Arc<str>]) {
         for key in keys {
             let Some(slot) = executor.table.find(self.shard.0, key, key_hash(key)) else {
@@ -373,7 +373,7 @@ impl ShardScan {
 /// Returns true if the call must not be retried.
 fn is_final(outcome: &Outcome) -> bool {
     let Err(error) = outcome else { return true };
-    // These two concern one attempt or one host, not the message.
+    // These two errors are retried, because another attempt or another host may succeed.
     let transient = [ErrorKind::RequestExpired, ErrorKind::StateUnreadable];
     error.retry() == Retry::Never && !transient.contains(&error.kind)
 }

@@ -420,7 +420,7 @@ fn wake_ups_do_not_multiply() {
             stage.advance(0);
         }
     }
-    // One each for a call deadline, a turn timeout and the idle timeout, plus wake-ups that earlier ones superseded.
+    // Three wake-ups are needed: the call deadline, the turn timeout and the idle timeout. Allow a few stale ones.
     assert!(wakes.len() <= 8, "{} wake-ups are pending", wakes.len());
 }
 

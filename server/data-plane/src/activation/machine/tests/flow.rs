@@ -386,7 +386,7 @@ fn delivery_is_rejected_without_a_host_or_marker_capacity() {
     stage.deliver();
     let refused = results.try_recv().expect("at once").outcome.expect_err("refused");
     assert_eq!(refused.kind, ErrorKind::NoHost);
-    for n in 0..crate::activation::delivery_markers::MARKS_MAX {
+    for n in 0..crate::activation::delivery_markers::MARKERS_MAX {
         let _results = stage.attempt(&format!("d{n}"), WALL);
         stage.run_and_commit();
     }
