@@ -123,7 +123,7 @@ impl Handle {
     /// Dropping the schemas is safe, because they only describe the actions. The list of internal actions restricts
     /// access, so it is never dropped. A cluster with an old member rejects such a registration instead.
     fn retain_supported_annotations(&self, types: &mut [TypeDefinition]) -> bool {
-        if !self.proposer.replicated.read().machine.admits_version(ANNOTATIONS_VERSION) {
+        if !self.proposer.cluster_supports(ANNOTATIONS_VERSION) {
             for TypeDefinition { annotations, .. } in &mut *types {
                 let internal = std::mem::take(&mut annotations.internal);
                 *annotations = Annotations { internal, ..Annotations::default() };

@@ -276,6 +276,11 @@ impl Proposer {
         self.check_version(command.name(), command.needs_version())
     }
 
+    /// Returns true if every member supports the given command version.
+    pub(crate) fn cluster_supports(&self, version: u32) -> bool {
+        self.replicated.read().machine.admits_version(version)
+    }
+
     /// Checks that every member supports command version `version`. `what` names the operation in the error.
     ///
     /// # Errors

@@ -134,7 +134,7 @@ impl Schedules {
         check::name(name)?;
         check::spec(&spec)?;
         let spec = self.downgrade_spec(spec)?;
-        if !self.cluster_supports(SETTING_VERSION) && self.get(system, name).is_some() {
+        if !self.proposer.cluster_supports(SETTING_VERSION) && self.get(system, name).is_some() {
             match self.update(system, name, spec.clone(), 0).await {
                 // The schedule was removed in the meantime, so create it.
                 Err(error) if error.kind == ErrorKind::UnknownSchedule => {}
@@ -147,7 +147,7 @@ impl Schedules {
             spec,
             paused,
             request_id,
-            self.cluster_supports(SETTING_VERSION),
+            self.proposer.cluster_supports(SETTING_VERSION),
         )
         .await
     }
@@ -294,7 +294,7 @@ impl Schedules {
                 Change::SetFor(Idempotent { request, change: create })
             }
             Some(request) => Change::CreateFor(Idempotent { request, change: create }),
-            None if create.once && self.cluster_supports(LATER_VERSION) => Change::Later(create),
+            None if create.once && self.proposer.cluster_supports(LATER_VERSION) => Change::Later(create),
             None => Change::Create(create),
         };
         self.change(change).await
@@ -303,7 +303,7 @@ impl Schedules {
     /// Validates and hashes a request id. Returns `None` if it is empty, or if a member does not support request ids.
     fn request_hash(&self, id: &str) -> Result<Option<u128>, CallError> {
         check::request_id(id)?;
-        Ok((self.cluster_supports(REQUESTS_VERSION) && !id.is_empty())
+        Ok((self.proposer.cluster_supports(REQUESTS_VERSION) && !id.is_empty())
             .then(|| xxh3_128(id.as_bytes())))
     }
 
@@ -323,7 +323,7 @@ impl Schedules {
         check::spec(&spec)?;
         let spec = self.downgrade_spec(self.prefer_stored_spec(system, name, spec))?;
         // If the schedule fires after a delay, every update restarts that delay, even if the spec is unchanged.
-        let counts = matches!(spec.when, When::After(_)) && self.cluster_supports(RENEWAL_VERSION);
+        let counts = matches!(spec.when, When::After(_)) && self.proposer.cluster_supports(RENEWAL_VERSION);
         let known = self.get(system, name).filter(|known| !counts && known.spec() == spec);
         if let Some(known) = known {
             return Ok(known);
@@ -344,7 +344,7 @@ impl Schedules {
         let known = self.get(system, name);
         let rings = known.filter(|known| known.next().is_some_and(|next| next.due() <= now));
         let same = rings.is_some_and(|known| known.spec() == *spec);
-        Ok(same && matches!(spec.when, When::After(_)) && self.cluster_supports(SETTING_VERSION))
+        Ok(same && matches!(spec.when, When::After(_)) && self.proposer.cluster_supports(SETTING_VERSION))
     }
 
     /// Returns the stored spec if it is equivalent to `spec`, and `spec` otherwise. Equivalent specs can differ in the
@@ -357,7 +357,7 @@ impl Schedules {
 
     /// Converts the spec to a form that every member supports. Fails if there is no such form.
     fn downgrade_spec(&self, spec: Spec) -> Result<Spec, CallError> {
-        if self.cluster_supports(CALENDAR_VERSION) {
+        if self.proposer.cluster_supports(CALENDAR_VERSION) {
             return Ok(spec);
         }
         if matches!(spec.when, When::Months { .. }) {
@@ -367,10 +367,6 @@ impl Schedules {
         Ok(spec.with_fixed_window())
     }
 
-    /// Returns true if every member supports the given command version.
-    fn cluster_supports(&self, version: u32) -> bool {
-        self.proposer.replicated.read().machine.admits_version(version)
-    }
 
     /// Returns a schedule from this node's replica.
     #[must_use]

@@ -69,7 +69,7 @@ impl Firings<'_> {
     /// `StoreUnavailable` if the results were not committed in time. The call can be retried.
     pub async fn record_results(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
         let now = self.proposer.now()?;
-        let supports = |version| self.proposer.replicated.read().machine.admits_version(version);
+        let supports = |version| self.proposer.cluster_supports(version);
         let end_of_call = match (supports(ANNOTATIONS_VERSION), supports(LATER_VERSION)) {
             (true, _) => Change::LaterCompletionByValue,
             (false, true) => Change::LaterCompletion,

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
-    call::{Metadata, Payload},
+    call::{Lineage, Metadata, Payload},
     catalog::TypeRuntime,
     convert, transcode,
 };
@@ -101,6 +101,13 @@ impl Publication {
         let metadata: usize =
             self.metadata.iter().map(|(name, value)| name.len() + value.len() + 64).sum();
         256 + self.id.len() + self.channel.len() + self.payload.data.len() + metadata
+    }
+
+    /// Returns the lineage of the calls to subscribed actors. If an actor published the message, it is their caller.
+    #[must_use]
+    pub fn lineage(&self) -> Option<Box<Lineage>> {
+        let caller = self.source.clone()?;
+        Some(Box::new(Lineage { caller: Some(caller), chain: Vec::new() }))
     }
 
     /// Returns the metadata for subscribed actors, which includes the channel name.

@@ -18,11 +18,11 @@ pub(super) fn claim_type(cx: &mut Context, type_id: u32) {
     if actor_type.runtime.definition.durability == Durability::Volatile {
         return;
     }
-    let unclaimed = actor_type.shards.iter().zip(0_u32..).filter(|(state, number)| {
+    let served = actor_type.shards.iter().zip(0_u32..).filter(|(state, number)| {
         let owned = state.epoch != Epoch::ZERO && !state.moving;
-        owned && state.claim == ClaimState::Unclaimed && cx.shards.is_assigned((type_id, *number))
+        owned && cx.shards.is_assigned((type_id, *number))
     });
-    let numbers: Vec<u32> = unclaimed.map(|(_, number)| number).collect();
+    let numbers: Vec<u32> = served.map(|(_, number)| number).collect();
     claim(cx, type_id, numbers);
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use callboard_types::{Kind, limits, settings::Deliver, shard::key_hash};
 
 use crate::{
-    call::{Call, Lineage, ReplyTo},
+    call::{Call, ReplyTo},
     catalog::TypeShard,
     channels::{Publication, message::subscriptions},
     transcode,
@@ -22,9 +22,7 @@ pub(super) fn deliver(
     if cx.round.is_paused() {
         return;
     }
-    let lineage = message.source.clone();
-    let lineage =
-        lineage.map(|source| Box::new(Lineage { caller: Some(source), chain: Vec::new() }));
+    let lineage = message.lineage();
     for slot in activations(&cx.shards, table, shards) {
         let Some(entry) = table.get(slot) else { continue };
         let Some(actor_type) = cx.shards.actor_type(entry.type_id) else { continue };

@@ -325,8 +325,7 @@ impl ShardScan {
             actions.clear();
         }
         self.machine.on_begun(actions.len());
-        let source = message.source.clone();
-        let lineage = source.map(|it| Box::new(Lineage { caller: Some(it), chain: Vec::new() }));
+        let lineage = message.lineage();
         self.template = CallTemplate { actions, metadata: message.metadata_for_actors(), lineage };
     }
 
