@@ -194,7 +194,7 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         }
         Error::Store(_) => (
             "STORE",
-            "only one node can use a data directory at a time; choose another with --data",
+            "check that the data directory is writable and that no other node uses it, or choose another with --data",
         ),
         Error::Certificate(_) => {
             ("CERTIFICATE", "create a CA and certificates with `callboard certs`")
@@ -202,9 +202,10 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Cluster(_) => {
             ("CLUSTER", "compare cluster.* and store.url with those of the other nodes")
         }
-        Error::Control(_) => {
-            ("CONTROL", "check that the data directory is this node's and is compatible with this version")
-        }
+        Error::Control(_) => (
+            "CONTROL",
+            "check that the data directory is this node's and is compatible with this version",
+        ),
         Error::Thread(_) | Error::Failed(_) => ("INTERNAL", "check the log above"),
     };
     Failure::new(Exit::Other, reason, message).advice(advice)

@@ -173,7 +173,9 @@ impl Settings {
         node::run(&loaded.config, global, node::Role::Service, |ready| {
             if talk.level >= 0 {
                 let peers = match ready.peer_address {
-                    Some(address) => format!(", node {} with peer address {address}", ready.node_id),
+                    Some(address) => {
+                        format!(", node {} with peer address {address}", ready.node_id)
+                    }
                     None => String::new(),
                 };
                 let has_tls = !loaded.config.listen.tls_cert.as_os_str().is_empty();

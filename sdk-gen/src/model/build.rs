@@ -29,7 +29,9 @@ use crate::{
 pub(crate) fn build(mut pool: Pool, targets: &BTreeSet<String>) -> Result<Model, Error> {
     for target in targets {
         if !pool.has(target) {
-            return Err(Error::Usage(format!("cannot generate {target}: it is not in the descriptor set")));
+            return Err(Error::Usage(format!(
+                "cannot generate {target}: it is not in the descriptor set"
+            )));
         }
     }
     pool.complete()?;

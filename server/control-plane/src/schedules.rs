@@ -294,7 +294,9 @@ impl Schedules {
                 Change::SetFor(Idempotent { request, change: create })
             }
             Some(request) => Change::CreateFor(Idempotent { request, change: create }),
-            None if create.once && self.proposer.cluster_supports(LATER_VERSION) => Change::Later(create),
+            None if create.once && self.proposer.cluster_supports(LATER_VERSION) => {
+                Change::Later(create)
+            }
             None => Change::Create(create),
         };
         self.change(change).await
@@ -323,7 +325,8 @@ impl Schedules {
         check::spec(&spec)?;
         let spec = self.downgrade_spec(self.prefer_stored_spec(system, name, spec))?;
         // If the schedule fires after a delay, every update restarts that delay, even if the spec is unchanged.
-        let counts = matches!(spec.when, When::After(_)) && self.proposer.cluster_supports(RENEWAL_VERSION);
+        let counts =
+            matches!(spec.when, When::After(_)) && self.proposer.cluster_supports(RENEWAL_VERSION);
         let known = self.get(system, name).filter(|known| !counts && known.spec() == spec);
         if let Some(known) = known {
             return Ok(known);
@@ -344,7 +347,9 @@ impl Schedules {
         let known = self.get(system, name);
         let rings = known.filter(|known| known.next().is_some_and(|next| next.due() <= now));
         let same = rings.is_some_and(|known| known.spec() == *spec);
-        Ok(same && matches!(spec.when, When::After(_)) && self.proposer.cluster_supports(SETTING_VERSION))
+        Ok(same
+            && matches!(spec.when, When::After(_))
+            && self.proposer.cluster_supports(SETTING_VERSION))
     }
 
     /// Returns the stored spec if it is equivalent to `spec`, and `spec` otherwise. Equivalent specs can differ in the
@@ -366,7 +371,6 @@ impl Schedules {
         }
         Ok(spec.with_fixed_window())
     }
-
 
     /// Returns a schedule from this node's replica.
     #[must_use]

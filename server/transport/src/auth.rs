@@ -223,13 +223,17 @@ impl Authenticator {
         match (fits, caller) {
             (true, _) => Ok(()),
             (false, Caller::Known(who)) if who.name != callboard_types::access::ANONYMOUS => {
-                let role = match method.needs {
-                    Needs::One(permission) => permission.role().name(),
-                    Needs::Nothing | Needs::Anything => "any",
+                let (role, problem) = match method.needs {
+                    Needs::One(permission) => {
+                        let role = permission.role().name();
+                        (role, format!("lacks the role {role}, which this method requires"))
+                    }
+                    Needs::Nothing | Needs::Anything => {
+                        ("any", "has no role, and this method requires one".to_owned())
+                    }
                 };
                 let text = format!(
-                    "{} lacks the role {role}, which this method requires; nothing was run. An admin can \
-                         grant it with `callboard access allow`",
+                    "{} {problem}; nothing was run. An admin can grant a role with `callboard access allow`",
                     who.name.escape_debug()
                 );
                 let error = CallError::new(ErrorKind::PermissionDenied, text).with("role", role);

@@ -73,7 +73,7 @@ pub struct Rule {
     pub role: Role,
     /// The system.
     pub system: Pattern,
-    /// The actor type. A channel is matched as the type `#channel`.
+    /// The actor type. To match a channel, write `#` before its name, as in `#bids`.
     pub actor_type: Pattern,
     /// The actor's key.
     pub key: Pattern,

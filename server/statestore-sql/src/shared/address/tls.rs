@@ -55,9 +55,11 @@ pub(super) fn ssl_mode(
     match channel_binding.as_deref() {
         None | Some("disable" | "prefer") => Ok(mode),
         Some("require") if mode == VERIFY_FULL => Ok(mode),
-        Some("require") => Err("channel_binding=require is set, but the node does not support channel binding. Set \
+        Some("require") => Err(
+            "channel_binding=require is set, but the node does not support channel binding. Set \
             sslmode=verify-full to verify the server's identity by its certificate instead"
-            .to_owned()),
+                .to_owned(),
+        ),
         Some(_) => Err("channel_binding has to be one of: disable, prefer, require".to_owned()),
     }
 }
