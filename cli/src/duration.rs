@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_units_of_one_length_are_durations() {
+    fn durations_accept_only_fixed_length_units() {
         assert_eq!(parse("1h 30m"), Ok(Duration::from_secs(5_400)));
         assert_eq!(parse("500ms"), Ok(Duration::from_millis(500)));
         for unclear in ["1M", "1month", "2 months", "1y", "1year", "1d 1M"] {

@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_what_happened_whether_to_retry_and_what_to_do() {
+    fn text_output_shows_the_error_its_retry_hint_and_advice() {
         let failure = refused(Code::Unavailable, "NO_HOST", &[("retry", "RETRY_SAFE")]);
         insta::assert_snapshot!(failure.text(false), @"
         error: no host of type Counter is connected [UNAVAILABLE NO_HOST]

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_about_quotes_is_for_what_was_typed() {
+    fn quoting_advice_is_given_only_for_inline_arguments() {
         let advises = |failure: &Failure| format!("{failure:?}").contains("quote it");
         assert!(advises(&argument(Some("{amount: 1}")).expect_err("no JSON")));
         assert!(!advises(&from_file(b"{amount: 1}").expect_err("no JSON")));

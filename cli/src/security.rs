@@ -128,8 +128,8 @@ impl fmt::Debug for Token {
 impl SavedSecurity {
     /// Returns the kinds of credentials stored: "token", "certificate", both or neither.
     pub(crate) fn credential_kinds(&self) -> Vec<&'static str> {
-        let ways = [("token", self.token.is_some()), ("certificate", self.cert.is_some())];
-        ways.into_iter().filter(|(_, is_there)| *is_there).map(|(way, _)| way).collect()
+        let kinds = [("token", self.token.is_some()), ("certificate", self.cert.is_some())];
+        kinds.into_iter().filter(|(_, is_there)| *is_there).map(|(kind, _)| kind).collect()
     }
 }
 

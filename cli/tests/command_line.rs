@@ -121,7 +121,7 @@ fn stderr_is_not_coloured_without_a_terminal() {
 }
 
 #[test]
-fn the_grpcurl_twin_is_printed_without_a_node() {
+fn the_grpcurl_command_is_printed_without_a_node() {
     let arguments = ["invoke", "Counter/u1", "Add", "-d", "{\"amount\": 1}", "--print-grpcurl"];
     let output = callboard(&arguments);
     assert_eq!(output.status.code(), Some(0));
@@ -144,7 +144,7 @@ fn the_version_is_the_packages() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_failure() {
+fn a_closed_output_pipe_is_not_an_error() {
     let output = Command::new("sh")
         .args(["-c", "\"$0\" completions zsh | true", env!("CARGO_BIN_EXE_callboard")])
         .output()

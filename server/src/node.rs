@@ -286,7 +286,7 @@ impl Node {
         let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
         // Spend at most half of the time on moving shards. The rest is for finishing calls on the shards that remain.
         let moving = Box::pin(self.control_handle.drain_self(timeout / 2));
-        match isolation.interrupts(SHARDS_GRACE, moving).await {
+        match isolation.run_unless_isolated(SHARDS_GRACE, moving).await {
             Some(true) => {}
             Some(false) => {
                 tracing::info!(
@@ -302,7 +302,7 @@ impl Node {
         // Send callers to other nodes, or a busy gateway would never become idle.
         self.closing.cancel();
         let ending = Box::pin(self.data.drain(timeout.saturating_sub(begun.elapsed())));
-        let drained = match isolation.interrupts(CALLS_GRACE, ending).await {
+        let drained = match isolation.run_unless_isolated(CALLS_GRACE, ending).await {
             Some(drained) => drained,
             // Disconnect hosts and callers immediately.
             None => self.data.drain(Duration::ZERO).await,

@@ -112,7 +112,7 @@ impl World {
             }
             self.now = at;
             self.events += 1;
-            self.happen(what);
+            self.handle_event(what);
         }
     }
 
@@ -131,7 +131,7 @@ impl World {
         self.queue.push(Event { at, order: self.order, what });
     }
 
-    fn happen(&mut self, what: EventKind) {
+    fn handle_event(&mut self, what: EventKind) {
         if self.trace {
             self.print(&what);
         }

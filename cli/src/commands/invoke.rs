@@ -143,7 +143,7 @@ impl InvokeArgs {
             connection.call(request::invoke(connection.channel(), request)).await
         };
         let answer = answer.map_err(|failure| retry_with_same_id(failure, &request_id))?;
-        self.comment(global, &answer);
+        self.print_note(global, &answer);
         let invocation = Invocation {
             actor: name_of(&actor),
             action: self.action,
@@ -178,7 +178,7 @@ impl InvokeArgs {
     }
 
     /// Prints a note on stderr if the call was asynchronous or had no reply.
-    fn comment(&self, global: &Global, answer: &InvokeResponse) {
+    fn print_note(&self, global: &Global, answer: &InvokeResponse) {
         if global.output != Format::Table {
             return;
         }
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn people_get_the_reply_alone_so_that_it_can_be_piped() {
+    fn text_output_is_only_the_reply() {
         insta::assert_snapshot!(printed(Format::Table, false), @r#"
         {
           "total": "12"

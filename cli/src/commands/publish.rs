@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn people_get_the_request_id_with_which_a_repetition_says_nothing_twice() {
+    fn text_output_shows_the_request_id_for_retries() {
         assert_eq!(printed(Format::Table), "0193a0c4-0000-7000-8000-000000000001\n");
     }
 }

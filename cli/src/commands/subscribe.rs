@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn people_get_a_line_per_message() {
+    fn text_output_has_one_line_per_message() {
         insta::assert_snapshot!(printed(Format::Table), @r#"news  {"title":"It rains"}"#);
     }
 }

@@ -120,7 +120,7 @@ impl Value {
         Ok(Payload { content_type, type_url, data: data.into() })
     }
 
-    fn for_people(&self) -> String {
+    fn to_text(&self) -> String {
         match (&self.json, &self.data) {
             (Some(json), _) => json.to_string(),
             (None, Some(_)) => format!("({} bytes of {})", self.bytes, self.content_type),
@@ -214,7 +214,7 @@ impl Printable for Turn {
                 .try_for_each(|line| writeln!(out, "    {}", visible(&line.replace('\t', "    "))))
         };
         for (name, value) in self.values() {
-            below(&format!("{name:<8}  {}", value.for_people()))?;
+            below(&format!("{name:<8}  {}", value.to_text()))?;
         }
         let Some(error) = &self.error else { return Ok(()) };
         let host = self.host.as_ref().map(|host| format!(", on {host}")).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Replicates the state machine with openraft: provides the durable log, snapshots and the network. No other crate
 //! depends on openraft.
 
-pub(crate) mod cadence;
+pub(crate) mod snapshot_trigger;
 pub(crate) mod codec;
 pub(crate) mod file;
 pub(crate) mod log_store;
@@ -40,7 +40,7 @@ pub(crate) fn config(options: &Options) -> Result<Arc<Config>, Error> {
         election_timeout_min: millis(options.election.0) / 2,
         election_timeout_max: millis(options.election.1) / 2,
         install_snapshot_timeout: SNAPSHOT_TIMEOUT_MS,
-        // The `cadence` module triggers snapshots instead.
+        // The `snapshot_trigger` module triggers snapshots instead.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: ENTRIES_KEPT,
         // The node's data directory may be a stale copy. The node must not lead or start an election until that has

@@ -20,7 +20,7 @@ use crate::{
     raft::{
         codec,
         snapshot_store::SnapshotStore,
-        state_machine::{State, from_sealed},
+        state_machine::{State, decode_snapshot},
         types::{LogId, Membership},
     },
 };
@@ -82,9 +82,9 @@ pub(crate) fn backup(state: &State) -> Vec<u8> {
         magic: MAGIC.into(),
         cluster_id: state.machine.cluster_id().into(),
         taken_at: Millis::now().0,
-        state: state.sealed(),
+        state: state.encode_snapshot(),
     };
-    codec::seal_format(BACKUP_FORMAT, &backup)
+    codec::encode_checksummed_as(BACKUP_FORMAT, &backup)
 }
 
 /// Verifies a backup and returns its summary.
@@ -103,7 +103,7 @@ pub fn inspect(bytes: &[u8]) -> Result<BackupInfo, Error> {
 
 fn read(bytes: &[u8]) -> Result<(Backup, Machine, u64), Error> {
     let unusable = |error: codec::CodecError| Error::Backup(error.to_string());
-    let (format, body) = codec::unseal_format(bytes).map_err(unusable)?;
+    let (format, body) = codec::split_checksummed(bytes).map_err(unusable)?;
     if format != BACKUP_FORMAT {
         return Err(unusable(codec::CodecError::UnknownFormat(format)));
     }
@@ -111,7 +111,7 @@ fn read(bytes: &[u8]) -> Result<(Backup, Machine, u64), Error> {
     if backup.magic != MAGIC {
         return Err(Error::Backup("the file is not a control plane backup".into()));
     }
-    let (machine, version) = from_sealed(&backup.state).map_err(unusable)?;
+    let (machine, version) = decode_snapshot(&backup.state).map_err(unusable)?;
     Ok((backup, machine, version))
 }
 
@@ -149,9 +149,9 @@ pub(crate) fn prepare(
         .map_err(|error| Error::Backup(error.to_string()))?;
     let membership = Membership::new(Some(log_id), members);
     let state = State::rebuilt(machine, membership, log_id);
-    let sealed: Arc<[u8]> = state.sealed().into();
+    let encoded: Arc<[u8]> = state.encode_snapshot().into();
     snapshots
-        .save(&state.meta(), &sealed)
+        .save(&state.meta(), &encoded)
         .map_err(|source| Error::DataDirectory { path: options.data_dir.clone(), source })?;
     Ok(Identity::recovered(backup.cluster_id, node.0, false))
 }

@@ -20,7 +20,7 @@ use crate::{
     confirm::Confirmer,
     lease::{
         Grant, Holder, MemberStatus,
-        time::{Follower, RoundTrips, TimeEstimate},
+        time::{OffsetEstimator, RoundTrips, TimeEstimate},
     },
     metrics,
     propose::Proposer,
@@ -45,7 +45,7 @@ pub(crate) struct Renewals {
     confirmer: Confirmer,
     fatal: watch::Sender<Option<Fatal>>,
     holder: Holder,
-    follower: Follower,
+    estimator: OffsetEstimator,
     trips: RoundTrips,
     clock_is_wrong: bool,
 }
@@ -68,7 +68,7 @@ impl Renewals {
     ) -> Self {
         let node = NodeId(*proposer.raft.node_id());
         let holder = Holder::new(options.timings());
-        let (follower, trips) = (Follower::default(), RoundTrips::default());
+        let (estimator, trips) = (OffsetEstimator::default(), RoundTrips::default());
         Self {
             node,
             incarnation,
@@ -78,7 +78,7 @@ impl Renewals {
             confirmer,
             fatal,
             holder,
-            follower,
+            estimator,
             trips,
             clock_is_wrong: false,
         }
@@ -225,7 +225,7 @@ impl Renewals {
     fn set_clock(&mut self, answer: &RenewLeaseResponse, sent: Tick, arrived: Tick) {
         let clock = self.lease.clock();
         let time = TimeEstimate { time_us: answer.time_us, error_us: answer.time_error_us.max(0) };
-        let told = self.follower.record_reply(time, sent, arrived);
+        let told = self.estimator.record_reply(time, sent, arrived);
         // Leaders of older versions do not send the time. Until a leader does, this node uses its system clock, as
         // those versions do.
         let own = || TimeEstimate {

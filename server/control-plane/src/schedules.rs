@@ -9,7 +9,7 @@ mod check;
 mod firing_result;
 mod firings;
 mod late;
-mod set_back;
+mod clock_set_back;
 mod times;
 pub(crate) mod zones;
 
@@ -31,7 +31,7 @@ use crate::{
                 Create, ManualTrigger, RACED, RENEWAL_VERSION, Resume, ScheduleName, Update,
                 over_quota,
             },
-            later::LATER_VERSION,
+            delayed_calls::DELAYED_CALLS_VERSION,
             requests::{Idempotent, REQUESTS_VERSION, SETTING_VERSION, never_fires},
             spec::CALENDAR_VERSION,
         },
@@ -294,7 +294,7 @@ impl Schedules {
                 Change::SetFor(Idempotent { request, change: create })
             }
             Some(request) => Change::CreateFor(Idempotent { request, change: create }),
-            None if create.once && self.proposer.cluster_supports(LATER_VERSION) => {
+            None if create.once && self.proposer.cluster_supports(DELAYED_CALLS_VERSION) => {
                 Change::Later(create)
             }
             None => Change::Create(create),

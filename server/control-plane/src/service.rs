@@ -31,7 +31,7 @@ use crate::{
     propose::Proposer,
     raft::{
         self,
-        cadence::Cadence,
+        snapshot_trigger::SnapshotTrigger,
         file::CloseSignal,
         state_machine::{Replicated, StateMachine},
         types::Raft,
@@ -55,7 +55,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct OpenedControlPlane {
     options: Options,
     directory: PathBuf,
-    entrance: PeerContext,
+    peer_context: PeerContext,
     known: Option<Identity>,
     files: open::Files,
 }
@@ -65,7 +65,7 @@ pub struct OpenedControlPlane {
 pub struct ControlPlane {
     handle: Handle,
     identity: Identity,
-    entrance: PeerContext,
+    peer_context: PeerContext,
     tasks: Tasks,
     /// The close signals of the log file and the snapshot file.
     closed: [CloseSignal; 2],
@@ -83,13 +83,13 @@ impl OpenedControlPlane {
     /// Returns the gRPC service for Raft traffic between nodes. It is served on the cluster listener.
     #[must_use]
     pub fn peer_service(&self) -> PeerService {
-        PeerService::new(self.entrance.clone())
+        PeerService::new(self.peer_context.clone())
     }
 
     /// Returns the gRPC service for cluster membership. It is served on the cluster listener.
     #[must_use]
     pub fn membership_service(&self) -> Membership {
-        Membership::new(self.entrance.clone(), self.options.timings())
+        Membership::new(self.peer_context.clone(), self.options.timings())
     }
 
     /// Starts the control plane on the current runtime.
@@ -107,27 +107,27 @@ impl OpenedControlPlane {
     /// error.
     #[boxed]
     pub async fn start(self) -> Result<(ControlPlane, Handle), Error> {
-        let Self { options, directory, entrance, known, files } = self;
+        let Self { options, directory, peer_context, known, files } = self;
         let config = raft::config(&options)?;
         let identity = match known {
             Some(identity) => identity,
             None => {
-                let newcomer = JoiningNode { options: &options, peer_context: &entrance };
+                let newcomer = JoiningNode { options: &options, peer_context: &peer_context };
                 let identity = newcomer.resolve_identity().await?;
                 let (directory, name) = (directory.clone(), identity.clone());
                 blocking(move || name.save(&directory)).await?;
                 identity
             }
         };
-        let peers = entrance.peers().clone();
+        let peers = peer_context.peers().clone();
         peers.set_identity(&identity);
         let publisher = Publisher::new(NodeId(identity.node_id));
         let replicated = Replicated::default();
         let open::Files { incarnations, log, snapshots } = files;
         let closed = [log.closed(), snapshots.closed()];
-        let cadence = Cadence::new(options.snapshot_entries);
+        let snapshot_trigger = SnapshotTrigger::new(options.snapshot_entries);
         let state = Arc::clone(&replicated);
-        let machine = StateMachine::new(state, snapshots, publisher.clone(), cadence.clone());
+        let machine = StateMachine::new(state, snapshots, publisher.clone(), snapshot_trigger.clone());
         let raft = match Raft::new(identity.node_id, config, peers.clone(), log, machine).await {
             Ok(raft) => raft,
             Err(error) => {
@@ -141,7 +141,7 @@ impl OpenedControlPlane {
         let proposer = Proposer { raft, replicated, publisher, peers, clock };
         // Box the future: it contains every part of the control plane, and callers keep it on their stacks.
         let running =
-            ControlPlane::run(options, identity, entrance, proposer, incarnations, closed, cadence);
+            ControlPlane::run(options, identity, peer_context, proposer, incarnations, closed, snapshot_trigger);
         Box::pin(running).await
     }
 }
@@ -164,8 +164,8 @@ impl ControlPlane {
         if let Some(identity) = &known {
             peers.set_identity(identity);
         }
-        let entrance = PeerContext::new(folder_id, peers);
-        Ok(OpenedControlPlane { options, directory, entrance, known, files })
+        let peer_context = PeerContext::new(folder_id, peers);
+        Ok(OpenedControlPlane { options, directory, peer_context, known, files })
     }
 
     /// Opens the data directory and starts the control plane. Use this if the node's services are not needed before it
@@ -180,14 +180,14 @@ impl ControlPlane {
     async fn run(
         options: Options,
         identity: Identity,
-        entrance: PeerContext,
+        peer_context: PeerContext,
         proposer: Proposer,
         incarnations: Incarnations,
         closed: [CloseSignal; 2],
-        cadence: Cadence,
+        snapshot_trigger: SnapshotTrigger,
     ) -> Result<(Self, Handle), Error> {
         let tasks = Tasks::new();
-        let snapshots = cadence.run(proposer.raft.clone());
+        let snapshots = snapshot_trigger.run(proposer.raft.clone());
         tasks.spawn("snapshots", OnError::Log, OnShutdown::Abort, snapshots);
         let (fatal_sender, fatal) = watch::channel(None);
         watch_raft(&tasks, &proposer, fatal_sender.clone());
@@ -231,14 +231,14 @@ impl ControlPlane {
             confirmer,
             fatal_sender.clone(),
         );
-        entrance.set_committed_state(proposer.clone(), incarnations.clone());
+        peer_context.set_committed_state(proposer.clone(), incarnations.clone());
         let startup = Startup {
             incarnations,
             options: options.clone(),
             proposer: proposer.clone(),
-            peer_context: entrance.clone(),
+            peer_context: peer_context.clone(),
         };
-        let plane = Self { handle: handle.clone(), identity, entrance, tasks, closed };
+        let plane = Self { handle: handle.clone(), identity, peer_context, tasks, closed };
         let becoming = plane.become_ready(&options, member, startup, renewals, fatal_sender);
         let ready = tokio::time::timeout(READY_TIMEOUT, becoming).await;
         if let Err(error) = ready.unwrap_or(Err(Error::NotReady(READY_TIMEOUT.as_secs()))) {
@@ -261,13 +261,13 @@ impl ControlPlane {
     /// Returns the gRPC service for Raft traffic between nodes. It is served on the cluster listener.
     #[must_use]
     pub fn peer_service(&self) -> PeerService {
-        PeerService::new(self.entrance.clone())
+        PeerService::new(self.peer_context.clone())
     }
 
     /// Returns the gRPC service for cluster membership. It is served on the cluster listener.
     #[must_use]
     pub fn membership_service(&self) -> Membership {
-        Membership::new(self.entrance.clone(), self.handle.timings)
+        Membership::new(self.peer_context.clone(), self.handle.timings)
     }
 
     /// Returns the cluster's id.
@@ -316,7 +316,7 @@ impl ControlPlane {
         // Check with the peers before taking part in Raft. A node must not take part if its data directory is a stale
         // copy that lacks its earlier votes and acknowledgements.
         let round = startup.greet_peers().await?;
-        self.entrance.open(member);
+        self.peer_context.open(member);
         if voters == [self.identity.node_id] {
             raft.runtime_config().elect(true);
             raft.trigger().elect(false).await.map_err(|error| fatal(&error))?;

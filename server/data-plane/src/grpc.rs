@@ -9,5 +9,5 @@ pub mod gateway;
 pub mod host;
 pub mod insight;
 pub mod stats_query;
-mod tools;
+mod admin_operations;
 mod type_removal;

@@ -105,7 +105,7 @@ impl DataPlane {
         let budget = Budget::new(options.memory);
         let (writer, writes) =
             Writer::new(Arc::clone(&store), node, limits::COMMIT_QUEUE_MAX, fatal.clone());
-        let (reads, [read_jobs, chore_jobs]) = read_queues();
+        let (reads, [read_jobs, maintenance_jobs]) = read_queues();
         let (workers, inboxes) = inboxes(options.workers);
         let (catalog, follow) = workers::follow(directory.view(), workers.clone());
         let peers = Peers::new(options.peers.clone(), budget.clone());
@@ -156,7 +156,7 @@ impl DataPlane {
             store_tasks: vec![
                 Box::pin(writer(workers.clone()).run()),
                 Box::pin(reader(read_jobs).run()),
-                Box::pin(reader(chore_jobs).run()),
+                Box::pin(reader(maintenance_jobs).run()),
                 Box::pin(forwarder.run()),
                 Box::pin(fan_out.run()),
                 Box::pin(scheduler.run()),
@@ -193,8 +193,8 @@ type ReadJobs = mpsc::Receiver<(usize, Vec<ReadJob>)>;
 /// Creates the queue to the store readers and its two receivers: one for loads and one for background jobs.
 fn read_queues() -> (ReadQueue, [ReadJobs; 2]) {
     let (reads, read_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-    let (chores, chore_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-    (ReadQueue::new(reads, chores), [read_jobs, chore_jobs])
+    let (maintenance, maintenance_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
+    (ReadQueue::new(reads, maintenance), [read_jobs, maintenance_jobs])
 }
 
 /// Creates an inbox for each worker, and the handle that sends to them.

@@ -174,8 +174,8 @@ impl Router {
         let actor_type =
             catalog.require(system, &actor.r#type).map_err(|unknown| self.unless_stale(unknown))?;
         if actor_type.definition.kind == Kind::Pooled {
-            let seat = self.acquire_pool_permit(requester, actor_type, &actor.key)?;
-            return Ok(self.route_to(actor_type, seat.key(), Some(seat)));
+            let permit = self.acquire_pool_permit(requester, actor_type, &actor.key)?;
+            return Ok(self.route_to(actor_type, permit.key(), Some(permit)));
         }
         let named = actor_type.definition.kind == Kind::Named;
         let key = match actor.key {
@@ -227,10 +227,10 @@ impl Router {
         &self,
         actor_type: &Arc<TypeRuntime>,
         key: String,
-        seat: Option<PoolPermit>,
+        permit: Option<PoolPermit>,
     ) -> Route {
         let hash = key_hash(&key);
-        let number = seat.as_ref().map(PoolPermit::number);
+        let number = permit.as_ref().map(PoolPermit::number);
         let shard = number.unwrap_or_else(|| actor_type.view.shard_of_hash(hash));
         let owner = actor_type.view.shards[shard as usize];
         Route {
@@ -240,7 +240,7 @@ impl Router {
             key,
             key_hash: hash,
             shard,
-            pool_permit: seat,
+            pool_permit: permit,
         }
     }
 

@@ -200,7 +200,7 @@ impl Scheduler {
         }
         let pauses_end = self.firings.next_pause() <= began.tick;
         let passes = (self.firings.is_stale() || pauses_end) && began.tick >= self.pass_after;
-        if passes && !self.firings.is_passing() {
+        if passes && !self.firings.is_pass_unfinished() {
             self.firings.begin_pass(began);
         }
         loop {

@@ -35,13 +35,13 @@ pub(super) async fn build_authenticator(
     if let Some(issuer) = issuer {
         // Fetch the keys before serving, because callers do not retry a call whose token was rejected.
         issuer.refresh().await;
-        background.spawn(issuer.follow());
+        background.spawn(issuer.refresh_periodically());
     }
     let authenticator = Authenticator::required(
         Keys { root: root.map(|key| hash_of(&key)), tokens },
         rules,
         control.lease(),
     );
-    background.spawn(authenticator.clone().follow());
+    background.spawn(authenticator.clone().watch_lease());
     Ok(authenticator)
 }

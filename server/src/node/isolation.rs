@@ -25,7 +25,7 @@ impl<Probe: Fn() -> Answer, Answer: Future<Output = bool>> Isolation<Probe> {
 
     /// Runs `work` and returns its result. Abandons it and returns `None` if the lease has been expired for `grace` and
     /// the node turns out to be isolated.
-    pub(super) async fn interrupts<T>(
+    pub(super) async fn run_unless_isolated<T>(
         &mut self,
         grace: Duration,
         work: impl Future<Output = T>,
@@ -75,8 +75,8 @@ mod tests {
             probes.set(probes.get() + 1);
             ready(false)
         });
-        assert_eq!(isolation.interrupts(GRACE, pending::<()>()).await, None);
-        assert_eq!(isolation.interrupts(GRACE, pending::<()>()).await, None);
+        assert_eq!(isolation.run_unless_isolated(GRACE, pending::<()>()).await, None);
+        assert_eq!(isolation.run_unless_isolated(GRACE, pending::<()>()).await, None);
         assert_eq!(probes.get(), 1);
     }
 
@@ -88,7 +88,7 @@ mod tests {
             ready(true)
         });
         let work = async { probes.wait_for(|count| *count >= 3).await.is_ok() };
-        assert_eq!(isolation.interrupts(GRACE, work).await, Some(true));
+        assert_eq!(isolation.run_unless_isolated(GRACE, work).await, Some(true));
     }
 
     #[tokio::test]
@@ -98,7 +98,7 @@ mod tests {
                 lease.extend_to(Tick::NEVER);
                 ready(false)
             });
-            assert_eq!(isolation.interrupts(GRACE, tokio::time::sleep(4 * GRACE)).await, Some(()));
+            assert_eq!(isolation.run_unless_isolated(GRACE, tokio::time::sleep(4 * GRACE)).await, Some(()));
         }
     }
 
@@ -106,6 +106,6 @@ mod tests {
     async fn a_gap_shorter_than_the_grace_period_does_not_end_the_wait() {
         let mut isolation = Isolation::new(Lease::lapsed(), || ready(false));
         let work = tokio::time::sleep(GRACE);
-        assert_eq!(isolation.interrupts(Duration::from_secs(60), work).await, Some(()));
+        assert_eq!(isolation.run_unless_isolated(Duration::from_secs(60), work).await, Some(()));
     }
 }

@@ -86,7 +86,7 @@ fn require_https(url: &str) -> Result<(), Error> {
 
 impl Issuer {
     /// Refreshes the keys for as long as the node runs.
-    pub(super) async fn follow(self) {
+    pub(super) async fn refresh_periodically(self) {
         loop {
             tokio::time::sleep(PAUSE).await;
             let _ = tokio::time::timeout(REFRESH_INTERVAL, self.tokens.key_missing()).await;

@@ -34,7 +34,7 @@ use metrics::Exemplars;
 use sender::Sender;
 
 /// How long spans are collected into a batch.
-const GATHER: Duration = Duration::from_millis(250);
+const BATCH_DELAY: Duration = Duration::from_millis(250);
 /// The maximum number of turns per request. Even with stack traces, a request stays below the 4 MiB that collectors
 /// accept.
 const BATCH_TURNS_MAX: usize = limits::SPANS_WAITING_MAX / 16;
@@ -148,7 +148,7 @@ impl Source {
             };
             sender.send(&ExportTraceServiceRequest { resource_spans: vec![all] }, count).await;
             if turns.len() < BATCH_TURNS_MAX {
-                stop.run_until_cancelled(tokio::time::sleep(GATHER)).await;
+                stop.run_until_cancelled(tokio::time::sleep(BATCH_DELAY)).await;
             }
         }
     }

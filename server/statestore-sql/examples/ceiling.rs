@@ -106,7 +106,7 @@ async fn commit_concurrently(
         store.claim(&[claim(number)]).await?;
         let store = Arc::clone(store);
         tasks.push(local.spawn_local(async move {
-            let mut bench = Bench::new(&format!("lane-{partition}-{size}"), ACTORS);
+            let mut bench = Bench::new(&format!("part-{partition}-{size}"), ACTORS);
             bench.shard = number;
             let mut commits = 0_u64;
             while Tick::now().micros_since(start) < seconds * 1_000_000 {
@@ -121,7 +121,7 @@ async fn commit_concurrently(
         .run_until(async {
             let mut commits = 0;
             for task in tasks {
-                commits += task.await.expect("lane");
+                commits += task.await.expect("writer task");
             }
             commits
         })

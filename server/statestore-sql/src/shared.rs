@@ -4,7 +4,7 @@
 //! Each write partition has a writer with its own connection (`partition_writer.rs`). `dispatch.rs` assigns requests to
 //! the writers, so that each shard's requests run in arrival order. Readers (`reader.rs`) have separate connections.
 //!
-//! A lost connection (`link.rs`) is reopened when it is next needed, to whichever host accepts writes at that time
+//! A lost connection (`reconnect.rs`) is reopened when it is next needed, to whichever host accepts writes at that time
 //! (`server.rs`). If the connection was lost after COMMIT was sent, the commit's status is looked up
 //! (`commit_status.rs`).
 //!
@@ -22,7 +22,7 @@ pub(crate) mod dialect;
 mod dispatch;
 mod expire;
 mod fences;
-mod link;
+mod reconnect;
 mod options;
 mod partition_writer;
 mod reader;

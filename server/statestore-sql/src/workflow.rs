@@ -33,8 +33,8 @@ pub(crate) fn dead_letters<'a>(
 /// A batch's changes to state history.
 #[derive(Debug, Default)]
 pub(crate) struct HistoryChanges<'a> {
-    pub(crate) forget_below: Vec<(&'a ActorId, Revision)>,
-    pub(crate) forget_before: Vec<(&'a ActorId, Millis)>,
+    pub(crate) prune_below: Vec<(&'a ActorId, Revision)>,
+    pub(crate) prune_before: Vec<(&'a ActorId, Millis)>,
     pub(crate) keep: Vec<(&'a ActorId, &'a HistoryInsert)>,
 }
 
@@ -42,18 +42,18 @@ impl<'a> HistoryChanges<'a> {
     pub(crate) fn of(actors: &[&'a ActorCommit]) -> Self {
         let mut pasts = Self::default();
         for item in actors {
-            let forget = item.history_cutoff.filter(|_| !item.record.deleted);
-            match forget.map(|forget| (forget.below, forget.before)) {
+            let cutoff = item.history_cutoff.filter(|_| !item.record.deleted);
+            match cutoff.map(|cutoff| (cutoff.below, cutoff.before)) {
                 None if item.record.deleted => {
-                    pasts.forget_below.push((&item.id, Revision(u64::MAX)));
+                    pasts.prune_below.push((&item.id, Revision(u64::MAX)));
                 }
                 None => {}
                 Some((below, before)) => {
                     if below > Revision::ZERO {
-                        pasts.forget_below.push((&item.id, below));
+                        pasts.prune_below.push((&item.id, below));
                     }
                     if before > Millis(0) {
-                        pasts.forget_before.push((&item.id, before));
+                        pasts.prune_before.push((&item.id, before));
                     }
                 }
             }

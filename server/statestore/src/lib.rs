@@ -9,7 +9,7 @@
 pub mod conformance;
 pub mod encrypted;
 #[cfg(feature = "test-util")]
-pub mod front;
+pub mod delegate;
 #[cfg(feature = "test-util")]
 pub mod memory;
 pub mod record;

@@ -28,7 +28,7 @@ use crate::{accept::ConnectInfo, certificates::PeerCertificate, metrics::REQUEST
 pub use context::AuthContext;
 use jwt::JwtVerifier;
 pub use layer::AuthService;
-use method_permissions::{Method, Needs};
+use method_permissions::{Method, RequiredPermission};
 pub use rules::AccessRules;
 
 /// The log target of audit records, which cover denied requests and administrative changes.
@@ -85,7 +85,7 @@ impl Authenticator {
     }
 
     /// Watches the node's lease, so that open streams end when the rules may be out of date. It can run on any runtime.
-    pub async fn follow(self) {
+    pub async fn watch_lease(self) {
         loop {
             let stale_at = self.0.lease.ends_at().plus_millis(limits::STALE_RULES_GRACE_MS);
             let left = stale_at.duration_after(Tick::now());
@@ -113,7 +113,7 @@ impl Authenticator {
         if !self.0.is_required {
             return Ok(AuthContext::TRUSTED);
         }
-        let method = Method { path: protocol, needs: Needs::Anything, streams: true };
+        let method = Method { path: protocol, needs: RequiredPermission::Any, streams: true };
         Ok(self.authenticate_method(request, method)?.needing(Permission::Call))
     }
 
@@ -123,7 +123,7 @@ impl Authenticator {
         if !self.0.is_required {
             return Box::pin(std::future::pending());
         }
-        let method = Method { path: auth.method, needs: Needs::Anything, streams: true };
+        let method = Method { path: auth.method, needs: RequiredPermission::Any, streams: true };
         Box::pin(revocation::until_revoked(self.clone(), auth, method))
     }
 
@@ -156,8 +156,8 @@ impl Authenticator {
         });
         let caller = admitted.inspect_err(|error| deny(request, error))?;
         let needs = match method.needs {
-            Needs::One(permission) => permission,
-            Needs::Nothing | Needs::Anything => Permission::Admin,
+            RequiredPermission::One(permission) => permission,
+            RequiredPermission::Public | RequiredPermission::Any => Permission::Admin,
         };
         Ok(AuthContext::of_method(caller, needs, method, &self.0.rules))
     }
@@ -211,24 +211,24 @@ impl Authenticator {
     fn admit(&self, access: &Access, caller: &Caller, method: Method) -> Result<(), CallError> {
         access.check_credentials(caller, self.now())?;
         let fits = match method.needs {
-            Needs::Nothing => true,
-            Needs::Anything => access.has_any(caller),
+            RequiredPermission::Public => true,
+            RequiredPermission::Any => access.has_any(caller),
             // Methods for channels and schedules also declare `call`, so accept any permission of the caller role here.
             // Their handlers check for the specific one.
-            Needs::One(Permission::Call) => {
+            RequiredPermission::One(Permission::Call) => {
                 Permission::OF_CALLERS.into_iter().any(|any| access.has_somewhere(caller, any))
             }
-            Needs::One(permission) => access.has_somewhere(caller, permission),
+            RequiredPermission::One(permission) => access.has_somewhere(caller, permission),
         };
         match (fits, caller) {
             (true, _) => Ok(()),
             (false, Caller::Known(who)) if who.name != callboard_types::access::ANONYMOUS => {
                 let (role, problem) = match method.needs {
-                    Needs::One(permission) => {
+                    RequiredPermission::One(permission) => {
                         let role = permission.role().name();
                         (role, format!("lacks the role {role}, which this method requires"))
                     }
-                    Needs::Nothing | Needs::Anything => {
+                    RequiredPermission::Public | RequiredPermission::Any => {
                         ("any", "has no role, and this method requires one".to_owned())
                     }
                 };

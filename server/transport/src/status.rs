@@ -133,7 +133,7 @@ pub fn to_proto(error: &CallError) -> pb::CallError {
         retry: retry_to_proto(error.retry()).into(),
         retry_after_ms: error.retry_after_ms,
         from_actor: error.from_actor.is_some(),
-        metadata: facts(error).map(|(k, v)| (k.clone(), v.clone())).collect(),
+        metadata: public_metadata(error).map(|(k, v)| (k.clone(), v.clone())).collect(),
         details: details.unwrap_or_default(),
         crashed: error.is_crash(),
         reply_metadata: error.reply_metadata().map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
@@ -141,7 +141,7 @@ pub fn to_proto(error: &CallError) -> pb::CallError {
 }
 
 /// Returns an error's metadata without the internal markers, which are sent as separate fields.
-fn facts(error: &CallError) -> impl Iterator<Item = (&String, &String)> {
+fn public_metadata(error: &CallError) -> impl Iterator<Item = (&String, &String)> {
     error
         .metadata
         .iter()
@@ -179,23 +179,23 @@ struct ErrorFields {
     details: Vec<(String, Vec<u8>)>,
 }
 
-fn assemble(mut facts: ErrorFields) -> CallError {
-    for (mark, is_set) in [(MARK_CRASHED, facts.crashed), (MARK_TRY_AGAIN, facts.try_again)] {
-        facts.metadata.remove(mark);
-        if facts.from_actor && is_set {
-            facts.metadata.insert(mark.to_owned(), String::new());
+fn assemble(mut fields: ErrorFields) -> CallError {
+    for (mark, is_set) in [(MARK_CRASHED, fields.crashed), (MARK_TRY_AGAIN, fields.try_again)] {
+        fields.metadata.remove(mark);
+        if fields.from_actor && is_set {
+            fields.metadata.insert(mark.to_owned(), String::new());
         }
     }
-    let from_actor = facts.from_actor.then(|| {
+    let from_actor = fields.from_actor.then(|| {
         // An actor can return any number as its error code. Replace one that is not a gRPC error code, because callers
         // could take it for a success.
-        let code = if (1..=16).contains(&facts.code) { facts.code } else { Code::Unknown as i32 };
-        let reason = if facts.reason.is_empty() {
+        let code = if (1..=16).contains(&fields.code) { fields.code } else { Code::Unknown as i32 };
+        let reason = if fields.reason.is_empty() {
             ErrorKind::ActionError.reason().to_owned()
         } else {
-            facts.reason.clone()
+            fields.reason.clone()
         };
-        Box::new(ActorFailure { code, reason, details: facts.details })
+        Box::new(ActorFailure { code, reason, details: fields.details })
     });
     let kind = if from_actor.is_some() {
         ErrorKind::ActionError
@@ -203,14 +203,14 @@ fn assemble(mut facts: ErrorFields) -> CallError {
         ErrorKind::ALL
             .iter()
             .copied()
-            .find(|kind| kind.reason() == facts.reason)
-            .unwrap_or_else(|| kind_of_code(Code::from_i32(facts.code)))
+            .find(|kind| kind.reason() == fields.reason)
+            .unwrap_or_else(|| kind_of_code(Code::from_i32(fields.code)))
     };
     CallError {
         kind,
-        message: facts.message,
-        metadata: facts.metadata,
-        retry_after_ms: facts.retry_after_ms,
+        message: fields.message,
+        metadata: fields.metadata,
+        retry_after_ms: fields.retry_after_ms,
         from_actor,
     }
 }
@@ -244,7 +244,7 @@ fn error_info(error: &CallError, dropped: Option<usize>) -> rpc::ErrorInfo {
         metadata.insert(METADATA_DETAILS_DROPPED.into(), count.to_string());
     }
     let mut remaining = STATUS_DETAILS_BYTES_MAX / 2;
-    for (name, value) in facts(error) {
+    for (name, value) in public_metadata(error) {
         let size = name.len() + value.len() + 8;
         if size <= remaining {
             remaining -= size;

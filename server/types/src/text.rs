@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_byte_order_mark_is_no_text_and_line_ends_stay() {
+    fn a_byte_order_mark_is_stripped_and_line_endings_are_kept() {
         assert_eq!(decode(b"\xef\xbb\xbf{}\r\n".to_vec()), Ok("{}\r\n".into()));
         assert_eq!(decode("é".into()), Ok("é".into()));
         assert_eq!(decode(Vec::new()), Ok(String::new()));

@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_is_named_by_the_words_that_make_and_remove_it() {
+    fn a_rule_is_named_by_its_command_line_arguments() {
         let named = |who, on| rule(who, on).name();
         assert_eq!(
             named("key:web", ["shop", "Bank", "a b/*", "withdraw"]),

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_what_other_commands_take() {
+    fn printed_names_are_valid_arguments_for_other_commands() {
         insta::assert_snapshot!(printed(Format::Name), @"
         Counter/u1
         Counter/a/b

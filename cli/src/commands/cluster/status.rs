@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn people_see_who_leads_who_is_down_and_where_shards_go() {
+    fn text_output_shows_the_leader_down_nodes_and_shard_moves() {
         insta::assert_snapshot!(printed(Format::Table), @r"
         cluster:     0193-abc
         leader:      node 2, term 7

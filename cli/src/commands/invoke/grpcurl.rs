@@ -20,12 +20,12 @@ pub(super) fn command(request: &InvokeRequest, stream: bool, route: &Route) -> S
     let call = Value::Object(message(request));
     let (method, message) =
         if stream { ("StreamAction", json!({ "call": call })) } else { ("Invoke", call) };
-    let way = way(route);
-    format!("grpcurl {way}-d {} {} {SERVICE}/{method}", quoted(&message.to_string()), route.address)
+    let flags = connection_flags(route);
+    format!("grpcurl {flags}-d {} {} {SERVICE}/{method}", quoted(&message.to_string()), route.address)
 }
 
 /// Returns grpcurl's connection flags, each followed by a space. The token is referenced by its environment variable.
-fn way(route: &Route) -> String {
+fn connection_flags(route: &Route) -> String {
     let file = |path: &Path| quoted(&path.display().to_string());
     let mut flags = match &route.tls {
         None => "-plaintext ".to_owned(),
@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_grpcurl_twin_makes_the_same_call() {
+    fn the_grpcurl_command_makes_the_same_call() {
         let request = InvokeRequest {
             actor: Some(ActorId {
                 system: "default".into(),
@@ -105,6 +105,6 @@ mod tests {
         route.tls = Some(Trust::Ca("my ca.pem".into()));
         route.identity = Some(("me.pem".into(), "me.key".into()));
         route.bearer = "Bearer secret".parse().ok();
-        insta::assert_snapshot!(way(&route), @r#"-cacert 'my ca.pem' -cert 'me.pem' -key 'me.key' -H "authorization: Bearer $CALLBOARD_TOKEN" "#);
+        insta::assert_snapshot!(connection_flags(&route), @r#"-cacert 'my ca.pem' -cert 'me.pem' -key 'me.key' -H "authorization: Bearer $CALLBOARD_TOKEN" "#);
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn invoke(
 ) -> Result<Response<InvokeResponse>, Status> {
     let mut last = InvokeRequest::default();
     if let Some(Argument::JsonText(text)) = &first.argument {
-        let value = for_older(text);
+        let value = legacy_value(text);
         last.argument = first.argument.replace(Argument::Json(value));
     }
     let mut client =
@@ -55,7 +55,7 @@ pub(super) async fn invoke(
 ///
 /// Returns NaN if a `Value` cannot represent the JSON exactly, or if both forms together would exceed the message size
 /// limit. An older node rejects NaN, which is safer than running the call with an altered argument.
-fn for_older(text: &str) -> Value {
+fn legacy_value(text: &str) -> Value {
     let json = Json::parse(text).unwrap_or_default();
     if json.fits_value() {
         let value = json.into_value();
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_takes_the_newest_form_that_it_knows() {
+    fn a_node_decodes_the_newest_argument_encoding_that_it_supports() {
         let text = |text: &str| InvokeRequest {
             action: "add".into(),
             argument: Some(Argument::JsonText(text.into())),
@@ -117,7 +117,7 @@ mod tests {
         };
         let long = format!("[{}1]", "1,".repeat(400_000));
         for (typed, older) in [("7", "7"), ("9007199254740993", "NaN"), (&long, "NaN")] {
-            let bytes = sent(text(typed), for_older(typed));
+            let bytes = sent(text(typed), legacy_value(typed));
             assert!(bytes.len() <= callboard_types::limits::MESSAGE_BYTES_MAX);
             assert_eq!(InvokeRequest::decode(&*bytes), Ok(text(typed)));
             let json = Older::decode(&*bytes).expect("readable").json.expect("an argument");
@@ -127,7 +127,7 @@ mod tests {
         for (open, close) in [("[", "]"), (r#"{"a":"#, "}")] {
             let deep = |levels| format!("{}1{}", open.repeat(levels), close.repeat(levels));
             for typed in [deep(32), deep(100)] {
-                let bytes = sent(text(&typed), for_older(&typed));
+                let bytes = sent(text(&typed), legacy_value(&typed));
                 assert_eq!(InvokeRequest::decode(&*bytes), Ok(text(&typed)));
             }
         }

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn people_get_the_state_alone_so_that_it_can_be_piped() {
+    fn text_output_is_only_the_state() {
         insta::assert_snapshot!(printed(Format::Table), @r#"
         {
           "total": "12"

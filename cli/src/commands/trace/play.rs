@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// Error reasons that the action itself did not cause.
-const NOT_THE_ACTIONS: [&str; 3] = ["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"];
+const RUNTIME_ERROR_REASONS: [&str; 3] = ["HOST_LOST", "TURN_TIMED_OUT", "CANCELLED"];
 /// The maximum number of differences reported per turn.
 const DIFFERENCES_MAX: usize = 20;
 
@@ -194,7 +194,7 @@ impl PlayArgs {
 fn can_be_played(turn: &Turn) -> bool {
     let is_init = turn.request_id.starts_with("init-")
         && ["init", "setup"].contains(&&*turn.action.to_lowercase());
-    let ended = turn.error.as_ref().is_none_or(|error| !NOT_THE_ACTIONS.contains(&&*error.reason));
+    let ended = turn.error.as_ref().is_none_or(|error| !RUNTIME_ERROR_REASONS.contains(&&*error.reason));
     !is_init && ended && turn.values().all(|(_, value)| value.data.is_some())
 }
 
@@ -346,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn differences_are_named_by_their_way_and_spelling_is_none() {
+    fn differences_are_reported_by_path_and_formatting_is_ignored() {
         let ways = |recorded: &str, played: &str| {
             let mut found = Found::new();
             compare("state", Json::parse(recorded).ok(), Json::parse(played).ok(), &mut found);

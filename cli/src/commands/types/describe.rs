@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_settings_first_and_actions_below() {
+    fn text_output_shows_settings_before_actions() {
         insta::assert_snapshot!(printed(Format::Table), @"
         type:           default/Counter
         kind:           unnamed (fixed)

@@ -64,9 +64,9 @@ impl Printable for BreakingChange {
     const COLUMNS: &'static [&'static str] = &["TYPE", "LEVEL", "VERDICT", "CHANGE"];
 
     fn cells(&self) -> Vec<String> {
-        let verdict = if self.refused { "refused" } else { "admitted" };
+        let decision = if self.refused { "refused" } else { "admitted" };
         let change = format!("{} {}", self.subject, self.change);
-        vec![self.r#type.clone(), self.level.into(), verdict.into(), change]
+        vec![self.r#type.clone(), self.level.into(), decision.into(), change]
     }
 
     fn name(&self) -> String {

@@ -71,7 +71,7 @@ impl AccessControl {
     }
 
     async fn revoke(&self, auth: &AuthContext, name: String) -> Result<(), CallError> {
-        if api_key::is_pasted(&name) {
+        if api_key::looks_like_key(&name) {
             let text =
                 "this is the key's secret; specify its name, as shown by `callboard keys list`";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));

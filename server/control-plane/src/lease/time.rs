@@ -4,7 +4,7 @@
 //! * [`RoundTrips`] runs on each node and measures the round-trip time of its renewals.
 //! * [`Clocks`] runs on the leader. Each renewal carries the sender's wall-clock time. The leader records its offset
 //!   from the leader's monotonic clock on arrival, and replies with the median of the voters.
-//! * [`Follower`] runs on each node. It records the offset of the leader's reply from the node's monotonic clock on
+//! * [`OffsetEstimator`] runs on each node. It records the offset of the leader's reply from the monotonic clock on
 //!   arrival.
 //!
 //! Both sides treat a received timestamp as if it had been taken on arrival. It is really a little older, so network
@@ -145,12 +145,12 @@ impl Clocks {
 
 /// A node's estimate of cluster time, as lower and upper bounds on its offset from the node's monotonic clock.
 #[derive(Clone, Debug, Default)]
-pub struct Follower {
+pub struct OffsetEstimator {
     lower: Offset,
     upper: VecDeque<i64>,
 }
 
-impl Follower {
+impl OffsetEstimator {
     /// Records the time from a reply of the leader, ignoring a time that is 0 or negative. Returns the offset to add to
     /// the monotonic clock to get Unix time, in microseconds.
     pub fn record_reply(
@@ -304,7 +304,7 @@ mod tests {
             assert!(told.error_us <= 100_000, "{told:?}");
             // This follower's monotonic clock equals the leader's.
             let (sent, arrived) = (Tick(2_000_000 - there), Tick(2_000_000 + back));
-            let known = Follower::default().record_reply(told, sent, arrived).expect("told");
+            let known = OffsetEstimator::default().record_reply(told, sent, arrived).expect("told");
             assert!(known.time_us <= AHEAD && AHEAD <= known.latest(), "{known:?}");
         }
     }
@@ -360,9 +360,9 @@ mod tests {
 
     #[test]
     fn a_follower_uses_the_fastest_recent_reply() {
-        let mut follower = Follower::default();
+        let mut estimator = OffsetEstimator::default();
         let mut told = |time_us, sent, arrived| {
-            follower.record_reply(exact(time_us), Tick(sent), Tick(arrived))
+            estimator.record_reply(exact(time_us), Tick(sent), Tick(arrived))
         };
         let known = |time_us, error_us| Some(TimeEstimate { time_us, error_us });
         assert_eq!(told(0, 1, 2), None);

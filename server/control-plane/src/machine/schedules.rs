@@ -11,7 +11,7 @@
 pub mod change;
 mod dedup;
 mod due;
-pub mod later;
+pub mod delayed_calls;
 pub mod record;
 pub mod requests;
 pub mod spec;

@@ -2,7 +2,7 @@
 //!
 //! An unknown format or trailing bytes are always an error. A node that skipped a value it cannot decode would diverge
 //! from its peers. A type whose encoding has changed uses its own format number, and the code that owns the type also
-//! reads the earlier formats: see [`unseal_format`].
+//! reads the earlier formats: see [`split_checksummed`].
 
 use std::io;
 
@@ -61,26 +61,26 @@ pub(crate) fn decode_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, CodecEr
 }
 
 /// Encodes a value for storage and appends a checksum, so that a flipped bit cannot turn it into another command.
-pub(crate) fn seal<T: Serialize>(value: &T) -> Vec<u8> {
-    seal_format(FORMAT, value)
+pub(crate) fn encode_checksummed<T: Serialize>(value: &T) -> Vec<u8> {
+    encode_checksummed_as(FORMAT, value)
 }
 
-/// Encodes a value like [`seal`], with the given format number.
-pub(crate) fn seal_format<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
+/// Encodes a value like [`encode_checksummed`], with the given format number.
+pub(crate) fn encode_checksummed_as<T: Serialize>(format: u8, value: &T) -> Vec<u8> {
     let mut bytes = encode_format(format, value);
     let checksum = xxh3_64(&bytes).to_le_bytes();
     bytes.extend_from_slice(&checksum);
     bytes
 }
 
-/// Verifies the checksum and decodes the output of [`seal`].
-pub(crate) fn unseal<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+/// Verifies the checksum and decodes the output of [`encode_checksummed`].
+pub(crate) fn decode_checksummed<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     decode(verify_checksum(bytes)?)
 }
 
-/// Verifies the checksum of the output of [`seal_format`]. Returns the format number and the bytes to pass to
+/// Verifies the checksum of the output of [`encode_checksummed_as`]. Returns the format number and the bytes to pass to
 /// [`decode_body`].
-pub(crate) fn unseal_format(bytes: &[u8]) -> Result<(u8, &[u8]), CodecError> {
+pub(crate) fn split_checksummed(bytes: &[u8]) -> Result<(u8, &[u8]), CodecError> {
     let value = verify_checksum(bytes)?;
     let (format, body) =
         value.split_first().ok_or_else(|| CodecError::Malformed("it is empty".into()))?;
@@ -126,13 +126,13 @@ mod tests {
 
     #[test]
     fn a_flipped_bit_or_a_missing_end_is_found() {
-        let sealed = seal(&command());
-        assert_eq!(unseal(&sealed), Ok(command()));
-        for at in 0..sealed.len() {
-            let mut flipped = sealed.clone();
+        let encoded = encode_checksummed(&command());
+        assert_eq!(decode_checksummed(&encoded), Ok(command()));
+        for at in 0..encoded.len() {
+            let mut flipped = encoded.clone();
             flipped[at] ^= 1;
-            assert_eq!(unseal::<Command>(&flipped), Err(CodecError::Damaged));
-            assert_eq!(unseal::<Command>(&sealed[..at]), Err(CodecError::Damaged));
+            assert_eq!(decode_checksummed::<Command>(&flipped), Err(CodecError::Damaged));
+            assert_eq!(decode_checksummed::<Command>(&encoded[..at]), Err(CodecError::Damaged));
         }
     }
 }

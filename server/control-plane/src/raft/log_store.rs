@@ -179,7 +179,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut last = None;
         for entry in entries {
             last = Some(entry.log_id);
-            let bytes = self.shared.cipher.seal(ENTRY, codec::seal(&entry))?;
+            let bytes = self.shared.cipher.seal(ENTRY, codec::encode_checksummed(&entry))?;
             encoded.push((entry.log_id.index, Arc::<[u8]>::from(bytes)));
         }
         {
@@ -234,9 +234,9 @@ impl Memory {
 fn decode(cipher: &dyn Cipher, bytes: &[u8]) -> io::Result<Entry> {
     let unreadable = |error| unreadable("an entry", &error);
     if cipher.is_sealed(bytes) {
-        return codec::unseal(&cipher.open(ENTRY, bytes.to_vec())?).map_err(unreadable);
+        return codec::decode_checksummed(&cipher.open(ENTRY, bytes.to_vec())?).map_err(unreadable);
     }
-    codec::unseal(bytes).map_err(unreadable)
+    codec::decode_checksummed(bytes).map_err(unreadable)
 }
 
 fn load<T: serde::de::DeserializeOwned>(
@@ -244,7 +244,7 @@ fn load<T: serde::de::DeserializeOwned>(
     name: &'static str,
 ) -> io::Result<Option<T>> {
     let bytes = meta.get(name).map_err(io::Error::other)?;
-    let value = bytes.map(|bytes| codec::unseal(bytes.value())).transpose();
+    let value = bytes.map(|bytes| codec::decode_checksummed(bytes.value())).transpose();
     value.map_err(|error| unreadable(name, &error))
 }
 

@@ -53,13 +53,13 @@ enum Section {
 pub(super) fn encode(state: StoredState) -> Vec<u8> {
     legacy::encode(&state).unwrap_or_else(|| {
         let sections = into_sections(state.machine);
-        codec::seal_format(FORMAT, &(state.version, state.schedules_version, sections))
+        codec::encode_checksummed_as(FORMAT, &(state.version, state.schedules_version, sections))
     })
 }
 
 /// Decodes a snapshot in the current format or any earlier one.
 pub(super) fn decode(snapshot: &[u8]) -> Result<StoredState, CodecError> {
-    match codec::unseal_format(snapshot)? {
+    match codec::split_checksummed(snapshot)? {
         (FORMAT, body) => {
             let (version, schedules_version, sections) = codec::decode_body(body)?;
             Ok(StoredState { version, schedules_version, machine: from_sections(sections) })

@@ -91,7 +91,7 @@ impl SnapshotStore {
                 let chunk = self.cipher.seal(&chunk_context(number), chunk.to_vec())?;
                 chunks.insert(number, chunk.as_slice())?;
             }
-            transaction.open_table(META)?.insert((), codec::seal(meta).as_slice())?;
+            transaction.open_table(META)?.insert((), codec::encode_checksummed(meta).as_slice())?;
         }
         Ok(transaction.commit()?)
     }
@@ -103,7 +103,7 @@ impl SnapshotStore {
         let Some(meta) = meta.get(()).map_err(io::Error::other)? else {
             return Ok(None);
         };
-        let meta: SnapshotMeta = codec::unseal(meta.value())?;
+        let meta: SnapshotMeta = codec::decode_checksummed(meta.value())?;
         let chunks = transaction.open_table(CHUNKS).map_err(io::Error::other)?;
         let (mut bytes, mut is_sealed) = (Vec::new(), false);
         for row in chunks.iter().map_err(io::Error::other)? {
@@ -129,7 +129,7 @@ fn stored_log_id(transaction: &WriteTransaction) -> io::Result<Option<LogId>> {
     let Some(row) = table.get(()).map_err(io::Error::other)? else {
         return Ok(None);
     };
-    let meta: SnapshotMeta = codec::unseal(row.value())?;
+    let meta: SnapshotMeta = codec::decode_checksummed(row.value())?;
     Ok(meta.last_log_id)
 }
 

@@ -13,7 +13,7 @@ use openraft::{
 use parking_lot::RwLock;
 
 use super::{
-    cadence::Cadence,
+    snapshot_trigger::SnapshotTrigger,
     codec::CodecError,
     snapshot_format::{self, StoredState},
     snapshot_store::{SnapshotBytes, SnapshotStore},
@@ -45,14 +45,14 @@ pub(crate) struct StateMachine {
     state: Replicated,
     snapshots: SnapshotStore,
     publisher: Publisher,
-    cadence: Cadence,
+    snapshot_trigger: SnapshotTrigger,
 }
 
 /// Writes a snapshot of the state as it was when the builder was created.
 pub(crate) struct SnapshotBuilder {
     state: State,
     snapshots: SnapshotStore,
-    cadence: Cadence,
+    snapshot_trigger: SnapshotTrigger,
 }
 
 // === impl State ===
@@ -75,7 +75,7 @@ impl State {
     }
 
     /// Encodes the state as a snapshot, with a checksum. `snapshot_format::encode` chooses the format.
-    pub(crate) fn sealed(&self) -> Vec<u8> {
+    pub(crate) fn encode_snapshot(&self) -> Vec<u8> {
         let (version, schedules_version) = (self.version, self.schedules_version);
         let machine = (&self.machine).into();
         snapshot_format::encode(StoredState { version, schedules_version, machine })
@@ -132,9 +132,9 @@ impl StateMachine {
         state: Replicated,
         snapshots: SnapshotStore,
         publisher: Publisher,
-        cadence: Cadence,
+        snapshot_trigger: SnapshotTrigger,
     ) -> Self {
-        Self { state, snapshots, publisher, cadence }
+        Self { state, snapshots, publisher, snapshot_trigger }
     }
 }
 
@@ -168,16 +168,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         for (responder, reply) in replies {
             responder.send(reply);
         }
-        self.cadence.record_applied(count, bytes);
+        self.snapshot_trigger.record_applied(count, bytes);
         Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.cadence.record_snapshot_start();
+        self.snapshot_trigger.record_snapshot_start();
         SnapshotBuilder {
             state: self.state.read().clone(),
             snapshots: self.snapshots.clone(),
-            cadence: self.cadence.clone(),
+            snapshot_trigger: self.snapshot_trigger.clone(),
         }
     }
 
@@ -194,8 +194,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
         })?;
-        self.cadence.record_snapshot_start();
-        self.cadence.record_snapshot_size(snapshot.len());
+        self.snapshot_trigger.record_snapshot_start();
+        self.snapshot_trigger.record_snapshot_size(snapshot.len());
         let (snapshots, saved) = (self.snapshots.clone(), meta.clone());
         blocking(move || snapshots.save_unless_stale(&saved, &snapshot)).await?;
         {
@@ -223,13 +223,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (state, snapshots) = (self.state.clone(), self.snapshots.clone());
-        let cadence = self.cadence.clone();
+        let snapshot_trigger = self.snapshot_trigger.clone();
         blocking(move || {
-            let bytes = SnapshotBytes::from(state.sealed());
+            let bytes = SnapshotBytes::from(state.encode_snapshot());
             let meta = state.meta();
             if snapshots.save_unless_stale(&meta, &bytes)? {
                 metrics::snapshot_built(bytes.len());
-                cadence.record_snapshot_size(bytes.len());
+                snapshot_trigger.record_snapshot_size(bytes.len());
             }
             Ok(Snapshot { meta, snapshot: bytes })
         })
@@ -250,8 +250,8 @@ pub(crate) fn is_valid_snapshot(snapshot: &[u8]) -> bool {
     snapshot_format::decode(snapshot).is_ok()
 }
 
-/// Decodes the output of [`State::sealed`]. Returns the state machine and the view version.
-pub(crate) fn from_sealed(snapshot: &[u8]) -> Result<(Machine, u64), CodecError> {
+/// Decodes the output of [`State::encode_snapshot`]. Returns the state machine and the view version.
+pub(crate) fn decode_snapshot(snapshot: &[u8]) -> Result<(Machine, u64), CodecError> {
     snapshot_format::decode(snapshot).map(|stored| (stored.machine.into(), stored.version))
 }
 

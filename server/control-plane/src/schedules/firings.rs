@@ -9,7 +9,7 @@ use super::{Batcher, firing_result, late::DispatchedOccurrences};
 use crate::{
     machine::{
         command::ANNOTATIONS_VERSION,
-        schedules::{Change, DueOccurrence, Schedule, later::LATER_VERSION},
+        schedules::{Change, DueOccurrence, Schedule, delayed_calls::DELAYED_CALLS_VERSION},
     },
     propose::Proposer,
 };
@@ -70,7 +70,7 @@ impl Firings<'_> {
     pub async fn record_results(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
         let now = self.proposer.now()?;
         let supports = |version| self.proposer.cluster_supports(version);
-        let end_of_call = match (supports(ANNOTATIONS_VERSION), supports(LATER_VERSION)) {
+        let end_of_call = match (supports(ANNOTATIONS_VERSION), supports(DELAYED_CALLS_VERSION)) {
             (true, _) => Change::LaterCompletionByValue,
             (false, true) => Change::LaterCompletion,
             (false, false) => Change::Completion,

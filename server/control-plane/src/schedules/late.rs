@@ -18,7 +18,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::{
     Schedules,
-    set_back::SetBackScans,
+    clock_set_back::SetBackScans,
     times::{self, Times},
     zones,
 };

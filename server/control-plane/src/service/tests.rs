@@ -16,6 +16,6 @@ mod peer;
 mod quotas;
 mod requests;
 mod schedules;
-mod set_back;
+mod clock_set_back;
 mod snapshots;
 mod stopwatch;

@@ -1,4 +1,4 @@
-//! Operator tools for a single actor, expressed as calls to Callboard's internal actions.
+//! Admin operations for a single actor, expressed as calls to Callboard's internal actions.
 //!
 //! These calls are routed, queued and moved like any other. The activation executes them in mailbox order, without a
 //! host.
@@ -12,7 +12,7 @@ use crate::call::{Call, Payload, Reply, ReplyTo};
 
 /// An operation that an operator can perform on an actor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tool {
+pub enum AdminOperation {
     /// Save a snapshot actor now.
     Checkpoint,
     /// Deactivate the actor once it has no pending calls.
@@ -58,8 +58,8 @@ impl ImportOutcome {
     }
 }
 
-impl Tool {
-    /// Returns the tool with this action name.
+impl AdminOperation {
+    /// Returns the operation with this action name.
     #[must_use]
     pub fn from_action(action: &str) -> Option<Self> {
         match action {
@@ -74,7 +74,7 @@ impl Tool {
         }
     }
 
-    /// Returns the tool's action name.
+    /// Returns the operation's action name.
     #[must_use]
     pub fn action(self) -> &'static str {
         match self {
@@ -88,13 +88,13 @@ impl Tool {
         }
     }
 
-    /// Returns true if the tool changes stored data, and so must be applied at most once per request id.
+    /// Returns true if the operation changes stored data, and so must be applied at most once per request id.
     #[must_use]
     pub fn mutates(self) -> bool {
         matches!(self, Self::Delete | Self::Restore | Self::Import { .. } | Self::Purge)
     }
 
-    /// Builds the call that executes the tool.
+    /// Builds the call that executes the operation.
     #[must_use]
     pub fn call(
         self,
@@ -121,7 +121,7 @@ pub const WITHDRAW_ACTION: &str = "$withdraw";
 #[must_use]
 pub fn withdraw_call(row: (u64, Millis), own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let row = octets(postcard::to_stdvec(&row).expect("plain data always encodes"));
-    Call { action: WITHDRAW_ACTION.to_owned(), ..Tool::Checkpoint.call(row, own_id, now, to) }
+    Call { action: WITHDRAW_ACTION.to_owned(), ..AdminOperation::Checkpoint.call(row, own_id, now, to) }
 }
 
 /// Builds the reply to [`WITHDRAW_ACTION`] and [`STOP_ACTION`]. Its payload is empty unless the call is known to be
@@ -141,7 +141,7 @@ pub const STOP_ACTION: &str = "$cancel";
 #[must_use]
 pub fn stop_call(request_id: &str, own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let named = octets(request_id.as_bytes().to_vec());
-    Call { action: STOP_ACTION.to_owned(), ..Tool::Checkpoint.call(named, own_id, now, to) }
+    Call { action: STOP_ACTION.to_owned(), ..AdminOperation::Checkpoint.call(named, own_id, now, to) }
 }
 
 /// A state that is sent to an actor to be restored or imported.

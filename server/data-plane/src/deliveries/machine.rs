@@ -4,8 +4,8 @@
 //! Rows wait in *target queues*, one per source and target. The head of a queue is retried until it completes, and then
 //! the next row follows. Queues do not block each other.
 //!
-//! Newly committed rows are passed in from memory. Other rows must be read from the store. A *pass* is one page-by-page
-//! scan of a shard's due rows. A pass starts when the node acquires the shard, when a delayed row becomes due, and
+//! Newly committed rows are passed in from memory. Other rows must be read from the store. A *scan* reads a shard's due
+//! rows page by page. A scan starts when the node acquires the shard, when a delayed row becomes due, and
 //! after rows did not fit into memory.
 //!
 //! If a row does not fit into memory, its queue is marked as *absent*. An absent queue takes no newly committed rows,
@@ -13,7 +13,7 @@
 
 mod confirms;
 mod messages;
-mod passes;
+mod outbox_scan;
 mod target_queues;
 
 use std::{
@@ -29,11 +29,11 @@ use hashbrown::HashMap;
 
 use self::{
     confirms::ConfirmationBatches,
-    passes::Shard,
+    outbox_scan::Shard,
     target_queues::{QueueKey, Row, State, TargetQueue, TargetQueues},
 };
 pub use self::{
-    confirms::{GATHER_MAX, GATHER_MS, GATHERED_MAX},
+    confirms::{CONFIRM_BATCH_MAX, CONFIRM_BATCH_DELAY_MS, CONFIRMS_PENDING_MAX},
     messages::{Attempt, Effect, FailedDelivery, Now, Page, StoredRow},
 };
 use super::{
@@ -101,8 +101,8 @@ pub struct Deliveries {
     /// The size limits in bytes for outbox rows and for memory-only outputs.
     bytes_max: (usize, usize),
     tickets: u64,
-    passes: u64,
-    /// When the shards must next be checked for due passes.
+    scans: u64,
+    /// When the shards must next be checked for due scans.
     next_check: Tick,
     paused: bool,
     closing: bool,
@@ -123,7 +123,7 @@ impl Default for Deliveries {
             memory: RowUsage::default(),
             bytes_max: (ROWS_BYTES_MAX, MEMORY_BYTES_MAX),
             tickets: 0,
-            passes: 0,
+            scans: 0,
             next_check: Tick::NEVER,
             paused: false,
             closing: false,
@@ -145,11 +145,11 @@ impl Deliveries {
     ) {
         if self.shards.get(&place).is_some_and(|shard| shard.epoch == epoch) {
             // The shard was claimed again. The rows in memory are still valid, but the store may have more.
-            return self.begin_pass(place, now, fx);
+            return self.begin_scan(place, now, fx);
         }
         self.close(place);
         self.shards.insert(place, Shard::new(epoch, system, actor_type));
-        self.begin_pass(place, now, fx);
+        self.begin_scan(place, now, fx);
     }
 
     /// Stops serving a shard. Its next owner delivers its rows.
@@ -172,7 +172,7 @@ impl Deliveries {
 
     /// Reads a shard's rows again, because it is unknown which of them were committed.
     pub fn reload(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
-        self.begin_pass(place, now, fx);
+        self.begin_scan(place, now, fx);
     }
 
     /// Pauses or resumes attempts. No attempts are made while the node has no lease.
@@ -258,7 +258,7 @@ impl Deliveries {
         }
     }
 
-    /// Starts the attempts, passes and confirmations that are due, within the in-flight limit. Call it at the end of
+    /// Starts the attempts, scans and confirmations that are due, within the in-flight limit. Call it at the end of
     /// each round.
     pub fn poll(&mut self, now: Now, fx: &mut Vec<Effect>) {
         while let Some((at, queue)) = self.pauses.first().copied().filter(|(at, _)| *at <= now.tick)
@@ -385,7 +385,7 @@ impl Deliveries {
     }
 
     /// Cancels a call that is waiting for a retry after its action failed, and deletes its row. Returns the ticket of
-    /// the [`Effect::End`] and the call's request id.
+    /// the [`Effect::DeleteRow`] and the call's request id.
     ///
     /// Returns `None` and cancels nothing in two cases:
     ///
@@ -488,7 +488,7 @@ impl Deliveries {
         let confirm = confirm.filter(|_| !is_dead);
         let ending = PendingDeletion { place, epoch, sequence, dead: is_dead, bytes, confirm };
         self.deletions.insert(ticket, ending);
-        fx.push(Effect::End { ticket, place, epoch, sequence, dead });
+        fx.push(Effect::DeleteRow { ticket, place, epoch, sequence, dead });
     }
 
     /// Handles the commit result of a row's deletion. `durable` is `None` if the result is unknown.
@@ -507,7 +507,7 @@ impl Deliveries {
         if durable.is_none() && !dead {
             let again = PendingDeletion { place, epoch, sequence, dead, bytes, confirm };
             self.deletions.insert(ticket, again);
-            return fx.push(Effect::End { ticket, place, epoch, sequence, dead: None });
+            return fx.push(Effect::DeleteRow { ticket, place, epoch, sequence, dead: None });
         }
         self.stored.rows -= 1;
         self.stored.bytes -= bytes;
@@ -515,7 +515,7 @@ impl Deliveries {
             shard.forget(sequence, durable.is_some());
         }
         if durable.is_none() {
-            return self.begin_pass(place, now, fx);
+            return self.begin_scan(place, now, fx);
         }
         if let Some((target, confirmed)) = confirm {
             fx.push(Effect::Confirm { target, confirmed });

@@ -13,7 +13,7 @@ use callboard_types::{ActorId, CallError, ErrorKind, Millis, Tick, limits};
 
 use super::PendingForward;
 use crate::{
-    activation::operate::Tool,
+    activation::operate::AdminOperation,
     call::{Call, Hop, Lineage, Link, Outcome, Reply, ReplyExtras, size_of_metadata},
     convert,
 };
@@ -90,7 +90,7 @@ pub(super) fn size(call: &ForwardedCall) -> usize {
 pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallError> {
     let argument = convert::payload_from_proto(call.payload);
     // The argument of a restore or import is a state, which was checked against the state size limit instead.
-    if !matches!(Tool::from_action(&call.action), Some(Tool::Restore | Tool::Import { .. })) {
+    if !matches!(AdminOperation::from_action(&call.action), Some(AdminOperation::Restore | AdminOperation::Import { .. })) {
         convert::check_size(argument.data.len())?;
     }
     convert::check_metadata(&call.metadata)?;

@@ -164,7 +164,7 @@ impl Channels {
         }
         let subscriber = auth.needing(Permission::Subscribe);
         request.channels.iter().try_for_each(|channel| {
-            subscriber.hold(&Target::of_type(system, &format!("#{channel}")))?;
+            subscriber.check_and_watch(&Target::of_type(system, &format!("#{channel}")))?;
             check_channel(channel)
         })?;
         self.router.require_system(&self.router.catalog(), system)?;

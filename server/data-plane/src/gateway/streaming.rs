@@ -37,7 +37,7 @@ impl Gateway {
         request: InvokeRequest,
     ) -> Result<Items<Item>, CallError> {
         if let Some(actor) = &request.actor {
-            auth.hold(&target_of(actor).action(&request.action))?;
+            auth.check_and_watch(&target_of(actor).action(&request.action))?;
         }
         let checked = self.check(auth, &self.router.catalog(), request, self.now())?;
         let CheckedCall { queue, worker, mut routed, json_for, due, concealed } = checked;

@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status};
 
 use super::{convert, stats_query::StatsCollector};
 use crate::{
-    activation::operate::Tool,
+    activation::operate::AdminOperation,
     call::Payload,
     inspect::Inspector,
     router::{Requester, Route, Router},
@@ -137,7 +137,7 @@ impl ActorsService for Actors {
     ) -> Result<Response<CheckpointActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
         let actor = request.into_inner().actor;
-        let reply = self.use_tool(actor, Tool::Checkpoint, Payload::default()).await;
+        let reply = self.run_admin_operation(actor, AdminOperation::Checkpoint, Payload::default()).await;
         let revision = reply.map_err(|error| to_status(&error))?.revision.0;
         Ok(Response::new(CheckpointActorResponse { revision }))
     }
@@ -148,7 +148,7 @@ impl ActorsService for Actors {
     ) -> Result<Response<DeactivateActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
         let actor = request.into_inner().actor;
-        let reply = self.use_tool(actor, Tool::Deactivate, Payload::default()).await;
+        let reply = self.run_admin_operation(actor, AdminOperation::Deactivate, Payload::default()).await;
         reply.map_err(|error| to_status(&error))?;
         Ok(Response::new(DeactivateActorResponse {}))
     }
@@ -159,7 +159,7 @@ impl ActorsService for Actors {
     ) -> Result<Response<DeleteActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
         let actor = request.into_inner().actor;
-        let reply = self.use_tool(actor, Tool::Delete, Payload::default()).await;
+        let reply = self.run_admin_operation(actor, AdminOperation::Delete, Payload::default()).await;
         let revision = reply.map_err(|error| to_status(&error))?.revision.0;
         Ok(Response::new(DeleteActorResponse { revision }))
     }

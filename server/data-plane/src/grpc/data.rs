@@ -18,9 +18,9 @@ use futures::future::join_all;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
-use super::{control::Actors, convert, tools::stopped};
+use super::{control::Actors, convert, admin_operations::stopped};
 use crate::{
-    activation::operate::{ImportOutcome, PastState, Tool},
+    activation::operate::{ImportOutcome, PastState, AdminOperation},
     budget::MemoryCategory,
     call::{Payload, Reply, ReplyTo, generate_id},
     router::Route,
@@ -37,7 +37,7 @@ impl Actors {
             return Ok(ImportActorsResponse::default());
         }
         let replies =
-            self.run_tool_on_all(Tool::Import { replace: request.replace }, calls).await?;
+            self.run_on_all(AdminOperation::Import { replace: request.replace }, calls).await?;
         let results =
             replies.iter().map(|reply| match ImportOutcome::decode(&reply.payload.data) {
                 Some(ImportOutcome::Created) => ImportResult::Created,
@@ -74,7 +74,7 @@ impl Actors {
 
     async fn purge(&self, auth: &AuthContext, actors: Vec<pb::ActorId>) -> Result<(), CallError> {
         let calls = try_each(actors, |id| Ok((self.admitted(auth, id)?, Payload::default())))?;
-        self.run_tool_on_all(Tool::Purge, calls).await.map(drop)
+        self.run_on_all(AdminOperation::Purge, calls).await.map(drop)
     }
 
     fn admitted(&self, auth: &AuthContext, id: pb::ActorId) -> Result<Route, CallError> {
@@ -84,9 +84,9 @@ impl Actors {
 
     /// Runs an admin operation on many actors. Each worker receives its calls in one batch, so that they share loads
     /// and commits.
-    async fn run_tool_on_all(
+    async fn run_on_all(
         &self,
-        tool: Tool,
+        operation: AdminOperation,
         calls: Vec<(Route, Payload)>,
     ) -> Result<Vec<Reply>, CallError> {
         self.router.budget().admit()?;
@@ -97,7 +97,7 @@ impl Actors {
         for (route, mut argument) in calls {
             let (to, outcome) = oneshot::channel();
             argument.data = self.router.budget().hold(MemoryCategory::Calls, argument.data);
-            let call = tool.call(argument, generate_id(now.1), now, ReplyTo::Unary(to));
+            let call = operation.call(argument, generate_id(now.1), now, ReplyTo::Unary(to));
             queues[self.router.queue_of(&route)].push(route.with_call(call));
             outcomes.push(outcome);
         }

@@ -374,7 +374,7 @@ mod tests {
     use crate::call::{Metadata, Payload};
 
     #[test]
-    fn a_letter_whose_turn_was_discarded_is_called_under_another_id() {
+    fn a_dead_letter_whose_turn_was_discarded_is_retried_with_a_new_id() {
         let item = CallItem {
             target: callboard_types::ActorId::parse("default", "Counter", "a").expect("valid"),
             action: "add".into(),

@@ -204,7 +204,7 @@ impl ForwardService for Forwarding {
         let id = self.sinks.fetch_add(1, Ordering::Relaxed);
         let (batches, answers) = mpsc::channel(limits::FORWARDS_IN_FLIGHT_MAX);
         let (message_tx, messages) = mpsc::unbounded_channel();
-        let (broken, breach) = oneshot::channel();
+        let (broken, violation) = oneshot::channel();
         let in_flight = Arc::new(AtomicUsize::new(0));
         let memory = self.router.budget().clone();
         let reader = Reader {
@@ -230,7 +230,7 @@ impl ForwardService for Forwarding {
             taken: Vec::new(),
             rest: Vec::new(),
             welcomed: false,
-            breach: Some(breach),
+            violation: Some(violation),
             _open: open,
             _reader: tokio_util::task::AbortOnDropHandle::new(task),
         }))
@@ -277,7 +277,7 @@ impl Reader {
         while let Ok(Some(request)) = calls.message().await {
             if !request.cancelled.is_empty() {
                 if request.cancelled.len() > limits::FORWARDS_IN_FLIGHT_MAX {
-                    return Err(breach("the peer cancelled more calls than it can have in flight"));
+                    return Err(protocol_error("the peer cancelled more calls than it can have in flight"));
                 }
                 let calls: HashSet<(u64, u64)> =
                     request.cancelled.iter().map(|id| (self.sink.id, *id)).collect();
@@ -305,7 +305,7 @@ impl Reader {
     ) -> Result<(), CallError> {
         let before = self.in_flight.fetch_add(calls.len(), Ordering::AcqRel);
         if before + calls.len() > limits::FORWARDS_IN_FLIGHT_MAX {
-            let error = breach("the peer sent more calls than it has credits for");
+            let error = protocol_error("the peer sent more calls than it has credits for");
             return Err(error.with("limit", limits::FORWARDS_IN_FLIGHT_MAX));
         }
         let version = calls.iter().map(|call| call.view_version).max().unwrap_or(0);
@@ -316,7 +316,7 @@ impl Reader {
         for call in calls {
             if call.actor.is_none() || call.redirects > wire::REDIRECTS_MAX || call.timeout_ms == 0
             {
-                return Err(breach("a forwarded call has no actor, or exceeds a limit"));
+                return Err(protocol_error("a forwarded call has no actor, or exceeds a limit"));
             }
             let stream_id = call.forward_id;
             match self.check(&catalog, call, now) {
@@ -385,7 +385,7 @@ impl From<CallError> for Box<Refusal> {
     }
 }
 
-fn breach(message: &str) -> CallError {
+fn protocol_error(message: &str) -> CallError {
     CallError::new(ErrorKind::InvalidArgument, message)
 }
 
@@ -404,7 +404,7 @@ pub struct ForwardResponses {
     /// True once the peer has been sent its credits.
     welcomed: bool,
     /// Receives the error if the peer violates the protocol.
-    breach: Option<oneshot::Receiver<Status>>,
+    violation: Option<oneshot::Receiver<Status>>,
     _open: OpenStream,
     /// Aborts the reading task when the peer disconnects.
     _reader: tokio_util::task::AbortOnDropHandle<()>,

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_share_of_calls_begins_traces_and_a_second_attempt_hangs_under_the_first() {
+    fn sampled_calls_start_traces_and_a_retry_is_a_child_of_the_first_attempt() {
         let begun = |share: f64| {
             let mut sampler = Sampler::new(share, mpsc::channel(1).0);
             let calls = (0..10_000).map(|_| {

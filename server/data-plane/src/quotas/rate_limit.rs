@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_that_are_never_refused_fill_ten_seconds_at_most() {
+    fn unconditional_charges_are_capped_at_ten_seconds_of_the_rate() {
         let (pace, now) = (RateLimit::of(Some(1), None, 1), 50 * SECOND);
         let filled = (0..100).fold(0, |filled, _| pace.charge(filled, now));
         assert_eq!(filled, now + FILLED_MAX);

@@ -197,7 +197,7 @@ impl Firings {
     }
 
     /// Returns true while a pass is unfinished because it is waiting for capacity.
-    pub(super) fn is_passing(&self) -> bool {
+    pub(super) fn is_pass_unfinished(&self) -> bool {
         self.passing.is_some()
     }
 

@@ -114,7 +114,7 @@ fn a_pool_is_called_without_the_key_that_its_schedule_holds() {
 }
 
 #[test]
-fn an_unknown_type_is_hopeless_only_once_views_cannot_lag_any_more() {
+fn an_unknown_type_is_a_permanent_error_only_once_views_cannot_lag() {
     let catalog = Catalog::default();
     let at = |wall| assignment(&catalog, ME, true, wall, &occurrence("5"));
     assert!(matches!(at(DUE), Assignment::Unknown));

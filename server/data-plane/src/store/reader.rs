@@ -136,7 +136,7 @@ pub enum ScanRead {
 pub struct ReadQueue {
     reads: mpsc::Sender<(usize, Vec<ReadJob>)>,
     /// Background jobs, which can be slow and which no call waits for.
-    chores: mpsc::Sender<(usize, Vec<ReadJob>)>,
+    maintenance: mpsc::Sender<(usize, Vec<ReadJob>)>,
 }
 
 impl ReadQueue {
@@ -144,17 +144,17 @@ impl ReadQueue {
     #[must_use]
     pub fn new(
         reads: mpsc::Sender<(usize, Vec<ReadJob>)>,
-        chores: mpsc::Sender<(usize, Vec<ReadJob>)>,
+        maintenance: mpsc::Sender<(usize, Vec<ReadJob>)>,
     ) -> Self {
-        Self { reads, chores }
+        Self { reads, maintenance }
     }
 
     /// Submits jobs if the queue has capacity. Otherwise they stay in `jobs` for the worker's next round.
     pub fn send(&self, worker: usize, jobs: &mut Vec<ReadJob>) {
-        let is_chore = |job: &mut ReadJob| matches!(job, ReadJob::RaiseLowWater { .. });
-        let chores: Vec<ReadJob> = jobs.extract_if(.., is_chore).collect();
-        if !chores.is_empty()
-            && let Err(error) = self.chores.try_send((worker, chores))
+        let is_maintenance = |job: &mut ReadJob| matches!(job, ReadJob::RaiseLowWater { .. });
+        let maintenance: Vec<ReadJob> = jobs.extract_if(.., is_maintenance).collect();
+        if !maintenance.is_empty()
+            && let Err(error) = self.maintenance.try_send((worker, maintenance))
         {
             jobs.extend(error.into_inner().1);
         }

@@ -43,7 +43,7 @@ use crate::{
 /// A transaction takes at least this many jobs if they are waiting. A smaller one has too much overhead per job.
 const GROUP_JOBS_MIN: usize = 64;
 /// The maximum number of job batches that are received from the queue at a time.
-const QUEUE_TAKES: usize = 64;
+const RECEIVE_BATCHES_MAX: usize = 64;
 
 #[derive(Debug)]
 enum WritePayload {
@@ -309,7 +309,7 @@ impl Writer {
                     let Some(results) = results else { return };
                     self.end(partition, group, &results).await;
                 }
-                count = self.jobs.recv_many(&mut taken, QUEUE_TAKES), if open => {
+                count = self.jobs.recv_many(&mut taken, RECEIVE_BATCHES_MAX), if open => {
                     open = count > 0;
                     for (worker, jobs) in taken.drain(..) {
                         jobs.into_iter().for_each(|job| self.take(worker, job));

@@ -86,7 +86,7 @@ pub(super) enum ShardStatus {
 
 impl ShardState {
     /// Returns true if the shard is claimed and is not moving.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_claimed_and_not_moving(&self) -> bool {
         self.claim == ClaimState::Held && !self.moving
     }
 }

@@ -28,7 +28,7 @@ use crate::{
     activation::{
         inbox_record,
         machine::{Env, cancelled_by_caller},
-        operate::Tool,
+        operate::AdminOperation,
     },
     budget::MemoryCategory,
     call::{Call, Reply, ReplyTo},
@@ -116,7 +116,7 @@ impl Admission {
         if executor.backlog.blocks(&routed) {
             return self.parked.push(routed);
         }
-        let deactivates = Tool::from_action(&routed.call.action) == Some(Tool::Deactivate);
+        let deactivates = AdminOperation::from_action(&routed.call.action) == Some(AdminOperation::Deactivate);
         if deactivates && executor.find(&routed).is_none() {
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }

@@ -110,7 +110,7 @@ impl Backlog {
             if cannot_run || (cx.round.draining && !has_waiting_calls(shard)) {
                 continue;
             }
-            if let Some(state) = cx.shards.get(shard).filter(|state| state.is_settled())
+            if let Some(state) = cx.shards.get(shard).filter(|state| state.is_claimed_and_not_moving())
                 && let Some(id) = cx.shards.id(shard)
                 && let Some(backlog) = self.shards.get_mut(&shard)
                 && let Some(Page { after, limit, bytes }) = backlog.next_page(capacity)
@@ -137,6 +137,6 @@ impl Backlog {
         let rows = self.shards.get_mut(&shard).map(|backlog| backlog.take(limit, rows));
         // Replay nothing if the shard is moving or not claimed. The calls stay in the store, where the next claim finds
         // them, on this node or another.
-        Some(rows.filter(|_| state.is_settled()).unwrap_or_default())
+        Some(rows.filter(|_| state.is_claimed_and_not_moving()).unwrap_or_default())
     }
 }

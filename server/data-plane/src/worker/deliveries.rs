@@ -269,7 +269,7 @@ impl DeliveryRunner {
                     let Some(shard) = cx.shards.id(place) else { continue };
                     cx.out.read(ReadJob::Outbox(OutboxRead { place, shard, number, after, until }));
                 }
-                Effect::End { ticket, place, epoch, sequence, dead } => {
+                Effect::DeleteRow { ticket, place, epoch, sequence, dead } => {
                     let Some(shard) = cx.shards.id(place) else { continue };
                     cx.metrics.delivery_ended(dead.is_some());
                     let dead = dead.map(|dead| dead_letter(*dead, cx.round.wall));

@@ -9,7 +9,7 @@ mod lease;
 mod moves;
 mod streams;
 mod timers;
-mod tools;
+mod admin_operations;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -85,7 +85,7 @@ impl GatedStore {
     }
 }
 
-callboard_statestore::state_store_front!(GatedStore, store, {
+callboard_statestore::delegate_state_store!(GatedStore, store, {
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {
         Self::pass(&self.claims).await;
         self.store.claim(claims).await
@@ -186,7 +186,7 @@ impl Harness {
         let workers = Workers::new(vec![sender]);
         let (writer, writes) = Writer::new(Arc::clone(&store), ME, 64, fatal.clone());
         let (reads, read_jobs) = mpsc::channel(64);
-        let (chores, chore_jobs) = mpsc::channel(64);
+        let (maintenance, maintenance_jobs) = mpsc::channel(64);
         let reader = |jobs| {
             let (store, budget) = (Arc::clone(&store), budget.clone());
             Reader::new(store, workers.clone(), jobs, budget, fatal.clone())
@@ -197,7 +197,7 @@ impl Harness {
         let tasks = vec![
             spawn(Box::pin(writer(workers.clone()).run())),
             spawn(Box::pin(reader(read_jobs).run())),
-            spawn(Box::pin(reader(chore_jobs).run())),
+            spawn(Box::pin(reader(maintenance_jobs).run())),
         ];
         let script = Arc::new(FakeDirectory {
             views: watch::channel(Arc::default()).0,
@@ -212,7 +212,7 @@ impl Harness {
             inbox,
             workers,
             writes,
-            reads: ReadQueue::new(reads, chores),
+            reads: ReadQueue::new(reads, maintenance),
             forwards,
             lease: lease.clone(),
             directory: Arc::clone(&script) as _,

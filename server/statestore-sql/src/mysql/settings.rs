@@ -17,7 +17,8 @@ const MYSQL_MIN: [u32; 3] = [8, 0, 19];
 /// and its outcomes, encoded in hexadecimal.
 const PACKET_BYTES_MIN: usize = 16 * 1024 * 1024;
 
-const FACTS: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname', 'port', 'server_id', 'read_only', \
+const SETTINGS_QUERY: &str =
+    "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname', 'port', 'server_id', 'read_only', \
     'innodb_read_only', 'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'binlog_format', 'max_allowed_packet', \
     'wsrep_on', 'group_replication_single_primary_mode', 'tx_isolation', 'transaction_isolation', 'autocommit', 'sql_mode', \
     'innodb_lock_wait_timeout', 'lock_wait_timeout', 'net_read_timeout', 'net_write_timeout', 'wsrep_sync_wait', \
@@ -30,7 +31,7 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, ConnectError> 
         target.url.parse::<MySqlConnectOptions>()?.disable_statement_logging().connect().await
     };
     let mut connection = connecting.await.map_err(|error| classify::connect_error(&error))?;
-    let facts = ServerSettings::new(&script(&mut connection, FACTS.into()).await?);
+    let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY.into()).await?);
     let (is_mariadb, is_galera) =
         (facts.get("version").contains("MariaDB"), facts.get("wsrep_on") == "ON");
     let packet_bytes = facts.get("max_allowed_packet").parse().unwrap_or(0);
@@ -61,7 +62,7 @@ pub(super) async fn open(target: &Target) -> Result<MySqlSession, ConnectError> 
             .to_owned();
     set.extend(settings.iter().map(|(name, value)| format!(", {name} = {value}")));
     script(&mut connection, set).await?;
-    let facts = ServerSettings::new(&script(&mut connection, FACTS.into()).await?);
+    let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY.into()).await?);
     let isolation =
         if facts.get("tx_isolation").is_empty() { "transaction_isolation" } else { "tx_isolation" };
     facts.check_applied(isolation, "READ-COMMITTED")?;

@@ -13,7 +13,7 @@ use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Tar
 /// `plan_cache_mode`.
 const VERSION_MIN: u32 = 120_000;
 
-const FACTS: &str = "SELECT 'version', version(); SELECT name, setting FROM pg_settings WHERE name IN \
+const SETTINGS_QUERY: &str = "SELECT 'version', version(); SELECT name, setting FROM pg_settings WHERE name IN \
     ('server_version_num', 'server_encoding', 'transaction_read_only', 'fsync', 'full_page_writes', 'synchronous_commit', \
     'data_sync_retry', 'transaction_isolation', 'idle_in_transaction_session_timeout', 'lock_timeout', 'statement_timeout')";
 
@@ -43,7 +43,7 @@ pub(super) async fn open(
     target: &Target,
 ) -> Result<PgSession, ConnectError> {
     let mut connection = connect(options).await?;
-    let facts = ServerSettings::new(&script(&mut connection, FACTS).await?);
+    let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY).await?);
     if facts.get("transaction_read_only") == "on" {
         return Err(ConnectError::Standby(
             "it is a standby or read-only, and does not accept writes".into(),
@@ -80,7 +80,7 @@ pub(super) async fn open(
         "BEGIN".to_owned()
     };
     let facts = ServerSettings::new(
-        &script(&mut connection, &format!("{begin}; {FACTS}; ROLLBACK")).await?,
+        &script(&mut connection, &format!("{begin}; {SETTINGS_QUERY}; ROLLBACK")).await?,
     );
     facts.check_applied("transaction_isolation", isolation)?;
     LIMITS.iter().try_for_each(|name| facts.check_applied(name, &limit))?;

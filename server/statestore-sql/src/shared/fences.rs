@@ -10,7 +10,7 @@ use callboard_types::{Epoch, Millis, NodeId, ShardId};
 
 use super::{
     dialect::Failure,
-    link::Link,
+    reconnect::ReconnectingSession,
     partition_writer::PartitionWriter,
     rows::{Parameters, Row},
     sql::{self, Statement},
@@ -106,7 +106,7 @@ impl PartitionWriter {
 
 /// Locks the existing fence rows of the given shards, in key order.
 pub(super) async fn lock(
-    link: &mut Link,
+    link: &mut ReconnectingSession,
     how: Statement,
     shards: &BTreeSet<&ShardId>,
 ) -> Result<Fences, Failure> {

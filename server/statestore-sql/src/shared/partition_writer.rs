@@ -9,7 +9,7 @@ use callboard_types::Tick;
 
 use super::{
     dialect::{CommitError, Failure},
-    link::{Link, despite_conflicts},
+    reconnect::{ReconnectingSession, retry_on_conflict},
     rows::Parameters,
     server::Server,
     sql::{self, Statement},
@@ -25,7 +25,7 @@ use crate::{
 /// The connection and cached state of one write partition.
 #[derive(Debug)]
 pub(crate) struct PartitionWriter {
-    pub(super) link: Link,
+    pub(super) link: ReconnectingSession,
     pub(super) ring: Arc<Ring>,
     /// The upper bounds of the spill tables, as this writer last read them from `spill_slot`.
     pub(super) slots: [i64; SPILL_TABLES],
@@ -40,7 +40,7 @@ impl PartitionWriter {
         health: &Arc<Health>,
     ) -> Result<Self, Error> {
         Ok(Self {
-            link: Link::open(server).await?,
+            link: ReconnectingSession::open(server).await?,
             ring: Arc::clone(ring),
             slots: [0; SPILL_TABLES],
             health: Arc::clone(health),
@@ -51,13 +51,13 @@ impl PartitionWriter {
     pub(crate) async fn run(&mut self, job: WriteRequest) {
         match job {
             WriteRequest::Claim(claims, reply) => {
-                let done = despite_conflicts!(self.claim(&claims));
+                let done = retry_on_conflict!(self.claim(&claims));
                 self.respond(reply, done);
             }
             WriteRequest::Commit(batch, reply) => {
                 let started = Tick::now();
                 let items = batch.len();
-                let done = despite_conflicts!(self.commit(&batch));
+                let done = retry_on_conflict!(self.commit(&batch));
                 metrics::histogram!(crate::metric_names::COMMIT_SECONDS)
                     .record(Tick::now().micros_since(started) as f64 / 1e6);
                 metrics::counter!(crate::metric_names::COMMIT_ITEMS_TOTAL).increment(items as u64);
@@ -65,27 +65,27 @@ impl PartitionWriter {
             }
             WriteRequest::RaiseLowWater(claims, to, reply) => {
                 self.ring.adapt_width(to);
-                let done = despite_conflicts!(self.raise_low_water(&claims, to));
+                let done = retry_on_conflict!(self.raise_low_water(&claims, to));
                 self.respond(reply, done);
             }
             WriteRequest::Expire(reply) => {
-                let done = despite_conflicts!(self.expire());
+                let done = retry_on_conflict!(self.expire());
                 self.respond(reply, done);
             }
             WriteRequest::BindCluster(cluster, reply) => {
-                let done = despite_conflicts!(self.bind_cluster(&cluster));
+                let done = retry_on_conflict!(self.bind_cluster(&cluster));
                 self.respond(reply, done);
             }
             WriteRequest::ForgetShards(system, actor_type, reply) => {
-                let done = despite_conflicts!(self.forget_shards(&system, &actor_type));
+                let done = retry_on_conflict!(self.forget_shards(&system, &actor_type));
                 self.respond(reply, done);
             }
             WriteRequest::InsertDeadLetters(dead_letters, reply) => {
-                let done = despite_conflicts!(self.insert_dead_letters(&dead_letters));
+                let done = retry_on_conflict!(self.insert_dead_letters(&dead_letters));
                 self.respond(reply, done);
             }
             WriteRequest::DropDeadLetter(id, reply) => {
-                let done = despite_conflicts!(self.drop_dead_letter(&id));
+                let done = retry_on_conflict!(self.drop_dead_letter(&id));
                 self.respond(reply, done);
             }
             WriteRequest::FinishCheckpoint(reply) => self.respond(reply, Ok(())),

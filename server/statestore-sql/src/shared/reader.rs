@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use super::{
     dialect::Failure,
-    link::{Link, despite_conflicts},
+    reconnect::{ReconnectingSession, retry_on_conflict},
     rows::{Parameters, Row, keys},
     sql::{self, Statement},
 };
@@ -25,14 +25,14 @@ mod workflow;
 /// A reader and its connection.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    pub(crate) link: Link,
+    pub(crate) link: ReconnectingSession,
 }
 
 /// Runs a read and sends the result. Retries on a new connection if the old one was dead, because the server may have
 /// restarted since its last use.
 macro_rules! ask {
     ($reader:ident, $reply:ident, $question:expr) => {{
-        let answer = despite_conflicts!(async {
+        let answer = retry_on_conflict!(async {
             loop {
                 let used = $reader.link.ready().await?;
                 match $question.await {

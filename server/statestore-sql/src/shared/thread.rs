@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use super::{
-    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, link::Link,
+    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, reconnect::ReconnectingSession,
     partition_writer::PartitionWriter, reader::Reader, server::Server,
 };
 use crate::{
@@ -66,7 +66,7 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
     }
     let mut links = Vec::with_capacity(options.readers);
     for _ in 0..options.readers {
-        links.push(Link::open(&server).await?);
+        links.push(ReconnectingSession::open(&server).await?);
     }
     let (writer, jobs) = mpsc::channel::<WriteRequest>(QUEUE_CAPACITY);
     let mut tasks = vec![tokio::spawn(Dispatcher::new(writers, Arc::clone(&health)).run(jobs))];

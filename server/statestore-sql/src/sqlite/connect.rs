@@ -141,12 +141,12 @@ pub(crate) async fn connection(
 ) -> Result<StoreConnection, Error> {
     let connection = pool.get_sqlite_connection_pool().acquire().await;
     let connection = connection.map_err(|error| classify::driver(&error))?;
-    let mut lane = StoreConnection::new(connection.detach());
+    let mut connection = StoreConnection::new(connection.detach());
     let cache = format!("PRAGMA cache_size = -{cache_kib}");
-    lane.rows(cache.into(), Parameters::default()).await?;
-    let mode = lane.run_static("PRAGMA journal_mode").await?;
+    connection.rows(cache.into(), Parameters::default()).await?;
+    let mode = connection.run_static("PRAGMA journal_mode").await?;
     let mode = mode.first().map_or(Ok(""), |row| row.text(0))?;
-    let level = lane.run_static("PRAGMA synchronous").await?;
+    let level = connection.run_static("PRAGMA synchronous").await?;
     let level = level.first().map_or(Ok(0), |row| row.number(0))?;
     if !mode.eq_ignore_ascii_case("wal") || level < 2 {
         return Err(Error::Refused(format!(
@@ -155,7 +155,7 @@ pub(crate) async fn connection(
                  network file systems"
         )));
     }
-    Ok(lane)
+    Ok(connection)
 }
 
 /// Increments the writer epoch. Commits from a process that opened the store earlier then fail, even if the file lock

@@ -100,7 +100,7 @@ pub(crate) fn chunks(count: usize, most: usize) -> impl Iterator<Item = usize> {
 }
 
 /// Like [`chunks`], for rarely used statements. Sizes are powers of two, so that even fewer distinct sizes occur.
-pub(crate) fn powers(count: usize, most: usize) -> impl Iterator<Item = usize> {
+pub(crate) fn power_of_two_chunks(count: usize, most: usize) -> impl Iterator<Item = usize> {
     let mut left = count;
     std::iter::from_fn(move || {
         let next = left.checked_ilog2().map(|power| usize::min(1 << power, most))?;
@@ -117,7 +117,7 @@ pub(crate) fn padded(count: usize) -> usize {
 }
 
 /// Like [`padded`], for frequently used statements. Adds at most seven rows of padding.
-pub(crate) fn eighths(count: usize) -> usize {
+pub(crate) fn padded_to_eight(count: usize) -> usize {
     if count <= 8 { count } else { count.next_multiple_of(8) }
 }
 

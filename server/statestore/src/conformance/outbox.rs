@@ -136,7 +136,7 @@ pub async fn a_page_ends_with_its_bytes_too(fixture: &mut impl Fixture) {
         payload: Bytes::from(vec![7; limits::PAGE_BYTES]),
         ..dead_letter(id, "default", "Counter")
     });
-    store.insert_dead_letters(dead_letters.to_vec()).await.expect("buried");
+    store.insert_dead_letters(dead_letters.to_vec()).await.expect("inserted");
     let ids = |rows: Vec<DeadLetterRow>| rows.into_iter().map(|row| row.id).collect::<Vec<_>>();
     assert_eq!(ids(store.dead_letters("default", "", "", 9).await.expect("read")), ["l1"]);
     let of_type = store.dead_letters("default", "Counter", "l1", 9).await;

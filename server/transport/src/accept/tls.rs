@@ -54,7 +54,7 @@ pub(super) struct TlsInfo {
 pub(super) enum Wire {
     Plain(TcpStream),
     /// Waiting for the first byte, which shows whether the client uses TLS.
-    Silent(TcpStream, Arc<Handshakes>),
+    AwaitingFirstByte(TcpStream, Arc<Handshakes>),
     Opening(Handshake),
     Secure(Box<TlsStream<TcpStream>>),
     /// The handshake failed.
@@ -145,12 +145,12 @@ impl Wire {
     pub(super) fn new(stream: TcpStream, tls: Option<&Arc<Handshakes>>) -> Self {
         match tls {
             None => Self::Plain(stream),
-            Some(tls) => Self::Silent(stream, Arc::clone(tls)),
+            Some(tls) => Self::AwaitingFirstByte(stream, Arc::clone(tls)),
         }
     }
 
     pub(super) fn is_opening(&self) -> bool {
-        matches!(self, Self::Silent(..) | Self::Opening(_))
+        matches!(self, Self::AwaitingFirstByte(..) | Self::Opening(_))
     }
 
     /// Drives the handshake. Resolves to its result, or to `None` if the connection uses plain text.
@@ -159,13 +159,13 @@ impl Wire {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<TlsInfo>, Refusal>> {
         // Peek at the first byte to distinguish plain text from a failed handshake.
-        if let Self::Silent(stream, handshakes) = self {
+        if let Self::AwaitingFirstByte(stream, handshakes) = self {
             let is_tls = match ready!(first_byte(stream, cx))? {
                 HANDSHAKE_RECORD => true,
                 _ if handshakes.tls.takes_plain => false,
                 _ => return Poll::Ready(Err(Refusal::PlainText)),
             };
-            if let Self::Silent(stream, handshakes) = std::mem::replace(self, Self::Closed) {
+            if let Self::AwaitingFirstByte(stream, handshakes) = std::mem::replace(self, Self::Closed) {
                 *self = match is_tls {
                     true => Self::Opening(handshakes.begin(stream)),
                     false => Self::Plain(stream),
@@ -194,7 +194,7 @@ impl Wire {
         match self {
             Self::Plain(stream) => Some(Pin::new(stream)),
             Self::Secure(stream) => Some(Pin::new(stream.as_mut())),
-            Self::Silent(..) | Self::Opening(_) | Self::Closed => None,
+            Self::AwaitingFirstByte(..) | Self::Opening(_) | Self::Closed => None,
         }
     }
 }
@@ -203,7 +203,7 @@ impl fmt::Debug for Wire {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Plain(_) => "Plain",
-            Self::Silent(..) => "Silent",
+            Self::AwaitingFirstByte(..) => "AwaitingFirstByte",
             Self::Opening(_) => "Opening",
             Self::Secure(_) => "Secure",
             Self::Closed => "Closed",

@@ -22,7 +22,7 @@ pub fn is_key(text: &str) -> bool {
 
 /// Returns true if a key was given in place of a key's name. Such a value must not be logged.
 #[must_use]
-pub fn is_pasted(name: &str) -> bool {
+pub fn looks_like_key(name: &str) -> bool {
     is_key(name) && name.len() == PREFIX.len() + 43
 }
 

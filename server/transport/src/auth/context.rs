@@ -169,7 +169,7 @@ impl AuthContext {
     ///
     /// # Errors
     /// As [`check`](Self::check).
-    pub fn hold(&self, target: &Target<'_>) -> Result<(), CallError> {
+    pub fn check_and_watch(&self, target: &Target<'_>) -> Result<(), CallError> {
         self.check(target)?;
         if let Some(checked) = &self.checked {
             checked.lock().held.insert((self.needs, target.into()));
@@ -177,8 +177,8 @@ impl AuthContext {
         Ok(())
     }
 
-    /// Repeats the checks that [`hold`](Self::hold) recorded.
-    pub(super) fn check_held(&self) -> Result<(), CallError> {
+    /// Repeats the checks that [`check_and_watch`](Self::check_and_watch) recorded.
+    pub(super) fn recheck_watched(&self) -> Result<(), CallError> {
         let held = self.checked.as_ref().map(|checked| checked.lock().held.clone());
         let mut held = held.iter().flatten();
         held.try_for_each(|(needs, target)| self.check_for(*needs, &target.get()))

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::LazyLock};
 
-use callboard_proto::{FILE_DESCRIPTOR_SET, options::v1::Permission as Said};
+use callboard_proto::{FILE_DESCRIPTOR_SET, options::v1::Permission as Declared};
 use callboard_types::Permission;
 use prost_reflect::{DescriptorPool, ServiceDescriptor};
 
@@ -10,16 +10,16 @@ use prost_reflect::{DescriptorPool, ServiceDescriptor};
 const OPTION: &str = "callboard.options.v1.permission";
 /// The permissions of the standard gRPC services on this port. Reflection is open to callers with any permission, and
 /// reveals nothing to other callers.
-const OTHERS: [(&str, Needs); 2] =
-    [("/grpc.health.v1.Health/", Needs::Nothing), ("/grpc.reflection.", Needs::Anything)];
+const OTHERS: [(&str, RequiredPermission); 2] =
+    [("/grpc.health.v1.Health/", RequiredPermission::Public), ("/grpc.reflection.", RequiredPermission::Any)];
 
 /// The permission that a method requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Needs {
+pub(super) enum RequiredPermission {
     /// No authentication.
-    Nothing,
+    Public,
     /// Any permission.
-    Anything,
+    Any,
     /// A specific permission.
     One(Permission),
 }
@@ -29,7 +29,7 @@ pub(super) enum Needs {
 pub(super) struct Method {
     /// The method's path. Empty if it is not a built-in method.
     pub(super) path: &'static str,
-    pub(super) needs: Needs,
+    pub(super) needs: RequiredPermission,
     /// True if the response is a stream, which may last as long as the connection.
     pub(super) streams: bool,
 }
@@ -37,12 +37,12 @@ pub(super) struct Method {
 impl Method {
     /// Returns true for gRPC's health service, whose response does not depend on the caller.
     pub(super) fn is_health_check(self) -> bool {
-        self.needs == Needs::Nothing && self.path.is_empty()
+        self.needs == RequiredPermission::Public && self.path.is_empty()
     }
 
     /// Returns true if calls of the method are written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
-        matches!(self.needs, Needs::One(Permission::Operate | Permission::Admin))
+        matches!(self.needs, RequiredPermission::One(Permission::Operate | Permission::Admin))
     }
 }
 
@@ -54,16 +54,16 @@ static METHODS: LazyLock<HashMap<&str, Method>> = LazyLock::new(|| {
         let option = option.clone();
         service.methods().collect::<Vec<_>>().into_iter().filter_map(move |method| {
             let declared = method.options().get_extension(&option).as_enum_number();
-            let needs = match Said::try_from(declared.unwrap_or_default()) {
-                Ok(Said::None) => Needs::Nothing,
-                Ok(Said::Call | Said::Publish | Said::Subscribe | Said::Schedule) => {
-                    Needs::One(Permission::Call)
+            let needs = match Declared::try_from(declared.unwrap_or_default()) {
+                Ok(Declared::None) => RequiredPermission::Public,
+                Ok(Declared::Call | Declared::Publish | Declared::Subscribe | Declared::Schedule) => {
+                    RequiredPermission::One(Permission::Call)
                 }
-                Ok(Said::Host) => Needs::One(Permission::Host),
-                Ok(Said::View) => Needs::One(Permission::View),
-                Ok(Said::Operate) => Needs::One(Permission::Operate),
-                Ok(Said::Admin) => Needs::One(Permission::Admin),
-                Ok(Said::Unspecified) | Err(_) => return None,
+                Ok(Declared::Host) => RequiredPermission::One(Permission::Host),
+                Ok(Declared::View) => RequiredPermission::One(Permission::View),
+                Ok(Declared::Operate) => RequiredPermission::One(Permission::Operate),
+                Ok(Declared::Admin) => RequiredPermission::One(Permission::Admin),
+                Ok(Declared::Unspecified) | Err(_) => return None,
             };
             // Leak the path, because the table lives for the whole process.
             let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
@@ -80,7 +80,7 @@ pub(super) fn of(path: &str) -> Method {
         return *method;
     }
     let other = OTHERS.iter().find(|(start, _)| path.starts_with(start));
-    let needs = other.map_or(Needs::One(Permission::Admin), |(_, needs)| *needs);
+    let needs = other.map_or(RequiredPermission::One(Permission::Admin), |(_, needs)| *needs);
     Method { path: "", needs, streams: true }
 }
 
@@ -105,9 +105,9 @@ mod tests {
         let needs = |path| of(path).needs;
         assert_eq!(
             needs("/callboard.gateway.v1.GatewayService/Invoke"),
-            Needs::One(Permission::Call)
+            RequiredPermission::One(Permission::Call)
         );
-        assert_eq!(needs("/callboard.nobody.v1.Knows/This"), Needs::One(Permission::Admin));
-        assert_eq!(needs("/grpc.health.v1.Health/Check"), Needs::Nothing);
+        assert_eq!(needs("/callboard.nobody.v1.Knows/This"), RequiredPermission::One(Permission::Admin));
+        assert_eq!(needs("/grpc.health.v1.Health/Check"), RequiredPermission::Public);
     }
 }

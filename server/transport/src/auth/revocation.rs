@@ -17,7 +17,7 @@ use tonic::{Status, body::Body};
 
 use super::{
     AuthContext, Authenticator,
-    method_permissions::{Method, Needs},
+    method_permissions::{Method, RequiredPermission},
 };
 use crate::status::to_status;
 
@@ -54,7 +54,7 @@ pub(super) async fn until_revoked(
     };
     // Keep host sessions open even if the rules are stale. This is safe, because a node without a lease runs no turns.
     // Closing a session would count as a failed attempt for each of its turns.
-    let is_exempt = matches!(method.needs, Needs::Nothing | Needs::One(Permission::Host));
+    let is_exempt = matches!(method.needs, RequiredPermission::Public | RequiredPermission::One(Permission::Host));
     let needs_rules = auth.caller.is_subject_to_rules() && !is_exempt;
     let mut stale = authenticator.0.stale.subscribe();
     let mut seen: Option<Arc<Access>> = None;
@@ -68,7 +68,7 @@ pub(super) async fn until_revoked(
         let is_same = seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &access));
         if !is_same || expires_at.is_some() {
             let admitted = authenticator.admit(&access, &auth.caller, method);
-            if let Err(error) = admitted.and_then(|()| auth.check_held()) {
+            if let Err(error) = admitted.and_then(|()| auth.recheck_watched()) {
                 return error;
             }
         }

@@ -142,6 +142,6 @@ async fn a_node_without_a_lease_neither_accepts_nor_rejects_a_key() {
 
     let stream = authenticator.until_revoked(auth);
     lease.revoke();
-    tokio::spawn(authenticator.follow());
+    tokio::spawn(authenticator.watch_lease());
     assert_eq!(stream.await.kind, ErrorKind::LeaseLost);
 }

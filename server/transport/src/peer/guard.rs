@@ -22,7 +22,7 @@ use crate::{metrics::PEER_REFUSED, status::to_status};
 const HANDSHAKES: [&str; 2] =
     ["/callboard.peer.v1.HandshakeService/Open", "/callboard.peer.v1.HandshakeService/Redeem"];
 /// The methods that a node without an id can call, to discover the cluster and join it.
-const NEWCOMERS: [&str; 2] =
+const JOIN_METHODS: [&str; 2] =
     ["/callboard.peer.v1.MembershipService/Greet", "/callboard.peer.v1.MembershipService/Join"];
 
 /// Rejects requests without a session with [`ErrorKind::PeerRefused`], before their body is read. Adds [`PeerNode`] to
@@ -77,7 +77,7 @@ impl<S> Guarded<S> {
             let text = "the session is unknown or was evicted; open a new one".to_owned();
             return Err(("unknown_session", text));
         };
-        if peer.0 == NodeId::ZERO && !NEWCOMERS.contains(&path) {
+        if peer.0 == NodeId::ZERO && !JOIN_METHODS.contains(&path) {
             return Err((
                 "no_number",
                 "this node has no id yet and must join the cluster first".to_owned(),

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_opens_nothing_on_another_connection() {
+    fn a_token_is_invalid_on_another_connection() {
         let sessions = Sessions::new(4);
         sessions.open([1; 32], NodeId(1), address(1));
         assert_eq!(sessions.find(&[1; 32], address(2)), None);

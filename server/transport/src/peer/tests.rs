@@ -256,7 +256,7 @@ async fn a_channel_authenticates_again_when_its_node_gets_an_id() {
 #[tokio::test]
 async fn another_secret_is_refused_and_the_dialing_side_says_so() {
     let listening = TestListener::start(node(1));
-    let stranger = node_of("cluster-a", "a guess, or a cluster next door", 2);
+    let stranger = node_of("cluster-a", "a guess, or another cluster", 2);
     let (status, error) = refusal(stranger, 1, &listening).await;
     assert_eq!(from_status(&status).kind, ErrorKind::PeerRefused);
     assert!(matches!(error, PeerError::Refused { .. }), "{error}");

@@ -79,7 +79,7 @@ impl HostPort {
     pub(super) async fn session(&self, system: &str, actor_type: &str) -> Result<Session, Failure> {
         loop {
             let session = self.sessions.lock().await.recv().await;
-            let mut session = session.ok_or_else(|| misbehaved("cannot connect"))?;
+            let mut session = session.ok_or_else(|| invalid_host_error("cannot connect"))?;
             if session.begin(system, actor_type).await? {
                 return Ok(session);
             }
@@ -174,13 +174,13 @@ impl Session {
             return match result.outcome {
                 Some(Outcome::Reply(_)) => Ok((at, None)),
                 Some(Outcome::Error(error)) if error.reason == "UNKNOWN_ACTION" => {
-                    Err(misbehaved("does not support state checks; build it with a newer SDK"))
+                    Err(invalid_host_error("does not support state checks; build it with a newer SDK"))
                 }
                 Some(Outcome::Error(error)) => Ok((at, Some(error))),
-                Some(Outcome::Cancelled(_)) | None => Err(misbehaved("cancelled a turn")),
+                Some(Outcome::Cancelled(_)) | None => Err(invalid_host_error("cancelled a turn")),
             };
         }
-        Err(misbehaved("disconnected before it had read the states"))
+        Err(invalid_host_error("disconnected before it had read the states"))
     }
 
     async fn next(&mut self) -> Result<Option<FromHost>, Failure> {
@@ -201,7 +201,7 @@ impl Session {
 
     async fn send_frame(&self, frame: ToHost) -> Result<(), Failure> {
         let message = ConnectResponse { frames: vec![NodeFrame { frame: Some(frame) }] };
-        self.to.send(Ok(message)).await.map_err(|_| misbehaved("closed its connection"))
+        self.to.send(Ok(message)).await.map_err(|_| invalid_host_error("closed its connection"))
     }
 }
 
@@ -225,6 +225,6 @@ fn welcome(address: SocketAddr) -> Welcome {
 }
 
 /// Returns the error for a program that does not behave like a host.
-pub(super) fn misbehaved(what: &str) -> Failure {
+pub(super) fn invalid_host_error(what: &str) -> Failure {
     Failure::new(Exit::Other, "COMMAND", format!("the program {what}"))
 }

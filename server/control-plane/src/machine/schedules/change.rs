@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     NextTime, Schedule, Schedules, Spec, When, call_hash,
-    later::LATER_VERSION,
+    delayed_calls::DELAYED_CALLS_VERSION,
     one_shot_hash,
     record::{Details, TRIGGERS_MAX, Trigger},
     requests::{Idempotent, REQUESTS_VERSION, SETTING_VERSION},
@@ -200,11 +200,11 @@ impl Change {
             }
             Self::Later(create) => create.run_later(all, now),
             Self::LaterCompletion(ended) => {
-                ended.run(all, now, Schedule::later_hash);
+                ended.run(all, now, Schedule::delayed_call_hash);
                 Ok(None)
             }
             Self::LaterCompletionByValue(ended) => {
-                ended.run(all, now, Schedule::later_hash_by_value);
+                ended.run(all, now, Schedule::delayed_call_hash_by_value);
                 Ok(None)
             }
             Self::MissedOccurrences(missed) => {
@@ -228,7 +228,7 @@ impl Change {
             Self::CreateFor(_) | Self::DeleteFor(_) => REQUESTS_VERSION,
             Self::Renew(_) => RENEWAL_VERSION,
             Self::SetFor(_) => SETTING_VERSION,
-            Self::Later(_) | Self::LaterCompletion(_) => LATER_VERSION,
+            Self::Later(_) | Self::LaterCompletion(_) => DELAYED_CALLS_VERSION,
             Self::LaterCompletionByValue(_) => ANNOTATIONS_VERSION,
             _ => 3,
         })

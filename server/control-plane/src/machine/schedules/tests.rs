@@ -17,7 +17,7 @@ use crate::machine::{
     stored::Stored,
 };
 
-mod later;
+mod delayed_calls;
 mod requests;
 
 fn spec(when: When) -> Spec {

@@ -96,11 +96,11 @@ fn put(
         }
         Write::Vote { vote, done } => {
             waiting.push(Waiter::Done(done));
-            transaction.open_table(META)?.insert(VOTE, codec::seal(&vote).as_slice())?;
+            transaction.open_table(META)?.insert(VOTE, codec::encode_checksummed(&vote).as_slice())?;
         }
         Write::Committed { committed, done } => {
             waiting.push(Waiter::Done(done));
-            let bytes = codec::seal(&committed);
+            let bytes = codec::encode_checksummed(&committed);
             transaction.open_table(META)?.insert(COMMITTED, bytes.as_slice())?;
         }
         Write::Truncate { from, done } => {
@@ -109,7 +109,7 @@ fn put(
         }
         Write::Purge { upto, done } => {
             waiting.push(Waiter::Done(done));
-            transaction.open_table(META)?.insert(PURGED, codec::seal(&upto).as_slice())?;
+            transaction.open_table(META)?.insert(PURGED, codec::encode_checksummed(&upto).as_slice())?;
             transaction.open_table(LOG)?.retain_in(..=upto.index, |_, _| false)?;
         }
     }

@@ -36,9 +36,9 @@ pub(super) fn encode(state: &StoredState) -> Option<Vec<u8>> {
     let format_4 = (state.version, state.schedules_version, core, settings, schedules, requests);
     let fits_4 = keys.is_empty() && rules.is_empty() && quotas.is_empty() && evolutions.is_empty();
     Some(if core.cluster_version < ACCESS_VERSION && fits_4 {
-        codec::seal_format(4, &format_4)
+        codec::encode_checksummed_as(4, &format_4)
     } else {
-        codec::seal_format(7, &(format_4, keys, rules, quotas, evolutions))
+        codec::encode_checksummed_as(7, &(format_4, keys, rules, quotas, evolutions))
     })
 }
 

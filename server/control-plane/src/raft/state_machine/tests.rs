@@ -33,9 +33,9 @@ fn a_snapshot_in_format_2_is_read_and_one_in_a_newer_format_is_rejected() {
     assert_eq!(nodes, [(1, "a:1"), (2, "b:1")]);
     let cart = state.machine.types().next().expect("registered");
     assert_eq!(*cart.shards, [ShardOwner::new(NodeId(1), Epoch(1)); 3]);
-    let back = read(&state.sealed()).expect("readable");
+    let back = read(&state.encode_snapshot()).expect("readable");
     assert_eq!((back.version, Machine::from(back.machine)), (7, state.machine));
-    assert_eq!(read(&codec::seal_format(10, &7_u64)), Err(CodecError::UnknownFormat(10)));
+    assert_eq!(read(&codec::encode_checksummed_as(10, &7_u64)), Err(CodecError::UnknownFormat(10)));
 }
 
 #[tokio::test]
@@ -52,7 +52,7 @@ async fn a_snapshot_that_is_built_late_does_not_replace_a_newer_one_from_the_lea
         state.clone(),
         snapshots.clone(),
         Publisher::new(NodeId(1)),
-        Cadence::new(1_000),
+        SnapshotTrigger::new(1_000),
     );
     let stored_version = || {
         let stored = snapshots.load().expect("readable").expect("a snapshot");
@@ -63,7 +63,7 @@ async fn a_snapshot_that_is_built_late_does_not_replace_a_newer_one_from_the_lea
 
     let mut late = machine.get_snapshot_builder().await;
     let leaders = state_at(20);
-    machine.install_snapshot(&leaders.meta(), leaders.sealed().into()).await.expect("installed");
+    machine.install_snapshot(&leaders.meta(), leaders.encode_snapshot().into()).await.expect("installed");
     late.build_snapshot().await.expect("built");
     assert_eq!(stored_version(), 20);
 

@@ -1,4 +1,4 @@
-mod set_back;
+mod clock_set_back;
 
 use callboard_types::ErrorKind;
 use chrono::DateTime;
@@ -276,7 +276,7 @@ fn times_are_recomputed_when_time_zone_rules_change() {
 }
 
 #[test]
-fn a_day_that_an_island_skipped_has_no_times() {
+fn a_day_that_a_time_zone_skipped_has_no_occurrences() {
     assert_eq!(
         next("0 12 * * *", "Pacific/Apia", "2011-12-29T21:00:00Z", 3),
         ["2011-12-29T22:00:00Z", "2011-12-30T22:00:00Z", "2011-12-31T22:00:00Z"]

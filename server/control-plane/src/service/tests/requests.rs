@@ -121,7 +121,7 @@ fn a_request_without_a_name_has_the_same_one_at_each_attempt() {
 }
 
 #[test]
-fn a_reminder_is_set_whatever_was_set_before() {
+fn create_with_replace_overwrites_an_existing_schedule() {
     let nodes = cluster(1, |_| {});
     let node = &nodes[0];
     let set = |id: &str, delay_ms| {

@@ -460,7 +460,7 @@ fn a_million_pending_schedules_fit_one_node_and_come_back() {
     measured(&format!("{count} schedules at {rate}/s; memory grew by {} MiB", grown >> 20));
     let state = nodes[0].handle.proposer.replicated.read().clone();
     let began = Tick::now();
-    let bytes = state.sealed().len();
+    let bytes = state.encode_snapshot().len();
     let micros = Tick::now().micros_since(began);
     measured(&format!("a snapshot has {bytes} bytes, encoded in {} ms", micros / 1_000));
     drop(state);
@@ -481,7 +481,7 @@ fn resident() -> u64 {
 }
 
 #[test]
-fn an_alarm_that_is_set_again_while_it_rings_rings_again() {
+fn a_schedule_that_is_set_again_while_firing_fires_again() {
     let nodes = cluster(1, |_| {});
     let node = &nodes[0];
     let alarm = || spec(When::After(20));

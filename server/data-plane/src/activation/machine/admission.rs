@@ -15,7 +15,7 @@ use super::{
 use crate::{
     activation::{
         delivery_markers::{DeliveryMarker, MARKERS_MAX},
-        operate::Tool,
+        operate::AdminOperation,
         outcome::{OutcomeLookup, Outcomes, StoreLookup, StoredOutcome, id_hash},
     },
     call::{Call, ReplyTo, id_timestamp},
@@ -44,7 +44,7 @@ impl Activation {
         replayed: bool,
         fx: &mut Vec<Effect>,
     ) -> Admission {
-        if call.action.starts_with('$') && Tool::from_action(&call.action).is_none() {
+        if call.action.starts_with('$') && AdminOperation::from_action(&call.action).is_none() {
             return self.on_internal(env, call, fx);
         }
         self.last_used = env.now;
@@ -411,7 +411,7 @@ fn work_of(definition: &TypeDefinition, call: &Call) -> Option<Work> {
         return Some(Work::Read);
     }
     if call.action.starts_with('$') {
-        return operate::tool_of(definition.kind, call);
+        return operate::admin_work_of(definition.kind, call);
     }
     if let Some(found) = definition.actions.get(&call.action) {
         let alone = definition.speculation_off || found.speculation_off;

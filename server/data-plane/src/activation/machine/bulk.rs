@@ -4,7 +4,7 @@ use callboard_types::{CallError, Durability, ErrorKind};
 
 use super::{Activation, Effect, Env, QueuedCall, Work, completion::payload_of};
 use crate::{
-    activation::operate::{ImportOutcome, PastState, Tool},
+    activation::operate::{ImportOutcome, PastState, AdminOperation},
     call::Reply,
 };
 
@@ -27,7 +27,7 @@ impl Activation {
             ImportOutcome::Unchanged
         } else if self.state.blob().is_none() && self.state.tags().is_empty() {
             ImportOutcome::Created
-        } else if item.work == Work::Tool(Tool::Import { replace: true }) {
+        } else if item.work == Work::Admin(AdminOperation::Import { replace: true }) {
             ImportOutcome::Replaced
         } else {
             ImportOutcome::Conflict
@@ -54,7 +54,7 @@ impl Activation {
     /// start the timers of actors that were never called.
     pub(super) fn deactivate_after_import(&mut self, env: Env<'_>) {
         let Some(busy) = self.busy.as_ref().filter(|busy| !busy.mailbox.is_empty()) else { return };
-        let imports = |item: &QueuedCall| matches!(item.work, Work::Tool(Tool::Import { .. }));
+        let imports = |item: &QueuedCall| matches!(item.work, Work::Admin(AdminOperation::Import { .. }));
         if !env.keep_in_memory && busy.mailbox.iter().all(imports) {
             self.queue_deactivation(env);
         }

@@ -316,7 +316,7 @@ impl Activation {
     }
 
     /// Executes the calls at the front of the mailbox that need no host. These are default reads, which return the
-    /// current state, and operator tools, which do not need an initialised actor either.
+    /// current state, and admin operations, which do not need an initialised actor either.
     pub(super) fn settle_in_memory(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) {
         self.sort_postponed(env.now);
         self.cancel_if_reader_gone(env, fx);
@@ -326,7 +326,7 @@ impl Activation {
         {
             match work {
                 Work::Read if !self.init.is_pending() => {}
-                Work::Tool(tool) if self.run_tool(env, tool, fx) => continue,
+                Work::Admin(operation) if self.run_admin_operation(env, operation, fx) => continue,
                 Work::Turn { .. } if self.drop_replaced_timer(env, fx) => continue,
                 Work::Turn { .. } if self.choose_reader(env, fx) => continue,
                 _ => return,

@@ -56,7 +56,7 @@ impl Activation {
 /// Hands back one copy of the call for each caller that waits for it. An accepted call needs no further copy if it has
 /// an inbox row, because the next owner replays that row.
 pub(super) fn hand_back(item: QueuedCall, now: Tick, fx: &mut Vec<Effect>) {
-    let self_initiated = matches!(item.work, Work::Tool(_)) && item.call.asynchronous;
+    let self_initiated = matches!(item.work, Work::Admin(_)) && item.call.asynchronous;
     if item.work == Work::Init || item.timer.is_some() || self_initiated {
         return;
     }

@@ -4,7 +4,7 @@ use callboard_types::{CallError, Durability, ErrorKind, Kind, Tick};
 
 use super::{Activation, Effect, Env, Phase, QueuedCall, Work};
 use crate::{
-    activation::operate::{PastState, Tool},
+    activation::operate::{PastState, AdminOperation},
     call::{Call, Payload, Reply, ReplyTo},
 };
 
@@ -12,19 +12,19 @@ use crate::{
 const DEACTIVATE_RECHECK_MS: u64 = 50;
 
 impl Activation {
-    /// Executes the tool at the front of the mailbox. No turn may be running. Returns false if the tool has to wait.
-    pub(super) fn run_tool(&mut self, env: Env<'_>, tool: Tool, fx: &mut Vec<Effect>) -> bool {
+    /// Executes the operation at the front of the mailbox. No turn may be running. Returns false if it has to wait.
+    pub(super) fn run_admin_operation(&mut self, env: Env<'_>, operation: AdminOperation, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
         if busy.mailbox.front().is_none_or(|item| item.checking) {
             return false;
         }
-        let execute = match tool {
-            Tool::Checkpoint => Self::checkpoint,
-            Tool::Deactivate => return self.deactivate(env, fx),
-            Tool::Delete => Self::delete,
-            Tool::Restore => Self::restore,
-            Tool::Import { .. } => Self::import,
-            Tool::Purge => Self::purge,
+        let execute = match operation {
+            AdminOperation::Checkpoint => Self::checkpoint,
+            AdminOperation::Deactivate => return self.deactivate(env, fx),
+            AdminOperation::Delete => Self::delete,
+            AdminOperation::Restore => Self::restore,
+            AdminOperation::Import { .. } => Self::import,
+            AdminOperation::Purge => Self::purge,
         };
         let item = busy.mailbox.pop_front().expect("the mailbox is not empty");
         execute(self, env, item, fx);
@@ -43,7 +43,7 @@ impl Activation {
     /// Deactivates the actor once all other queued calls have run. Later calls create a new activation.
     fn deactivate(&mut self, env: Env<'_>, fx: &mut Vec<Effect>) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
-        let leaves = |item: &QueuedCall| item.work == Work::Tool(Tool::Deactivate);
+        let leaves = |item: &QueuedCall| item.work == Work::Admin(AdminOperation::Deactivate);
         if !busy.mailbox.iter().all(|item| leaves(item) || item.timer.is_some()) {
             busy.mailbox.rotate_left(1);
             return true;
@@ -124,7 +124,7 @@ impl Activation {
 
     /// Queues a deactivation, as if an operator had requested it.
     pub(super) fn queue_deactivation(&mut self, env: Env<'_>) {
-        let mut call = Tool::Deactivate.call(
+        let mut call = AdminOperation::Deactivate.call(
             Payload::default(),
             String::new(),
             (env.now, env.wall),
@@ -133,7 +133,7 @@ impl Activation {
         // Mark it as accepted, so that it runs even though no caller waits for it.
         call.asynchronous = true;
         call.deadline = Tick::NEVER;
-        let work = Work::Tool(Tool::Deactivate);
+        let work = Work::Admin(AdminOperation::Deactivate);
         self.busy_mut().mailbox.push_back(QueuedCall::new(call, work, env.now));
     }
 
@@ -144,9 +144,9 @@ impl Activation {
     }
 }
 
-/// Returns the kind of work for a tool call, or `None` if the action is not a tool or the type does not support tools.
-pub(super) fn tool_of(kind: Kind, call: &Call) -> Option<Work> {
-    let tool = Tool::from_action(&call.action)?;
+/// Returns the kind of work for an admin operation, or `None` if the action is not one or the type is a pool.
+pub(super) fn admin_work_of(kind: Kind, call: &Call) -> Option<Work> {
+    let operation = AdminOperation::from_action(&call.action)?;
     // Pool instances are managed by Callboard, not by operators.
-    (kind != Kind::Pooled).then_some(Work::Tool(tool))
+    (kind != Kind::Pooled).then_some(Work::Admin(operation))
 }

@@ -4,7 +4,7 @@ use callboard_types::Tick;
 
 use super::Effect;
 use crate::{
-    activation::operate::Tool,
+    activation::operate::AdminOperation,
     call::{Call, Outcome, Reply, ReplyTo},
 };
 
@@ -18,7 +18,7 @@ pub(super) enum Work {
     /// The actor's initialisation.
     Init,
     /// An operator's operation on the actor.
-    Tool(Tool),
+    Admin(AdminOperation),
 }
 
 impl Work {
@@ -26,7 +26,7 @@ impl Work {
     pub(super) fn mutates(self) -> bool {
         match self {
             Self::Turn { read_only, .. } => !read_only,
-            Self::Tool(tool) => tool.mutates(),
+            Self::Admin(operation) => operation.mutates(),
             Self::Read | Self::Init => false,
         }
     }
@@ -65,7 +65,7 @@ pub(super) struct QueuedCall {
     /// The earliest time for the next retry.
     pub(super) not_before: Tick,
     /// True if a host did not understand the call, so it was sent to another host.
-    pub(super) passed_on: bool,
+    pub(super) rerouted: bool,
     /// True if an operator cancelled the call while a host was running it.
     pub(super) stopped: bool,
     pub(super) arrived: Tick,
@@ -93,7 +93,7 @@ impl QueuedCall {
             attempts: 0,
             failures: 0,
             not_before: Tick::default(),
-            passed_on: false,
+            rerouted: false,
             stopped: false,
             arrived: now,
             due: now,

@@ -78,13 +78,13 @@ impl Activation {
     ) {
         self.blocking_error = Some(Box::new(error.clone()));
         item.attempts = item.attempts.saturating_sub(1);
-        if env.other_hosts && !item.passed_on {
-            item.passed_on = true;
+        if env.other_hosts && !item.rerouted {
+            item.rerouted = true;
             self.avoided_session = self.busy_mut().session;
             self.abandon_run(fx);
             return self.busy_mut().mailbox.push_front(item);
         }
-        item.passed_on = false;
+        item.rerouted = false;
         if !item.call.asynchronous {
             return self.settle(env, item, Err(error), (false, Vec::new()), fx);
         }

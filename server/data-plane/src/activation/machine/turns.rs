@@ -9,7 +9,7 @@ use super::{
     is_last_attempt, retries::cancelled_by_operator,
 };
 use crate::{
-    activation::{named_timers::is_timer_call, operate::Tool, workflow::Workflow},
+    activation::{named_timers::is_timer_call, operate::AdminOperation, workflow::Workflow},
     call::{Call, Metadata, Payload, ReplyTo},
     deliveries::outcome_call,
 };
@@ -96,7 +96,7 @@ impl Activation {
 
     fn wants_init(&self, env: Env<'_>) -> bool {
         // Do not initialise an actor only to deactivate it.
-        let stays = |item: &QueuedCall| item.work != Work::Tool(Tool::Deactivate);
+        let stays = |item: &QueuedCall| item.work != Work::Admin(AdminOperation::Deactivate);
         let waiting = self.busy.as_ref().is_some_and(|busy| busy.mailbox.iter().any(stays));
         (waiting || env.keep_in_memory) && self.init.delayed_until(env.now).is_none()
     }
@@ -342,7 +342,7 @@ fn count_ready(env: Env<'_>, busy: &PendingWork) -> usize {
                 return if ready == 0 { usize::from(undurable == 0) } else { ready };
             }
             Work::Turn { .. } => ready += 1,
-            Work::Read | Work::Init | Work::Tool(_) => break,
+            Work::Read | Work::Init | Work::Admin(_) => break,
         }
     }
     ready

@@ -11,13 +11,13 @@ use callboard_types::{ActorId, Tick};
 use crate::deliveries::confirm::Confirmation;
 
 /// How long a confirmation waits for others, in milliseconds.
-pub const GATHER_MS: u64 = 50;
+pub const CONFIRM_BATCH_DELAY_MS: u64 = 50;
 /// The batch size at which confirmations to one target are sent immediately. It is small because each unconfirmed
 /// delivery occupies a marker in the target's row. All senders in the cluster share that row's
 /// [`MARKERS_MAX`](crate::activation::delivery_markers::MARKERS_MAX) markers.
-pub const GATHER_MAX: usize = 32;
+pub const CONFIRM_BATCH_MAX: usize = 32;
 /// The maximum number of pending confirmations per worker. When it is reached, all of them are sent.
-pub const GATHERED_MAX: usize = 4_096;
+pub const CONFIRMS_PENDING_MAX: usize = 4_096;
 
 /// Pending confirmations, by target.
 #[derive(Debug)]
@@ -48,18 +48,18 @@ impl ConfirmationBatches {
 
     pub(super) fn add(&mut self, target: ActorId, confirmed: Confirmation, now: Tick) {
         if self.waiting.is_empty() {
-            self.due = now.plus_millis(GATHER_MS);
+            self.due = now.plus_millis(CONFIRM_BATCH_DELAY_MS);
         }
         self.count += 1;
         let of_target = self.waiting.entry(target.clone()).or_default();
         of_target.push(confirmed);
-        if of_target.len() >= GATHER_MAX {
+        if of_target.len() >= CONFIRM_BATCH_MAX {
             let confirmed = std::mem::take(of_target);
             self.waiting.remove(&target);
             self.count -= confirmed.len();
             self.full.push((target, confirmed));
         }
-        if self.count >= GATHERED_MAX {
+        if self.count >= CONFIRMS_PENDING_MAX {
             self.due = now;
         }
     }

@@ -31,10 +31,10 @@ pub struct StoredRow {
     pub item: bytes::Bytes,
 }
 
-/// One page of a pass (a scan of a shard's due outbox rows).
+/// One page of a scan of a shard's due outbox rows.
 #[derive(Debug, Default)]
 pub struct Page {
-    /// The number of the pass that requested the page.
+    /// The number of the scan that requested the page.
     pub number: u64,
     /// Rows in order of (due time, sequence).
     pub rows: Vec<StoredRow>,
@@ -56,7 +56,7 @@ pub enum Effect {
     Read {
         /// The shard.
         place: TypeShard,
-        /// The number of the pass.
+        /// The number of the scan.
         number: u64,
         /// Read rows after this (due time, sequence number).
         after: (Millis, u64),
@@ -64,7 +64,7 @@ pub enum Effect {
         until: Millis,
     },
     /// Delete a completed row, and pass the commit result to [`Deliveries::on_row_deleted`].
-    End {
+    DeleteRow {
         /// The id of the deletion.
         ticket: u64,
         /// The shard.

@@ -121,7 +121,7 @@ impl Fixture {
     /// Takes the pending row deletions, as (ticket, sequence number, dead-letter error).
     fn ends(&mut self) -> Vec<(u64, u64, Option<ErrorKind>)> {
         let end = |effect: &Effect| match effect {
-            Effect::End { ticket, sequence, dead, .. } => {
+            Effect::DeleteRow { ticket, sequence, dead, .. } => {
                 Some((*ticket, *sequence, dead.as_ref().map(|dead| dead.error.kind)))
             }
             _ => None,

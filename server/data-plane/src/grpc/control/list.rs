@@ -83,7 +83,7 @@ impl Actors {
             let mut listed = self.store.list(system, r#type, key_prefix, after, batch).await?;
             let mut goes_on = listed.len() == batch;
             if !asked.tags.is_empty() {
-                goes_on |= cut_to_a_page_of_bytes(&mut listed);
+                goes_on |= truncate_to_page_bytes(&mut listed);
             }
             until = listed.last().filter(|_| goes_on).map(|last| last.id.key.to_string());
             rows.extend(self.with_tags(listed, &asked.tags).await?);
@@ -137,7 +137,7 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
 
 /// Truncates the list once the actors' states add up to the byte limit of a page. The state size matters because an
 /// actor's tags can only be loaded together with its state. Returns true if rows were left for the next page.
-fn cut_to_a_page_of_bytes(rows: &mut Vec<ActorSummary>) -> bool {
+fn truncate_to_page_bytes(rows: &mut Vec<ActorSummary>) -> bool {
     let (all, mut bytes) = (rows.len(), 0);
     rows.retain(|row| {
         let fits = bytes < limits::PAGE_BYTES as u64;

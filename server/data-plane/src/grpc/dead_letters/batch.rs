@@ -10,7 +10,7 @@ use super::filter::Scan;
 use crate::grpc::convert;
 
 /// The maximum number of dead letters per batch.
-const LETTERS_MAX: usize = 100;
+const BATCH_SIZE_MAX: usize = 100;
 
 /// A batch starts no further dead letter after this time, so that it ends well within a client's timeout.
 const DURATION_MS: u64 = 2_000;
@@ -47,7 +47,7 @@ impl Batch {
         operation: impl Fn(String) -> F,
     ) -> Result<BatchResult, CallError> {
         let end = Tick::now().plus_millis(DURATION_MS);
-        let page = self.scan.page(self.after, LETTERS_MAX).await?;
+        let page = self.scan.page(self.after, BATCH_SIZE_MAX).await?;
         let (mut result, mut next) = (BatchResult::default(), page.next);
         let mut ids = page.letters.into_iter().map(|letter| letter.id).peekable();
         while let Some(id) = ids.next() {

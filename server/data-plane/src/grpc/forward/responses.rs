@@ -108,10 +108,10 @@ impl Stream for ForwardResponses {
             let welcome = ForwardResponse { credits, streams: true, ..ForwardResponse::default() };
             return Poll::Ready(Some(Ok(welcome)));
         }
-        if let Some(breach) = &mut this.breach
-            && let Poll::Ready(broken) = Pin::new(breach).poll(cx)
+        if let Some(violation) = &mut this.violation
+            && let Poll::Ready(broken) = Pin::new(violation).poll(cx)
         {
-            this.breach = None;
+            this.violation = None;
             if let Ok(status) = broken {
                 this.answers.close();
                 this.rest.clear();

@@ -59,7 +59,7 @@ impl Hosts {
         let system = convert::system_or_default(&register.system).to_owned();
         check_name("system", &system)?;
         for definition in &register.types {
-            auth.hold(&Target::of_type(&system, &definition.name))?;
+            auth.check_and_watch(&Target::of_type(&system, &definition.name))?;
         }
         let view = self.view();
         let checked = Arc::new(self.off_thread(move || check(&view, system, register)).await?);
@@ -229,7 +229,7 @@ fn keep_state_type(view: &ClusterView, system: &str, definition: &mut TypeDefini
 impl CheckedRegistration {
     fn plan(&self, view: &ClusterView, connected: &ConnectedHosts) -> Result<Plan, CallError> {
         let candidates = self.types.iter().map(|(candidate, _)| {
-            (candidate.clone(), connected.occasion(view, &self.system, candidate))
+            (candidate.clone(), connected.registration_reason(view, &self.system, candidate))
         });
         registration::plan(view, &self.system, &self.descriptors, &candidates.collect::<Vec<_>>())
     }

@@ -64,7 +64,7 @@ impl ConnectedHosts {
     /// Decides whether a registration makes an earlier schema current again, as after a rollback. Returns `Promoted` if
     /// the schema is in the type's history and no connected host uses a later one from that history. Only the owner of
     /// the type's first shard promotes schemas.
-    pub(super) fn occasion(
+    pub(super) fn registration_reason(
         &self,
         view: &ClusterView,
         system: &str,
@@ -72,7 +72,7 @@ impl ConnectedHosts {
     ) -> RegistrationReason {
         let is_newest = || {
             let known =
-                view.type_of(system, &offered.definition.name).filter(|it| decides(view, it))?;
+                view.type_of(system, &offered.definition.name).filter(|it| may_promote_schemas(view, it))?;
             let history = &view.evolutions.get(&known.id)?.history;
             let rank = history.rank(offered.schema)?;
             let others = self.schemas(known.id, history);
@@ -87,7 +87,7 @@ impl ConnectedHosts {
 
     /// Returns the schema that should become the type's current one, or `None` if no change is needed.
     fn schema_to_promote(&self, view: &ClusterView, of: &TypeView) -> Option<&Arc<HostSchema>> {
-        if !decides(view, of) || of.descriptor_set.is_empty() {
+        if !may_promote_schemas(view, of) || of.descriptor_set.is_empty() {
             return None;
         }
         let evolution = view.evolutions.get(&of.id).cloned().unwrap_or_default();
@@ -102,7 +102,7 @@ impl ConnectedHosts {
     }
 }
 
-fn decides(view: &ClusterView, of: &TypeView) -> bool {
+fn may_promote_schemas(view: &ClusterView, of: &TypeView) -> bool {
     view.supports_schema_history && of.shards.first().is_some_and(|owner| owner.node == view.node)
 }
 

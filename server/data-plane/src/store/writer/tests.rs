@@ -21,7 +21,7 @@ struct TwoPartitions {
     attempts: Semaphore,
 }
 
-callboard_statestore::state_store_front!(TwoPartitions, store, {
+callboard_statestore::delegate_state_store!(TwoPartitions, store, {
     fn write_partitions(&self) -> usize {
         2
     }

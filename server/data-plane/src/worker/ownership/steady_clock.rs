@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_boots_with_a_clock_an_hour_ahead_leaves_nothing_behind() {
+    fn a_wrong_wall_clock_at_boot_has_no_lasting_effect() {
         let mut clock = SteadyClock::new(START);
         assert_eq!(clock.follow(START, Millis(0)), Millis(0));
         for (minute, wrong) in [(0, HOUR_MS), (2, HOUR_MS), (4, 0), (9, 0)] {
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_an_hour_ahead_for_a_moment_leaves_nothing_behind() {
+    fn a_brief_forward_jump_has_no_lasting_effect() {
         let mut clock = trusted();
         assert_eq!(follow(&mut clock, 1_000, 1_000), 1_000);
         assert_eq!(follow(&mut clock, 2_000, HOUR_MS + 2_000), 3_000);
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_right_is_caught_up_with_and_one_that_is_set_back_at_once() {
+    fn a_forward_jump_is_followed_gradually_and_a_backward_jump_at_once() {
         let mut clock = trusted();
         let mut time = 0;
         for minute in 0..=61_u32 {

@@ -8,7 +8,7 @@ use crate::{
     },
     deliveries::{
         confirm::{self, Confirmation},
-        machine::GATHER_MS,
+        machine::CONFIRM_BATCH_DELAY_MS,
     },
     workers::{Message, RoutedCall},
 };
@@ -191,7 +191,7 @@ async fn a_target_on_another_node_gets_all_confirmations_in_one_call() {
         let Executor { cx, deliveries, .. } = &mut harness.worker.executor;
         assert!(deliveries.confirm(cx, target, confirmed).is_none());
     }
-    harness.advance(GATHER_MS - 1);
+    harness.advance(CONFIRM_BATCH_DELAY_MS - 1);
     assert!(harness.forwarded_ids().is_empty());
     harness.advance(1);
     let [message] = &harness.forwarded_calls()[..] else { panic!("one call") };

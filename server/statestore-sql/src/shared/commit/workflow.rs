@@ -44,14 +44,14 @@ impl PartitionWriter {
     }
 
     async fn write_history(&mut self, of: &HistoryChanges<'_>) -> Result<(), Failure> {
-        if !of.forget_below.is_empty() {
+        if !of.prune_below.is_empty() {
             let (ids, below): (Vec<_>, Vec<_>) =
-                of.forget_below.iter().map(|(id, below)| (*id, signed(below.0))).unzip();
+                of.prune_below.iter().map(|(id, below)| (*id, signed(below.0))).unzip();
             self.link.rows(Statement::PruneHistoryByRevision, keys(&ids).and(below)).await?;
         }
-        if !of.forget_before.is_empty() {
+        if !of.prune_before.is_empty() {
             let (ids, before): (Vec<_>, Vec<_>) =
-                of.forget_before.iter().map(|(id, before)| (*id, before.0)).unzip();
+                of.prune_before.iter().map(|(id, before)| (*id, before.0)).unzip();
             self.link.rows(Statement::PruneHistoryByTime, keys(&ids).and(before)).await?;
         }
         if !of.keep.is_empty() {

@@ -87,10 +87,10 @@ async fn keys_of_a_shard_are_read_from_its_own_index() {
 }
 
 #[test]
-fn rare_rows_take_few_different_statements() {
+fn power_of_two_chunks_have_few_distinct_sizes() {
     let mut sizes = std::collections::BTreeSet::new();
     for count in 0..1_000 {
-        let parts: Vec<usize> = powers(count, 128).collect();
+        let parts: Vec<usize> = power_of_two_chunks(count, 128).collect();
         assert_eq!(parts.iter().sum::<usize>(), count);
         sizes.extend(parts);
     }

@@ -124,8 +124,8 @@ pub(super) fn build(flow: Flow) -> String {
             let known = OnConflict::columns(key).do_nothing().to_owned();
             text(insert(History::Table, PAST, rows).on_conflict(known))
         }
-        Flow::PruneHistoryByRevision { rows } => forget(History::Revision, rows),
-        Flow::PruneHistoryByTime { rows } => forget(History::SettledAt, rows),
+        Flow::PruneHistoryByRevision { rows } => prune_history(History::Revision, rows),
+        Flow::PruneHistoryByTime { rows } => prune_history(History::SettledAt, rows),
         Flow::Immediate => immediate(),
         Flow::Delayed => delayed(),
         Flow::OfActor => of_actor(),
@@ -264,7 +264,7 @@ fn finish(rows: usize) -> String {
 }
 
 /// Parameters of each row: system, type, key, cutoff.
-fn forget(column: History, rows: usize) -> String {
+fn prune_history(column: History, rows: usize) -> String {
     let one = || {
         Condition::all()
             .add(Expr::col(History::System).eq(bound()))

@@ -88,7 +88,7 @@ impl Writer {
         let ([item], [CommitResult::Committed]) = (&batch.actors[..], results) else {
             return Ok(false);
         };
-        if item.previous == Revision::ZERO || !is_only_a_row(item) {
+        if item.previous == Revision::ZERO || !only_updates_actor_row(item) {
             return Ok(false);
         }
         let mut parameters = Parameters::with_capacity(13);
@@ -330,7 +330,7 @@ impl Writer {
 }
 
 /// Returns true if a commit only updates an actor's row to a new revision, without deleting the actor.
-fn is_only_a_row(item: &ActorCommit) -> bool {
+fn only_updates_actor_row(item: &ActorCommit) -> bool {
     item.spill.is_empty()
         && item.inbox_done.is_empty()
         && item.outbox.is_empty()

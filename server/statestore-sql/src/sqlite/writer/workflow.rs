@@ -9,7 +9,7 @@ use crate::{
     counter::signed,
     sqlite::{
         connection::Parameters,
-        sql::{Flow, Shape, chunks, eighths, padded, powers},
+        sql::{Flow, Shape, chunks, padded_to_eight, padded, power_of_two_chunks},
     },
     workflow::{HistoryChanges, Steps, outbox_rows, tombstones},
 };
@@ -53,18 +53,18 @@ impl Writer {
 
     async fn write_history(&mut self, pasts: &HistoryChanges<'_>) -> Result<(), Error> {
         let below = |rows| Flow::PruneHistoryByRevision { rows };
-        self.run_by_key(&pasts.forget_below, below, |parameters, (id, below)| {
+        self.run_by_key(&pasts.prune_below, below, |parameters, (id, below)| {
             name(parameters, id);
             parameters.number(signed(below.0));
         })
         .await?;
         let before = |rows| Flow::PruneHistoryByTime { rows };
-        self.run_by_key(&pasts.forget_before, before, |parameters, (id, before)| {
+        self.run_by_key(&pasts.prune_before, before, |parameters, (id, before)| {
             name(parameters, id);
             parameters.number(before.0);
         })
         .await?;
-        let sizes = Box::new(powers(pasts.keep.len(), ROWS_MAX));
+        let sizes = Box::new(power_of_two_chunks(pasts.keep.len(), ROWS_MAX));
         self.put(
             &pasts.keep,
             sizes,
@@ -90,7 +90,7 @@ impl Writer {
         self.run_by_key_padded(
             ended,
             // Use little padding: every turn may complete a delivery, and each padding row costs an index lookup.
-            eighths,
+            padded_to_eight,
             |rows| Flow::DeleteOutbox { rows },
             |parameters, done| {
                 parameters
@@ -108,7 +108,7 @@ impl Writer {
         &mut self,
         dead_letters: &[&DeadLetterRow],
     ) -> Result<(), Error> {
-        let sizes = Box::new(powers(dead_letters.len(), ROWS_MAX));
+        let sizes = Box::new(power_of_two_chunks(dead_letters.len(), ROWS_MAX));
         self.put(
             dead_letters,
             sizes,
@@ -128,7 +128,7 @@ impl Writer {
         changes: &[&BroadcastChange],
     ) -> Result<(), Error> {
         let steps = Steps::of(changes);
-        let sizes = Box::new(powers(steps.records.len(), ROWS_MAX));
+        let sizes = Box::new(power_of_two_chunks(steps.records.len(), ROWS_MAX));
         self.put(
             &steps.records,
             sizes,

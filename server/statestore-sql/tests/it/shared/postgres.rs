@@ -53,7 +53,7 @@ async fn a_server_with_unsafe_disk_settings_is_rejected() {
 }
 
 #[tokio::test]
-async fn what_cannot_work_is_refused_by_name() {
+async fn unsupported_databases_and_invalid_options_are_refused() {
     let url = Postgres::shared().database();
     assert!(refusal("oracle://localhost/x").await.contains("postgres://"));
     let latin = format!("{}_latin", name(&url));

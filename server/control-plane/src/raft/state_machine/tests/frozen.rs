@@ -193,7 +193,7 @@ fn with_checksum(parts: &[&[u8]]) -> Vec<u8> {
 /// format too, the encoding must equal `bytes`.
 #[track_caller]
 fn check_frozen(state: &State, bytes: &[u8], written: u8) {
-    let encoded = state.sealed();
+    let encoded = state.encode_snapshot();
     assert_eq!(encoded[0], written);
     if written == bytes[0] {
         assert_eq!(encoded, bytes);

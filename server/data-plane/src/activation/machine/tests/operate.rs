@@ -1,14 +1,14 @@
-//! Tests of operator tools and state history.
+//! Tests of admin operations and state history.
 
 use callboard_statestore::HistoryCutoff;
 use callboard_types::settings::History;
 
 use super::*;
-use crate::activation::operate::{PastState, Tool};
+use crate::activation::operate::{PastState, AdminOperation};
 
 impl Fixture {
-    fn tool(&mut self, id: &str, tool: Tool) -> Waiter {
-        self.call(id, tool.action())
+    fn operation(&mut self, id: &str, operation: AdminOperation) -> Waiter {
+        self.call(id, operation.action())
     }
 
     /// Runs an `add` turn that sets the state, and completes its commit.
@@ -32,7 +32,7 @@ impl Fixture {
 fn a_deletion_is_one_commit_that_leaves_outcomes_and_a_higher_revision() {
     let mut stage = Fixture::durable();
     stage.add("1", "one");
-    let mut deleted = stage.tool("2", Tool::Delete);
+    let mut deleted = stage.operation("2", AdminOperation::Delete);
     stage.run();
     let unit = stage.commit().expect("a tombstone");
     let record = &unit.commit.record;
@@ -46,7 +46,7 @@ fn a_deletion_is_one_commit_that_leaves_outcomes_and_a_higher_revision() {
     stage.committed(&unit);
     assert_eq!(deleted.answer().expect("answered").expect("ok").revision.0, 2);
     assert!(stage.call("1", "add").answer().expect("a stored outcome").is_ok());
-    let again = stage.tool("2", Tool::Delete).answer().expect("a stored outcome");
+    let again = stage.operation("2", AdminOperation::Delete).answer().expect("a stored outcome");
     assert_eq!(again.expect("ok").revision.0, 2);
     let unit = stage.add("3", "fresh").expect("a commit");
     assert_eq!((unit.commit.record.deleted, unit.commit.record.revision.0), (false, 3));
@@ -60,7 +60,7 @@ fn deleted_actor_is_initialised_again_and_stays_deleted_after_a_reload() {
         let turn = stage.run()[0];
         stage.reply(turn, state);
     }
-    let _delete = stage.tool("2", Tool::Delete);
+    let _delete = stage.operation("2", AdminOperation::Delete);
     stage.run();
     let unit = stage.commit().expect("a commit");
     stage.committed(&unit);
@@ -72,7 +72,7 @@ fn deleted_actor_is_initialised_again_and_stays_deleted_after_a_reload() {
     stage.with(|a, env, fx| a.restart(env, fx));
     stage.load(Some(unit.commit.record));
     assert!(stage.activation.is_deleted());
-    let mut nothing = stage.tool("9", Tool::Delete);
+    let mut nothing = stage.operation("9", AdminOperation::Delete);
     stage.run();
     assert_eq!(nothing.answer().expect("at once").expect("ok").revision.0, 3);
     assert!(stage.commit().is_none(), "a deleted actor needs no second tombstone");
@@ -82,7 +82,7 @@ fn deleted_actor_is_initialised_again_and_stays_deleted_after_a_reload() {
 fn a_deletion_whose_commit_is_discarded_is_made_again_from_the_row() {
     let mut stage = Fixture::durable();
     stage.add("1", "one");
-    let mut deleted = stage.tool("2", Tool::Delete);
+    let mut deleted = stage.operation("2", AdminOperation::Delete);
     stage.run();
     stage.commit().expect("a commit");
     stage.with(|a, env, fx| a.restart(env, fx));
@@ -104,7 +104,7 @@ fn a_deletion_whose_commit_is_discarded_is_made_again_from_the_row() {
 fn a_checkpoint_is_answered_when_what_the_actor_has_is_durable() {
     let mut stage = Fixture::new(definition(Durability::Snapshot));
     stage.add("1", "one");
-    let mut saved = stage.tool("2", Tool::Checkpoint);
+    let mut saved = stage.operation("2", AdminOperation::Checkpoint);
     stage.run();
     let unit = stage.commit().expect("a save");
     assert_eq!(unit.commit.record.state, Some(blob("one")));
@@ -112,12 +112,12 @@ fn a_checkpoint_is_answered_when_what_the_actor_has_is_durable() {
     stage.committed(&unit);
     let reply = saved.answer().expect("answered").expect("ok");
     assert_eq!((reply.revision.0, reply.durable), (1, true));
-    let mut clean = stage.tool("3", Tool::Checkpoint);
+    let mut clean = stage.operation("3", AdminOperation::Checkpoint);
     stage.run();
     assert!(clean.answer().expect("nothing is new").is_ok() && stage.commit().is_none());
     let mut stage = Fixture::durable();
     stage.add("1", "one");
-    let mut always = stage.tool("2", Tool::Checkpoint);
+    let mut always = stage.operation("2", AdminOperation::Checkpoint);
     stage.run();
     assert!(always.answer().expect("answered").expect("ok").durable);
 }
@@ -125,7 +125,7 @@ fn a_checkpoint_is_answered_when_what_the_actor_has_is_durable() {
 #[test]
 fn deactivation_waits_for_queued_calls_and_unsaved_state() {
     let mut stage = Fixture::new(definition(Durability::Snapshot));
-    let mut leaves = stage.tool("1", Tool::Deactivate);
+    let mut leaves = stage.operation("1", AdminOperation::Deactivate);
     let mut later = stage.call("2", "add");
     let turn = stage.run()[0];
     stage.reply(turn, "one");
@@ -173,12 +173,12 @@ fn a_turn_that_asks_for_a_checkpoint_is_answered_when_it_is_saved() {
 }
 
 #[test]
-fn tools_need_no_initialised_actor_and_no_host() {
-    for tool in [Tool::Checkpoint, Tool::Delete, Tool::Deactivate] {
+fn admin_operations_need_no_initialised_actor_and_no_host() {
+    for operation in [AdminOperation::Checkpoint, AdminOperation::Delete, AdminOperation::Deactivate] {
         let mut stage = Fixture::new(with_init(Durability::Durable));
-        let mut answered = stage.tool("1", tool);
-        assert!(stage.run().is_empty(), "{tool:?}");
-        assert!(answered.answer().expect("at once").is_ok(), "{tool:?}");
+        let mut answered = stage.operation("1", operation);
+        assert!(stage.run().is_empty(), "{operation:?}");
+        assert!(answered.answer().expect("at once").is_ok(), "{operation:?}");
     }
 }
 
@@ -213,11 +213,11 @@ fn every_revision_is_kept_as_long_as_the_type_says_and_can_be_restored() {
 #[test]
 fn types_without_rows_of_their_own_restore_nothing() {
     let mut stage = Fixture::new(definition(Durability::Snapshot));
-    let mut restored = stage.tool("1", Tool::Restore);
+    let mut restored = stage.operation("1", AdminOperation::Restore);
     stage.run();
     assert_eq!(restored.error(), ErrorKind::UnknownRevision);
     let mut stage = Fixture::durable();
-    let mut junk = stage.tool("1", Tool::Restore);
+    let mut junk = stage.operation("1", AdminOperation::Restore);
     stage.run();
     assert_eq!(junk.error(), ErrorKind::InvalidArgument);
 }

@@ -3,7 +3,7 @@
 use callboard_types::settings;
 
 use super::*;
-use crate::activation::{machine::TIMER_ENTRY, operate::Tool};
+use crate::activation::{machine::TIMER_ENTRY, operate::AdminOperation};
 
 /// A counter whose action `add` is fired every 100 ms, and `read` every 250 ms.
 fn ticking(durability: Durability) -> TypeDefinition {
@@ -196,7 +196,7 @@ fn a_firing_that_waits_behind_a_purge_does_not_bring_the_actor_back() {
     let mut stage = Fixture::ticking(Durability::Durable);
     let _added = stage.call("1", "add");
     let turn = stage.run()[0];
-    let _purged = stage.call("2", Tool::Purge.action());
+    let _purged = stage.call("2", AdminOperation::Purge.action());
     stage.advance(100);
     stage.reply(turn, "one");
     assert!(stage.run().is_empty());

@@ -29,7 +29,7 @@ fn confirmations_within_a_short_time_share_one_call() {
     let mut stage = Fixture::new();
     stage.gather("x", "1");
     stage.gather("y", "2");
-    stage.advance(GATHER_MS - 1);
+    stage.advance(CONFIRM_BATCH_DELAY_MS - 1);
     stage.gather("x", "3");
     assert!(stage.sent_confirmations().is_empty(), "the batch waits for more confirmations");
     let wake = stage.machine.next_wake(stage.now);
@@ -42,7 +42,7 @@ fn confirmations_within_a_short_time_share_one_call() {
     let all =
         [("x".to_owned(), vec!["1".to_owned(), "3".to_owned()]), ("y".into(), vec!["2".into()])];
     assert_eq!(stage.sent_confirmations(), all);
-    stage.advance(GATHER_MS);
+    stage.advance(CONFIRM_BATCH_DELAY_MS);
     assert!(stage.sent_confirmations().is_empty(), "each confirmation is sent once");
     assert_eq!(stage.machine.next_wake(stage.now), Tick::NEVER);
 }
@@ -51,29 +51,29 @@ fn confirmations_within_a_short_time_share_one_call() {
 fn full_batch_is_sent_at_once_while_others_wait() {
     let mut stage = Fixture::new();
     stage.gather("y", "first");
-    (0..GATHER_MAX).for_each(|n| stage.gather("x", &n.to_string()));
+    (0..CONFIRM_BATCH_MAX).for_each(|n| stage.gather("x", &n.to_string()));
     assert!(stage.machine.next_wake(stage.now) <= stage.now.tick);
     let sent_confirmations = stage.sent_confirmations();
     assert_eq!(
         (sent_confirmations.len(), sent_confirmations[0].0.as_str(), sent_confirmations[0].1.len()),
-        (1, "x", GATHER_MAX)
+        (1, "x", CONFIRM_BATCH_MAX)
     );
-    stage.advance(GATHER_MS);
+    stage.advance(CONFIRM_BATCH_DELAY_MS);
     assert_eq!(stage.sent_confirmations(), [("y".to_owned(), vec!["first".to_owned()])]);
 }
 
 #[test]
 fn pending_confirmations_are_bounded() {
     let mut stage = Fixture::new();
-    (1..GATHERED_MAX).for_each(|n| stage.gather(&n.to_string(), "r"));
+    (1..CONFIRMS_PENDING_MAX).for_each(|n| stage.gather(&n.to_string(), "r"));
     assert!(stage.sent_confirmations().is_empty());
     stage.gather("one more", "r");
-    assert_eq!(stage.sent_confirmations().len(), GATHERED_MAX);
+    assert_eq!(stage.sent_confirmations().len(), CONFIRMS_PENDING_MAX);
     assert!(stage.sent_confirmations().is_empty());
 }
 
 #[test]
-fn a_node_that_stops_keeps_no_confirmation_back() {
+fn a_stopping_node_sends_all_pending_confirmations() {
     let mut stage = Fixture::new();
     stage.gather("x", "1");
     assert!(stage.machine.is_busy(), "the node must not stop before it has confirmed to x");
@@ -94,6 +94,6 @@ fn confirmation_is_sent_even_after_the_shard_is_closed() {
     stage.gather("x", "1");
     stage.machine.close(SHARD);
     stage.machine.pause(true);
-    stage.advance(GATHER_MS);
+    stage.advance(CONFIRM_BATCH_DELAY_MS);
     assert_eq!(stage.sent_confirmations(), [("x".to_owned(), vec!["1".to_owned()])]);
 }

@@ -174,7 +174,7 @@ impl World {
         self.under_way.extend(sent.into_iter().map(|(ticket, _)| ticket));
         for effect in std::mem::take(&mut self.stage.fx) {
             match effect {
-                Effect::End { ticket, sequence, dead, .. } => {
+                Effect::DeleteRow { ticket, sequence, dead, .. } => {
                     assert!(dead.is_none(), "no delivery should be abandoned: {dead:?}");
                     self.ends.push((ticket, sequence));
                 }

@@ -22,12 +22,12 @@ const CONFLICTS_MAX: u32 = 24;
 const CONFLICT_PAUSE_MS_MAX: u64 = 64;
 
 /// Runs a transaction, and retries it after conflicts.
-macro_rules! despite_conflicts {
+macro_rules! retry_on_conflict {
     ($transaction:expr) => {{
         let mut conflicts = 0;
         loop {
             match $transaction.await {
-                Err(Failure::Conflict(_)) if $crate::shared::link::back_off(conflicts).await => {
+                Err(Failure::Conflict(_)) if $crate::shared::reconnect::back_off(conflicts).await => {
                     conflicts += 1;
                 }
                 done => break done.map_err(Failure::into_error),
@@ -35,7 +35,7 @@ macro_rules! despite_conflicts {
         }
     }};
 }
-pub(super) use despite_conflicts;
+pub(super) use retry_on_conflict;
 
 /// Sleeps for a random time after a conflict, so that the same transactions do not conflict again. Returns false if the
 /// retry limit is reached.
@@ -48,12 +48,12 @@ pub(super) async fn back_off(conflicts: u32) -> bool {
 
 /// A connection that is reopened on demand.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct ReconnectingSession {
     pub(super) server: Arc<Server>,
     session: Option<Box<dyn Session>>,
 }
 
-impl Link {
+impl ReconnectingSession {
     /// Connects immediately, so that connection errors are reported at startup.
     pub(crate) async fn open(server: &Arc<Server>) -> Result<Self, Error> {
         let (session, _) = server.connect(Stage::Opening).await?;

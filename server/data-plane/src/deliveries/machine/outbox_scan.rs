@@ -1,5 +1,5 @@
-//! Reads a shard's outbox rows from the store, and merges them with newly committed rows. One page-by-page scan of the
-//! due rows is called a *pass*.
+//! Reads a shard's outbox rows from the store, and merges them with newly committed rows. A scan reads the due rows
+//! page by page.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -18,10 +18,10 @@ use crate::{
 
 /// The initial and maximum delay before an outbox is read again because its rows did not fit into memory, in
 /// milliseconds.
-const PASS_PAUSE_MS: (u64, u64) = (250, 30_000);
+const SCAN_PAUSE_MS: (u64, u64) = (250, 30_000);
 /// The maximum interval between checks of shards that have future rows, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;
-/// The maximum number of new rows that are buffered during a pass. If more arrive, another pass follows.
+/// The maximum number of new rows that are buffered during a scan. If more arrive, another scan follows.
 const BUFFERED_MAX: usize = 4_096;
 
 /// The state of one shard's outbox.
@@ -37,7 +37,7 @@ pub(super) struct Shard {
     deleted: HashSet<u64>,
     /// The queues that have rows only in the store.
     absent: HashSet<QueueKey>,
-    pass: Option<Pass>,
+    scan: Option<OutboxScan>,
     /// When the next row becomes due.
     next_due: Option<Millis>,
     /// When to read the rows that did not fit into memory.
@@ -47,16 +47,16 @@ pub(super) struct Shard {
     pub(super) dead: usize,
 }
 
-/// A pass in progress.
+/// A scan in progress.
 #[derive(Debug)]
-struct Pass {
+struct OutboxScan {
     number: u64,
     until: Millis,
-    /// The rows that were committed during the pass.
+    /// The rows that were committed during the scan.
     buffered: VecDeque<(QueueKey, Row)>,
-    /// True if another pass must follow.
+    /// True if another scan must follow.
     again: bool,
-    /// True if the pass has loaded any rows into memory.
+    /// True if the scan has loaded any rows into memory.
     loaded_rows: bool,
 }
 
@@ -69,10 +69,10 @@ impl Shard {
             known: HashSet::new(),
             deleted: HashSet::new(),
             absent: HashSet::new(),
-            pass: None,
+            scan: None,
             next_due: None,
             again_at: Tick::NEVER,
-            pause_ms: PASS_PAUSE_MS.0,
+            pause_ms: SCAN_PAUSE_MS.0,
             dead: 0,
         }
     }
@@ -80,14 +80,14 @@ impl Shard {
     /// Records that a row has left memory. It may still be in the store unless `deleted` is true.
     pub(super) fn forget(&mut self, sequence: u64, deleted: bool) {
         self.known.remove(&sequence);
-        if deleted && self.pass.is_some() {
+        if deleted && self.scan.is_some() {
             self.deleted.insert(sequence);
         }
     }
 
-    /// Returns when the shard needs its next pass.
-    pub(super) fn next_pass_at(&self, now: Now) -> Tick {
-        if self.pass.is_some() {
+    /// Returns when the shard needs its next scan.
+    pub(super) fn next_scan_at(&self, now: Now) -> Tick {
+        if self.scan.is_some() {
             return Tick::NEVER;
         }
         self.next_due.map_or(Tick::NEVER, |due| due_tick(now, due)).min(self.again_at)
@@ -111,16 +111,16 @@ impl Deliveries {
         Self { bytes_max, ..Self::default() }
     }
 
-    /// Starts a pass over a shard's rows from the beginning.
-    pub(super) fn begin_pass(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
+    /// Starts a scan over a shard's rows from the beginning.
+    pub(super) fn begin_scan(&mut self, place: TypeShard, now: Now, fx: &mut Vec<Effect>) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
-        if let Some(pass) = &mut shard.pass {
-            pass.again = true;
+        if let Some(scan) = &mut shard.scan {
+            scan.again = true;
             return;
         }
-        self.passes += 1;
-        let (number, until) = (self.passes, now.wall);
-        shard.pass = Some(Pass {
+        self.scans += 1;
+        let (number, until) = (self.scans, now.wall);
+        shard.scan = Some(OutboxScan {
             number,
             until,
             buffered: VecDeque::new(),
@@ -134,18 +134,18 @@ impl Deliveries {
         fx.push(Effect::Read { place, number, after: (Millis(i64::MIN), 0), until });
     }
 
-    /// Starts the passes that are due.
+    /// Starts the scans that are due.
     pub(super) fn check_shards(&mut self, now: Now, fx: &mut Vec<Effect>) {
         if self.next_check > now.tick {
             return;
         }
-        let due = |shard: &Shard| shard.next_pass_at(now) <= now.tick;
+        let due = |shard: &Shard| shard.next_scan_at(now) <= now.tick;
         let places: Vec<TypeShard> =
             self.shards.iter().filter(|(_, shard)| due(shard)).map(|(place, _)| *place).collect();
         for place in places {
-            self.begin_pass(place, now, fx);
+            self.begin_scan(place, now, fx);
         }
-        let checks = self.shards.values().map(|shard| shard.next_pass_at(now)).min();
+        let checks = self.shards.values().map(|shard| shard.next_scan_at(now)).min();
         self.next_check = Tick::NEVER;
         self.schedule_check(checks.unwrap_or(Tick::NEVER), now);
     }
@@ -167,12 +167,12 @@ impl Deliveries {
         now: Now,
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
-        if let Some(pass) = &mut shard.pass {
-            if pass.buffered.len() < BUFFERED_MAX && !pass.again {
-                pass.buffered.push_back((key, row));
+        if let Some(scan) = &mut shard.scan {
+            if scan.buffered.len() < BUFFERED_MAX && !scan.again {
+                scan.buffered.push_back((key, row));
             } else {
-                // The next pass reads this row and all later ones.
-                pass.again = true;
+                // The next scan reads this row and all later ones.
+                scan.again = true;
             }
             return;
         }
@@ -247,7 +247,7 @@ impl Deliveries {
 
     /// Handles a page of a shard's rows.
     pub fn read(&mut self, place: TypeShard, page: Page, now: Now, fx: &mut Vec<Effect>) {
-        let awaited = |shard: &Shard| shard.pass.as_ref().map(|pass| (pass.number, pass.until));
+        let awaited = |shard: &Shard| shard.scan.as_ref().map(|scan| (scan.number, scan.until));
         let Some((number, until)) = self.shards.get(&place).and_then(awaited) else { return };
         if number != page.number {
             return;
@@ -260,7 +260,7 @@ impl Deliveries {
         if page.more {
             return fx.push(Effect::Read { place, number, after, until });
         }
-        self.end_pass(place, page.next_due, now, fx);
+        self.end_scan(place, page.next_due, now, fx);
     }
 
     fn read_row(&mut self, place: TypeShard, row: StoredRow, now: Now, fx: &mut Vec<Effect>) {
@@ -276,10 +276,10 @@ impl Deliveries {
                 let row = Row::new(Some(sequence), due_at, item);
                 let queue = QueueKey::new(place, &source, true, &row.item);
                 if self.admit(place, queue, row, now)
-                    && let Some(pass) =
-                        self.shards.get_mut(&place).and_then(|shard| shard.pass.as_mut())
+                    && let Some(scan) =
+                        self.shards.get_mut(&place).and_then(|shard| shard.scan.as_mut())
                 {
-                    pass.loaded_rows = true;
+                    scan.loaded_rows = true;
                 }
             }
             // The shard has reached the limit on dead letters, so the row stays in the outbox.
@@ -298,7 +298,7 @@ impl Deliveries {
         }
     }
 
-    fn end_pass(
+    fn end_scan(
         &mut self,
         place: TypeShard,
         next_due: Option<Millis>,
@@ -306,15 +306,15 @@ impl Deliveries {
         fx: &mut Vec<Effect>,
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
-        let Some(pass) = shard.pass.take() else { return };
+        let Some(scan) = shard.scan.take() else { return };
         shard.next_due = next_due;
-        shard.pause_ms = if pass.loaded_rows || shard.absent.is_empty() {
-            PASS_PAUSE_MS.0
+        shard.pause_ms = if scan.loaded_rows || shard.absent.is_empty() {
+            SCAN_PAUSE_MS.0
         } else {
-            (shard.pause_ms * 2).min(PASS_PAUSE_MS.1)
+            (shard.pause_ms * 2).min(SCAN_PAUSE_MS.1)
         };
         let deleted = std::mem::take(&mut shard.deleted);
-        for (key, row) in pass.buffered {
+        for (key, row) in scan.buffered {
             let Some(shard) = self.shards.get(&place) else { return };
             let seen =
                 row.sequence.is_some_and(|at| shard.known.contains(&at) || deleted.contains(&at));
@@ -322,10 +322,10 @@ impl Deliveries {
                 self.add_committed_row(place, key, row, now);
             }
         }
-        if pass.again {
-            return self.begin_pass(place, now, fx);
+        if scan.again {
+            return self.begin_scan(place, now, fx);
         }
-        let next = self.shards.get(&place).map_or(Tick::NEVER, |shard| shard.next_pass_at(now));
+        let next = self.shards.get(&place).map_or(Tick::NEVER, |shard| shard.next_scan_at(now));
         self.schedule_check(next, now);
     }
 }

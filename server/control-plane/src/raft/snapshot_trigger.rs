@@ -20,7 +20,7 @@ const ENTRIES_MAX_FACTOR: u64 = 100;
 
 /// Tracks the log growth since the last snapshot and triggers the next one. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Cadence(Arc<Shared>);
+pub(crate) struct SnapshotTrigger(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -38,7 +38,7 @@ struct SinceSnapshot {
     snapshot: usize,
 }
 
-impl Cadence {
+impl SnapshotTrigger {
     /// Creates a tracker that leaves at least `entries_min` entries between two snapshots.
     pub(crate) fn new(entries_min: u64) -> Self {
         let (since_snapshot, due) = (Mutex::default(), Notify::new());
@@ -94,14 +94,14 @@ mod tests {
     /// Simulates a log with entries of `bytes` bytes each and snapshots of `snapshot` bytes. Returns the number of
     /// snapshots taken.
     fn snapshots(entries: u64, bytes: usize, snapshot: usize) -> u64 {
-        let cadence = Cadence::new(1_000);
-        cadence.record_snapshot_size(snapshot);
+        let snapshot_trigger = SnapshotTrigger::new(1_000);
+        snapshot_trigger.record_snapshot_size(snapshot);
         let mut count = 0;
         for _ in 0..entries {
-            cadence.record_applied(1, bytes);
-            if cadence.0.since_snapshot.lock().is_due(1_000) {
-                cadence.record_snapshot_start();
-                cadence.record_snapshot_size(snapshot);
+            snapshot_trigger.record_applied(1, bytes);
+            if snapshot_trigger.0.since_snapshot.lock().is_due(1_000) {
+                snapshot_trigger.record_snapshot_start();
+                snapshot_trigger.record_snapshot_size(snapshot);
                 count += 1;
             }
         }
@@ -121,11 +121,11 @@ mod tests {
 
     #[test]
     fn the_snapshot_task_is_woken_when_a_snapshot_is_due() {
-        let cadence = Cadence::new(2);
-        let woken = || cadence.0.due.notified().now_or_never().is_some();
-        cadence.record_applied(1, 0);
+        let snapshot_trigger = SnapshotTrigger::new(2);
+        let woken = || snapshot_trigger.0.due.notified().now_or_never().is_some();
+        snapshot_trigger.record_applied(1, 0);
         assert!(!woken());
-        cadence.record_applied(1, 0);
+        snapshot_trigger.record_applied(1, 0);
         assert!(woken());
     }
 }

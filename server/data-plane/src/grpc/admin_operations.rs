@@ -20,7 +20,7 @@ use super::{
     convert,
 };
 use crate::{
-    activation::operate::{PastState, Tool, stop_call, withdraw_call},
+    activation::operate::{PastState, AdminOperation, stop_call, withdraw_call},
     call::{Call, Payload, Reply, ReplyTo},
     router::{Requester, Route},
     store::read_error,
@@ -43,14 +43,14 @@ fn not_due(due_at: Millis, latest: Millis) -> Result<(), CallError> {
 
 impl Actors {
     /// Runs an admin operation at the actor's owner.
-    pub(super) async fn use_tool(
+    pub(super) async fn run_admin_operation(
         &self,
         id: Option<pb::ActorId>,
-        tool: Tool,
+        operation: AdminOperation,
         argument: Payload,
     ) -> Result<Reply, CallError> {
         let route = self.one_actor(id)?;
-        self.call_internal(route, |request_id, now, to| tool.call(argument, request_id, now, to))
+        self.call_internal(route, |request_id, now, to| operation.call(argument, request_id, now, to))
             .await
     }
 
@@ -185,7 +185,7 @@ impl Actors {
             None => None,
         };
         let past = PastState::from(self.past(&route, at).await?);
-        let reply = self.use_tool(request.actor, Tool::Restore, past.encode()).await?;
+        let reply = self.run_admin_operation(request.actor, AdminOperation::Restore, past.encode()).await?;
         Ok(RestoreActorResponse { revision: reply.revision.0, restored: past.revision.0 })
     }
 

@@ -2,18 +2,18 @@
 
 use super::*;
 
-async fn check_operator_actions(durability: Durability, tools: &[&str]) {
-    for tool in tools {
+async fn check_operator_actions(durability: Durability, operations: &[&str]) {
+    for operation in operations {
         let mut harness = Harness::serving(counter(durability));
         let mut added = harness.call("1", "add");
         let turn = harness.run().await.remove(0);
         harness.answer(&turn, "one");
         harness.outcome(&mut added).await.expect("added");
         // No time passes and no other message arrives, so nothing else can make the worker process this actor again.
-        let mut used = harness.call("2", tool);
+        let mut used = harness.call("2", operation);
         let reply = harness.outcome(&mut used).await.expect("executed");
-        assert!(reply.durable, "{tool}");
-        assert_eq!(harness.row().await.revision, reply.revision, "{tool}");
+        assert!(reply.durable, "{operation}");
+        assert_eq!(harness.row().await.revision, reply.revision, "{operation}");
     }
 }
 

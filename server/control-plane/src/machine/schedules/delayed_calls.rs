@@ -13,7 +13,7 @@ use super::{
 };
 
 /// The first command version that remembers the action and argument of a completed delayed call.
-pub(crate) const LATER_VERSION: u32 = 7;
+pub(crate) const DELAYED_CALLS_VERSION: u32 = 7;
 
 impl Create {
     /// Creates a delayed call. A request with the same id, action and argument is a retry and has no effect, even if
@@ -23,7 +23,7 @@ impl Create {
         let asked = hash(&self.system, &self.name, &self.spec);
         let known = all.get(&self.system, &self.name).cloned();
         let before = match &known {
-            Some(known) => Some(known.later_hash()),
+            Some(known) => Some(known.delayed_call_hash()),
             None => all.removed.starting_with(upper(asked)),
         };
         match before {
@@ -39,12 +39,12 @@ impl Create {
 
 impl Schedule {
     /// Returns the hash that identifies this delayed call after it has run.
-    pub(super) fn later_hash(&self) -> u128 {
+    pub(super) fn delayed_call_hash(&self) -> u128 {
         hash(&self.system, &self.name, &self.spec())
     }
 
-    /// Like `later_hash`, but also matches a retry whose argument is equal as JSON.
-    pub(super) fn later_hash_by_value(&self) -> u128 {
+    /// Like `delayed_call_hash`, but also matches a retry whose argument is equal as JSON.
+    pub(super) fn delayed_call_hash_by_value(&self) -> u128 {
         hash_by_value(&self.system, &self.name, &self.spec())
     }
 }

@@ -60,12 +60,12 @@ fn a_delayed_call_that_an_older_version_ended_is_not_made_again() {
 fn the_hash_of_a_delayed_call_is_frozen() {
     let mut cluster = Cluster::new();
     let made = cluster.change(0, call(100, "1")).expect("made").expect("there");
-    assert_eq!(made.later_hash(), 285_117_656_986_963_282_433_914_058_281_669_537_680);
+    assert_eq!(made.delayed_call_hash(), 285_117_656_986_963_282_433_914_058_281_669_537_680);
     let mut json = once("json", 100);
     json.spec.argument.content_type = "application/json".into();
     json.spec.argument.data = r#"{"cents": 5}"#.into();
     let made = cluster.change(0, Change::Later(json)).expect("made").expect("there");
-    assert_eq!(made.later_hash_by_value(), 61_208_865_978_465_737_157_785_151_532_473_542_846);
+    assert_eq!(made.delayed_call_hash_by_value(), 61_208_865_978_465_737_157_785_151_532_473_542_846);
 }
 
 #[test]
