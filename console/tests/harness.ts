@@ -120,8 +120,8 @@ export const membersOf = async (node: Node): Promise<Member[]> => JSON.parse(awa
 export async function cluster(more: Record<string, string> = {}): Promise<Node[]> {
   const [store] = await started("../tests/scripts/postgres.sh", ["run"]);
   // Use long timeouts, so that a busy machine causes no lost leases or elections.
-  const patient = { "cluster.lease_ms": "20000", "cluster.lease_margin_ms": "1000", "cluster.election_min_ms": "3000", "cluster.election_max_ms": "6000" };
-  const settings = { "store.url": store, "cluster.secret": "the secret of the console's tests, long enough", ...patient, ...more };
+  const longTimeouts = { "cluster.lease_ms": "20000", "cluster.lease_margin_ms": "1000", "cluster.election_min_ms": "3000", "cluster.election_max_ms": "6000" };
+  const settings = { "store.url": store, "cluster.secret": "the secret of the console's tests, long enough", ...longTimeouts, ...more };
   const first = await Node.start({ ...settings, "cluster.bootstrap_expect": "1" });
   const joining = { ...settings, "cluster.peers": (await membersOf(first))[0].peerAddress };
   const nodes = [first, await Node.start(joining), await Node.start(joining)];

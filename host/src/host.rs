@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use callboard_proto::{
     host::v1::{
         Drain, Register, Turn, host_frame::Frame, host_service_client::HostServiceClient,
-        node_frame::Frame as NodeSays,
+        node_frame::Frame as NodeMessage,
     },
     types::v1::{ActorTypeDefinition, NodeAddress},
 };
@@ -148,8 +148,8 @@ impl<A: Fn(Turn, Context<'_>) -> Done> SessionTask<A> {
         let serve = async {
             loop {
                 match session.serve(&self.host.act).await? {
-                    NodeSays::Topology(topology) => self.add_nodes(topology.nodes),
-                    NodeSays::Drained(_) => return Ok(()),
+                    NodeMessage::Topology(topology) => self.add_nodes(topology.nodes),
+                    NodeMessage::Drained(_) => return Ok(()),
                     _ => {}
                 }
             }

@@ -4,7 +4,7 @@ use std::vec::IntoIter;
 
 use callboard_proto::host::v1::{
     ConnectRequest, ConnectResponse, Hello, HostFrame, NodeFrame, Pong, Register, Turn, Welcome,
-    host_frame::Frame, host_service_client::HostServiceClient, node_frame::Frame as NodeSays,
+    host_frame::Frame, host_service_client::HostServiceClient, node_frame::Frame as NodeMessage,
 };
 use futures::FutureExt;
 use tokio::sync::mpsc;
@@ -83,7 +83,7 @@ impl Session {
         let (received, welcome) = (Vec::new().into_iter(), Welcome::default());
         let mut session = Self { sender, inbox, received, streams: Streams::default(), welcome };
         loop {
-            if let NodeSays::Welcome(welcome) = session.next().await? {
+            if let NodeMessage::Welcome(welcome) = session.next().await? {
                 session.welcome = welcome;
                 return Ok(session);
             }
@@ -98,11 +98,11 @@ impl Session {
         self.send(vec![Frame::Register(register)]).await?;
         loop {
             match self.next().await? {
-                NodeSays::Registered(registered) => {
+                NodeMessage::Registered(registered) => {
                     let refused = registered.error.map(|error| Error::Refused(Box::new(error)));
                     return refused.map_or(Ok(()), Err);
                 }
-                NodeSays::Topology(topology) => self.welcome.nodes = topology.nodes,
+                NodeMessage::Topology(topology) => self.welcome.nodes = topology.nodes,
                 _ => {}
             }
         }
@@ -112,10 +112,10 @@ impl Session {
     ///
     /// # Errors
     /// Fails if the session has ended.
-    pub async fn next(&mut self) -> Result<NodeSays, Error> {
+    pub async fn next(&mut self) -> Result<NodeMessage, Error> {
         loop {
             match self.received.next() {
-                Some(NodeFrame { frame: Some(NodeSays::Ping(ping)) }) => {
+                Some(NodeFrame { frame: Some(NodeMessage::Ping(ping)) }) => {
                     self.send(vec![Frame::Pong(Pong { nonce: ping.nonce })]).await?;
                 }
                 Some(NodeFrame { frame: Some(frame) }) => return Ok(frame),
@@ -142,7 +142,7 @@ impl Session {
     pub async fn serve(
         &mut self,
         act: &impl Fn(Turn, Context<'_>) -> Done,
-    ) -> Result<NodeSays, Error> {
+    ) -> Result<NodeMessage, Error> {
         let mut batch = ResponseBatch::default();
         let mut messages = 0;
         loop {
@@ -163,16 +163,16 @@ impl Session {
                 continue;
             };
             match frame.frame {
-                Some(NodeSays::Run(run)) => {
+                Some(NodeMessage::Run(run)) => {
                     if let Some(turn) = turns::run(run, act, |end| batch.add(Frame::Result(end))) {
                         self.streams.send_pending(turn, |frame| batch.add(frame));
                     }
                 }
-                Some(NodeSays::Window(window)) => {
+                Some(NodeMessage::Window(window)) => {
                     self.streams.grow_window(window, |frame| batch.add(frame));
                 }
-                Some(NodeSays::Ping(ping)) => batch.add(Frame::Pong(Pong { nonce: ping.nonce })),
-                Some(NodeSays::Cancel(cancel)) => {
+                Some(NodeMessage::Ping(ping)) => batch.add(Frame::Pong(Pong { nonce: ping.nonce })),
+                Some(NodeMessage::Cancel(cancel)) => {
                     self.streams.cancel(cancel.turn_id, |frame| batch.add(frame));
                 }
                 None => {}

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from . import junit, machine, process
 from .manifest import Job
-from .results import Case, Result, Status, judge
+from .results import Case, Result, Status, apply_exit_code
 
 _SCRIPTS = Path(__file__).resolve().parent.parent / "scripts"
 
@@ -59,7 +59,7 @@ class Executor:
                 is_prepared = job.is_setup and end.code == 0
                 reported = [Case(command, Status.PASSED)] if is_prepared else []
                 reported += junit.read_folder(reports)
-                cases += judge(command, end.code, reported, self._last_line(job))
+                cases += apply_exit_code(command, end.code, reported, self._last_line(job))
         return Result(job.name, cases, time.monotonic() - started, cpu_seconds)
 
     def _stopped(self, command: str, deadline: float, timeout: float) -> Case:

@@ -48,7 +48,7 @@ class Result:
         return Status.FAILED
 
 
-def judge(command: str, exit_code: int, reported: Sequence[Case], last_line: str) -> list[Case]:
+def apply_exit_code(command: str, exit_code: int, reported: Sequence[Case], last_line: str) -> list[Case]:
     """Combines the test cases that a command reported with its exit code.
 
     The command fails if a case failed, if the exit code indicates an error, or if no test passed.

@@ -7,7 +7,7 @@
 //! errors with the same request id, on any node.
 
 pub mod actors;
-pub mod alarms;
+pub mod schedules;
 pub mod client;
 pub mod clock;
 pub mod cluster;

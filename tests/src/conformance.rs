@@ -1,7 +1,7 @@
 //! The SDK conformance suite. A scripted fake server runs scenarios against an SDK's conformance program.
 //!
 //! `tests/conformance.md` specifies the contract. The suite does not use Callboard's own server, so a bug that an SDK
-//! shares with the server cannot hide. A scenario is an async function that takes a [`stage::Stage`] and returns a
+//! shares with the server cannot hide. A scenario is an async function that takes a [`fixture::Fixture`] and returns a
 //! [`check::Check`]. Each scenario starts its own program and fake server, so scenarios are independent.
 
 pub mod action_stream;
@@ -12,7 +12,7 @@ pub mod gateway;
 pub mod program;
 pub mod server;
 pub mod session;
-pub mod stage;
+pub mod fixture;
 pub mod summary;
 pub mod tools;
 
@@ -40,7 +40,7 @@ mod versions;
 mod workflow;
 
 use futures::{StreamExt as _, stream};
-use stage::{ScenarioFuture, Stage};
+use fixture::{ScenarioFuture, Fixture};
 use summary::{Outcome, Summary};
 use tokio::time::Instant;
 
@@ -52,7 +52,7 @@ pub struct Scenario {
     /// A sentence that states the tested behaviour.
     pub name: &'static str,
     /// The function that runs the scenario.
-    pub run_scenario: fn(Stage) -> ScenarioFuture,
+    pub run_scenario: fn(Fixture) -> ScenarioFuture,
     /// True if the scenario measures timing, and must therefore run alone.
     pub alone: bool,
 }
@@ -68,11 +68,11 @@ impl Scenario {
 macro_rules! scenarios {
     (@alone) => { false };
     (@alone alone) => { true };
-    ($group:literal: $($name:literal $($alone:ident)? => $play:path,)+) => {
+    ($group:literal: $($name:literal $($alone:ident)? => $function:path,)+) => {
         &[$($crate::conformance::Scenario {
             group: $group,
             name: $name,
-            run_scenario: |stage| Box::pin($play(stage)),
+            run_scenario: |fixture| Box::pin($function(fixture)),
             alone: $crate::conformance::scenarios!(@alone $($alone)?),
         },)+]
     };
@@ -119,7 +119,7 @@ pub async fn run(
     jobs: usize,
     mut print: impl FnMut(&str),
 ) -> Result<Summary, check::Failure> {
-    stage::warm_up(command).await?;
+    fixture::warm_up(command).await?;
     // Let the program skip its build check, which can take longer than its startup.
     let built = ["env", "CALLBOARD_CONFORMANCE_BUILT=1"].map(str::to_owned);
     let command = &[&built, command].concat();
@@ -127,9 +127,9 @@ pub async fn run(
     let chosen = all().into_iter().filter(|scenario| scenario.title().contains(only));
     let (alone, together): (Vec<_>, Vec<_>) = chosen.partition(|scenario| scenario.alone);
     for (scenarios, jobs) in [(together, jobs), (alone, 1)] {
-        let plays = scenarios.into_iter().map(|scenario| run_scenario(scenario, command));
-        let mut plays = stream::iter(plays).buffer_unordered(jobs.max(1));
-        while let Some(outcome) = plays.next().await {
+        let runs = scenarios.into_iter().map(|scenario| run_scenario(scenario, command));
+        let mut runs = stream::iter(runs).buffer_unordered(jobs.max(1));
+        while let Some(outcome) = runs.next().await {
             print(&outcome.to_string());
             summary.outcomes.push(outcome);
         }
@@ -139,10 +139,10 @@ pub async fn run(
 
 async fn run_scenario(scenario: Scenario, command: &[String]) -> Outcome {
     let start = Instant::now();
-    let (outcome, log) = match Stage::new(command) {
-        Ok(stage) => {
-            let log = stage.log();
-            ((scenario.run_scenario)(stage).await, log)
+    let (outcome, log) = match Fixture::new(command) {
+        Ok(fixture) => {
+            let log = fixture.log();
+            ((scenario.run_scenario)(fixture).await, log)
         }
         Err(failure) => (Err(failure), program::Log::default()),
     };

@@ -6,7 +6,7 @@ pub mod check;
 pub mod conformance;
 pub mod deploys;
 pub mod error;
-pub mod link;
+pub mod connection;
 pub mod local;
 pub mod mesh;
 pub mod net;

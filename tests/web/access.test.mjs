@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { after, test } from "node:test";
 
-import { events, run, stage } from "./stage.mjs";
+import { events, run, setUp } from "./fixture.mjs";
 
 const ADMIN = "the-key-of-the-admin-of-this-test";
 const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
@@ -15,11 +15,11 @@ await once(issuer.listen(0, "127.0.0.1"), "listening");
 after(() => issuer.close());
 const iss = `http://127.0.0.1:${issuer.address().port}`;
 await run("callboard", "certs", "build/certs", "--host", "127.0.0.1");
-const secure = await stage(
+const secure = await setUp(
   { CALLBOARD__LISTEN__TLS_CERT: "build/certs/server.pem", CALLBOARD__LISTEN__TLS_KEY: "build/certs/server.key" },
   { ca: "build/certs/ca.pem" },
 );
-const { address, ok, answered, refused, send } = await stage(
+const { address, ok, answered, refused, send } = await setUp(
   {
     CALLBOARD__ACCESS__REQUIRED: "true",
     CALLBOARD__ACCESS__ADMIN_KEY: ADMIN,

@@ -6,9 +6,9 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 
 import { flooded } from "./build/actors.js";
-import { stage } from "./stage.mjs";
+import { setUp } from "./fixture.mjs";
 
-const { ok, refused, send, raw, open } = await stage();
+const { ok, refused, send, raw, open } = await setUp();
 const JSON_TYPE = { "content-type": "application/json" };
 const FORM = { "content-type": "application/x-www-form-urlencoded" };
 const GZIP = { ...JSON_TYPE, "content-encoding": "gzip" };

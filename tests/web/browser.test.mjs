@@ -8,9 +8,9 @@ import { after, test } from "node:test";
 import { chromium } from "playwright-core";
 
 import { Incrementor } from "./build/incrementor.js";
-import { run, stage } from "./stage.mjs";
+import { run, setUp } from "./fixture.mjs";
 
-const { address, url, host, ok } = await stage();
+const { address, url, host, ok } = await setUp();
 const [, shown] = /```html\n(.*?)```/s.exec(readFileSync("../../docs/tutorial.md", "utf8"));
 const files = { "/tutorial": shown.replaceAll("127.0.0.1:7070", address), "/page.js": readFileSync("build/page.js") };
 const site = createServer(({ url }, response) => {

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { run, stage, titles } from "./stage.mjs";
+import { run, setUp, titles } from "./fixture.mjs";
 
-const { address, send } = await stage();
+const { address, send } = await setUp();
 const grpcurl = (...words) => run("grpcurl", "-plaintext", ...words);
 const call = (method, request, ...flags) => grpcurl(...flags, "-d", JSON.stringify(request), address, method);
 

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { actors } from "./build/actors.js";
-import { events, stage, titles } from "./stage.mjs";
+import { events, setUp, titles } from "./fixture.mjs";
 
-const { ok, answered, refused, send, host } = await stage();
+const { ok, answered, refused, send, host } = await setUp();
 const EVENTS = { accept: "text/event-stream" };
 
 async function fill(shelf, ...books) {

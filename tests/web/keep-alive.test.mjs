@@ -5,9 +5,9 @@ import { test } from "node:test";
 
 import { ActorError, Code, defineActor } from "@callboard/sdk";
 
-import { stage } from "./stage.mjs";
+import { setUp } from "./fixture.mjs";
 
-const { host, send } = await stage();
+const { host, send } = await setUp();
 const gate = new EventTarget();
 const slow = defineActor({
   type: "Slow",

@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Shop } from "./build/actors.js";
-import { stage } from "./stage.mjs";
+import { setUp } from "./fixture.mjs";
 
-const { ok, answered, refused, send, host } = await stage();
+const { ok, answered, refused, send, host } = await setUp();
 await host({ actors: [Shop] });
 const ORDERS = "GET /shops/s/orders";
 const packed = (name, value) => ({ "@type": `type.googleapis.com/google.protobuf.${name}`, value });

@@ -9,9 +9,9 @@ import generate, { astToString } from "openapi-typescript";
 
 import { Kiosk, Shop } from "./build/actors.js";
 import { Requests } from "./requests.mjs";
-import { run, stage } from "./stage.mjs";
+import { run, setUp } from "./fixture.mjs";
 
-const { url, ok, send, host } = await stage();
+const { url, ok, send, host } = await setUp();
 const actions = {
   keep: (ctx, value) => (ctx.state = { value }),
   async *rows() {

@@ -23,7 +23,7 @@ from callboard import CallError, Client
 HERE = Path(__file__).resolve().parent.parent
 POSTGRES = HERE.parents[1] / "tests" / "scripts" / "postgres.sh"
 #: The timeout in seconds, far longer than any step takes on a busy machine.
-PATIENCE = 120
+TIMEOUT = 120
 POLL = 0.05
 
 
@@ -36,7 +36,7 @@ def database() -> Iterator[str]:
         yield server.stdout.readline().strip()
     finally:
         server.stdin.close()
-        server.wait(PATIENCE)
+        server.wait(TIMEOUT)
 
 
 @contextmanager
@@ -49,7 +49,7 @@ def process(*command: str | Path, **environment: str) -> Iterator[subprocess.Pop
         yield running
     finally:
         running.send_signal(signal.SIGKILL)
-        running.wait(PATIENCE)
+        running.wait(TIMEOUT)
 
 
 @contextmanager
@@ -84,7 +84,7 @@ def book(server: str) -> dict[str, list[str]]:
 
 def until(happened: Callable[[], bool], what: Callable[[], object]) -> None:
     """Polls until `happened` returns true, or fails after the timeout."""
-    end = time.monotonic() + PATIENCE
+    end = time.monotonic() + TIMEOUT
     while not happened():
         assert time.monotonic() < end, what()
         time.sleep(POLL)

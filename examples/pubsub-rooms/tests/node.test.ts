@@ -69,7 +69,7 @@ test("a subscriber that reconnects prints the messages it missed", { timeout: 3 
     await say("meanwhile");
     await client.ref(room, "elsewhere").say({ from: "eve", text: "not for this listener" });
     await say("still away");
-    line.mend();
+    line.restore();
     assert.equal(await next(), "cellar #2 eve: meanwhile");
     assert.equal(await next(), "cellar #3 eve: still away");
     await say("after");
@@ -134,7 +134,7 @@ async function cable() {
   return {
     address: `127.0.0.1:${(proxy.address() as AddressInfo).port}`,
     cut,
-    mend() {
+    restore() {
       whole = true;
     },
     close() {

@@ -5,7 +5,7 @@ import { test, type TestContext } from "node:test";
 import { defineActor, to } from "@callboard/sdk";
 
 import { caller, Collector, type Span } from "./collector.js";
-import { Counter, type Environment, eventually, host, type Node, startNode } from "./stage.js";
+import { Counter, type Environment, eventually, host, type Node, startNode } from "./fixture.js";
 
 const Relay = defineActor({
   type: "Relay",
@@ -22,7 +22,7 @@ const Relay = defineActor({
  * Starts a collector, a node and a host without OpenTelemetry. The node gets the collector's URL in the environment
  * variable named by `endpoint`.
  */
-async function stage(
+async function setUp(
   t: TestContext,
   settings: Environment,
   endpoint = "CALLBOARD__OTLP__ENDPOINT",
@@ -60,7 +60,7 @@ async function dropped(node: Node, signal: string): Promise<number> {
 }
 
 test("with otlp.sample=1 a call begins a trace, unless its caller has decided against one", async (t) => {
-  const { node, collector } = await stage(t, { CALLBOARD__OTLP__SAMPLE: "1" });
+  const { node, collector } = await setUp(t, { CALLBOARD__OTLP__SAMPLE: "1" });
   const unsampled = caller("00");
   await node.call("Counter/a/add", 1, { traceparent: unsampled.traceparent });
   await node.call("Counter/a/add", 1);
@@ -74,7 +74,7 @@ test("with otlp.sample=1 a call begins a trace, unless its caller has decided ag
 });
 
 test("with otlp.sample=0 only callers begin traces, and an invalid traceparent does not fail the call", async (t) => {
-  const { node, collector } = await stage(t, { CALLBOARD__OTLP__SAMPLE: "0", CALLBOARD__OTLP__METRICS_MS: "0" });
+  const { node, collector } = await setUp(t, { CALLBOARD__OTLP__SAMPLE: "0", CALLBOARD__OTLP__METRICS_MS: "0" });
   for (let calls = 0; calls < 20; calls++) {
     await node.call("Counter/a/add", 1);
   }
@@ -95,7 +95,7 @@ test("with otlp.sample=0 only callers begin traces, and an invalid traceparent d
 });
 
 test("awaited and one-way calls from a host without OpenTelemetry stay in the trace", async (t) => {
-  const { node, collector } = await stage(t, { CALLBOARD__OTLP__SAMPLE: "0" });
+  const { node, collector } = await setUp(t, { CALLBOARD__OTLP__SAMPLE: "0" });
   const { traceId } = await traced(node, collector, "Relay/a/pass");
   await eventually(() => {
     const spans = collector.trace(traceId);
@@ -108,7 +108,7 @@ test("awaited and one-way calls from a host without OpenTelemetry stay in the tr
 });
 
 test("a span has the service name, identifies the actor and reports failure", async (t) => {
-  const { node, collector } = await stage(t, { CALLBOARD__OTLP__SERVICE_NAME: "actors" });
+  const { node, collector } = await setUp(t, { CALLBOARD__OTLP__SERVICE_NAME: "actors" });
   const key = '<b>"ä"\u202e';
   const good = await traced(node, collector, `Counter/${encodeURIComponent(key)}/add`);
   const bad = await traced(node, collector, "Counter/a/crash");
@@ -116,7 +116,7 @@ test("a span has the service name, identifies the actor and reports failure", as
   assert.deepEqual([good.service, good.name, good.failed], ["actors", "Counter/add", false]);
   assert.deepEqual([bad.name, bad.failed, bad.attributes["error.type"]], ["Counter/crash", true, "ACTION_ERROR"]);
   const thrown = collector.trace(bad.traceId).find(({ name }) => name === "host")?.exception;
-  assert.match(thrown?.["exception.stacktrace"] ?? "", /a bug.*stage\.js/s);
+  assert.match(thrown?.["exception.stacktrace"] ?? "", /a bug.*fixture\.js/s);
   const values = ["system", "actor.type", "actor.key", "action", "attempt"].map((name) => good.attributes[`callboard.${name}`]);
   assert.deepEqual(values, ["default", "Counter", key, "add", "1"]);
   assert.ok(good.attributes["callboard.request_id"]);
@@ -128,7 +128,7 @@ test("metrics go to the collector of the standard variables, with its headers an
     CALLBOARD__OTLP__METRICS_MS: "1000",
     CALLBOARD__OTLP__SAMPLE: "0",
   };
-  const { node, collector } = await stage(t, settings, "OTEL_EXPORTER_OTLP_ENDPOINT");
+  const { node, collector } = await setUp(t, settings, "OTEL_EXPORTER_OTLP_ENDPOINT");
   await node.call("Counter/a/add", 1);
   await node.call("Counter/a/add", 1);
   const { traceId } = await traced(node, collector, "Counter/a/add");
@@ -160,7 +160,7 @@ test("metrics go to the collector of the standard variables, with its headers an
 });
 
 test("calls succeed while the collector is down, rejects or hangs; drops are counted and exports resume", async (t) => {
-  const { node, collector } = await stage(t, { CALLBOARD__OTLP__SAMPLE: "1", CALLBOARD__OTLP__METRICS_MS: "1000" });
+  const { node, collector } = await setUp(t, { CALLBOARD__OTLP__SAMPLE: "1", CALLBOARD__OTLP__METRICS_MS: "1000" });
   let total = 0;
   const add = async (): Promise<void> => assert.equal(await node.call("Counter/a/add", 1), ++total);
   /** Makes calls until the drop counter of `signal` increases. A failed call fails the test immediately. */

@@ -9,7 +9,7 @@ import { defineActor } from "@callboard/sdk";
 
 import { startPrometheus } from "./prometheus.js";
 import { commandsOf, dashboard, found, queries, rules, seriesOf } from "./shipped.js";
-import { Counter, type Environment, eventually, host, run, startNode } from "./stage.js";
+import { Counter, type Environment, eventually, host, run, startNode } from "./fixture.js";
 
 /** Metrics that may be absent on a healthy standalone node without TLS, encryption or a collector. */
 const ELSEWHERE = new Set([

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 
 import { rulesFile } from "./shipped.js";
-import { eventually, type Environment, TIED } from "./stage.js";
+import { eventually, type Environment, DIE_WITH_PARENT } from "./fixture.js";
 
 export interface Sample {
   readonly metric: Environment;
@@ -31,7 +31,8 @@ export async function startPrometheus(target: string): Promise<Prometheus> {
   };
   writeFileSync(join(folder, "config.yaml"), JSON.stringify(config));
   const words = ["--config.file=config.yaml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0", "--log.format=json"];
-  const server = spawn("setpriv", [...TIED, "prometheus", ...words], { cwd: folder, stdio: ["ignore", "ignore", "pipe"] });
+  const command = [...DIE_WITH_PARENT, "prometheus", ...words];
+  const server = spawn("setpriv", command, { cwd: folder, stdio: ["ignore", "ignore", "pipe"] });
   const exit = once(server, "exit");
   const address = await new Promise<string>((resolve, reject) => {
     let last = "";

@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
 import { commandsOf, found, rules, rulesFile } from "./shipped.js";
-import { run } from "./stage.js";
+import { run } from "./fixture.js";
 
 const CASES = "alerts.test.yaml";
 

@@ -10,7 +10,7 @@ import { after, test } from "node:test";
 import { chromium } from "playwright-core";
 
 import { caller, Collector, type Span } from "./collector.js";
-import { eventually, inherited, run, startNode, TIED } from "./stage.js";
+import { eventually, inherited, run, startNode, DIE_WITH_PARENT } from "./fixture.js";
 
 const { MONITORING_PYTHON: python, MONITORING_CLASSPATH: classpath } = process.env;
 assert.ok(python && classpath, "tests/scripts/monitoring.sh builds the hosts and runs this");
@@ -33,7 +33,7 @@ function startHost(service: string, ...words: string[]): () => Promise<unknown> 
     OTEL_METRICS_EXPORTER: "none",
     OTEL_LOGS_EXPORTER: "none",
   };
-  const child = spawn("setpriv", [...TIED, ...words], { env, stdio: ["ignore", "inherit", "inherit"] });
+  const child = spawn("setpriv", [...DIE_WITH_PARENT, ...words], { env, stdio: ["ignore", "inherit", "inherit"] });
   const exit = once(child, "exit");
   return () => (child.kill("SIGKILL"), exit);
 }

@@ -24,7 +24,7 @@ use super::{
     history::{CallKind, Event, Reply},
     side_effects::{self, TELLER},
 };
-use crate::{link::Link, net::Port};
+use crate::{connection::Connection, net::Port};
 pub use shared::Shared;
 use shared::state_of;
 
@@ -103,9 +103,9 @@ impl Client {
         let stored = !matches!(call.act, CallKind::Total | CallKind::Get | CallKind::Count);
         if stored && self.random.random_ratio(1, 50) {
             // Send a duplicate and ignore its reply. The cluster must deduplicate the two attempts.
-            if let Some((_, link)) = self.shared.pick(&mut self.random) {
+            if let Some((_, connection)) = self.shared.pick(&mut self.random) {
                 let twin = call.request.clone();
-                tokio::spawn(async move { link.unary(twin).await });
+                tokio::spawn(async move { connection.unary(twin).await });
             }
         }
         let Some(reply) = self.send_with_retries(&call).await else {
@@ -186,9 +186,9 @@ impl Client {
         while super::now() < give_up {
             let way = place.take().or_else(|| self.shared.pick(&mut self.random));
             let mut advised = 0;
-            if let Some((node, link)) = way {
+            if let Some((node, connection)) = way {
                 attempts += 1;
-                match self.attempt(call, &link).await {
+                match self.attempt(call, &connection).await {
                     Ok(reply) => return Some(self.record_reply(call, node, attempts, reply)),
                     Err(error) if error.retry() == Retry::Never => {
                         let reason = error.reason().to_owned();
@@ -204,7 +204,7 @@ impl Client {
                         advised = u64::from(error.retry_after_ms).min(BACKOFF_MS.1);
                         last = format!("node {node}: {}: {}", error.reason(), error.message);
                         // Retry on the same node half of the time, like a client with one connection.
-                        place = self.random.random_bool(0.5).then_some((node, link));
+                        place = self.random.random_bool(0.5).then_some((node, connection));
                     }
                 }
             }
@@ -213,7 +213,7 @@ impl Client {
             backoff = (backoff * 2).min(BACKOFF_MS.1);
             // A single node must complete every call, but on a slow machine it may be killed too often to finish a
             // chain. Extend the deadline, so that the node gets some time without faults.
-            if self.shared.links.len() == 1 && !self.shared.stopping.load(Ordering::Relaxed) {
+            if self.shared.connections.len() == 1 && !self.shared.stopping.load(Ordering::Relaxed) {
                 give_up = give_up.max(super::now() + CALL_TIMEOUT / 2);
             }
         }
@@ -227,14 +227,14 @@ impl Client {
         reply
     }
 
-    async fn attempt(&mut self, call: &Call, link: &Link) -> Result<Reply, CallError> {
+    async fn attempt(&mut self, call: &Call, connection: &Connection) -> Result<Reply, CallError> {
         if call.act == CallKind::Total && self.random.random_ratio(1, 3) {
-            return read_ledger_state(call, link).await;
+            return read_ledger_state(call, connection).await;
         }
         let request = call.request.clone();
         let response = match self.random.random_ratio(1, 4) {
-            true => link.unary(request).await,
-            false => link.stream(request).await,
+            true => connection.unary(request).await,
+            false => connection.stream(request).await,
         }?;
         Ok(parse_reply(call, response))
     }
@@ -265,8 +265,8 @@ fn parse_reply(call: &Call, response: InvokeResponse) -> Reply {
 }
 
 /// Reads a ledger's state directly, without running a turn on a host.
-async fn read_ledger_state(call: &Call, link: &Link) -> Result<Reply, CallError> {
-    Ok(actors::ledger(&state_of(link, call.actor.clone()).await?).map_or_else(
+async fn read_ledger_state(call: &Call, connection: &Connection) -> Result<Reply, CallError> {
+    Ok(actors::ledger(&state_of(connection, call.actor.clone()).await?).map_or_else(
         || Reply::Refused { reason: "TORN_STATE".into() },
         |ledger| Reply::Receipt { count: ledger.entries.len() as u64, total: ledger.total },
     ))

@@ -42,11 +42,11 @@ pub async fn retry_until(
             () = &mut done => return report,
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        let Some(link) = ports.next().and_then(|port| shared.usable_link(port)) else { continue };
+        let Some(connection) = ports.next().and_then(|port| shared.usable_connection(port)) else { continue };
         // Ignore errors, because the next poll repeats a failed listing or retry.
-        for dead_letter in link.dead_letters().await.unwrap_or_default() {
+        for dead_letter in connection.dead_letters().await.unwrap_or_default() {
             let words = describe(&dead_letter);
-            if link.retry_dead_letter(dead_letter.id).await.is_err() {
+            if connection.retry_dead_letter(dead_letter.id).await.is_err() {
                 continue;
             }
             recorder.record(Event::Note { text: format!("retried: {words}") });

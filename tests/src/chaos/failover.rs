@@ -88,56 +88,56 @@ pub async fn run(options: &Options, engine: Engine, kills: u64) -> Result<Summar
     let options = Options { database: engine, kinds: Vec::new(), ..options.clone() };
     let galera = engine == Engine::Galera;
     let mut summary = Summary::default();
-    summary.run = run::run_with_faults(&options, async |cast, _, nemesis| {
+    summary.run = run::run_with_faults(&options, async |testbed, _, nemesis| {
         for number in 0..kills {
-            writes::write_through_all_nodes(cast.started).await?;
-            let member = cast.database()?.lock().await.primary_port().await?;
+            writes::write_through_all_nodes(testbed.started).await?;
+            let member = testbed.database()?.lock().await.primary_port().await?;
             if galera {
-                summary.count(cast, member).await?;
+                summary.count(testbed, member).await?;
             }
-            summary.kills.push(kill(cast, member, number).await?);
-            cast.database()?.lock().await.launch()?;
+            summary.kills.push(kill(testbed, member, number).await?);
+            testbed.database()?.lock().await.launch()?;
             nemesis.round(&moves(options.seed, number)).await?;
             if galera && number + 1 < kills {
-                reconnect_to(member, cast, nemesis).await?;
+                reconnect_to(member, testbed, nemesis).await?;
             }
         }
         for member in engine.ports().filter(|_| galera) {
-            summary.count(cast, member).await?;
+            summary.count(testbed, member).await?;
         }
         Ok(())
     })
     .await?;
     summary.count_failed(&history::read(&options.folder.join(HISTORY))?);
-    let run::Summary { report: verdict, findings, .. } = &mut summary.run;
-    if verdict.answered < verdict.calls {
-        findings.push(format!("{} calls failed; expected none", verdict.calls - verdict.answered));
+    let run::Summary { report, findings, .. } = &mut summary.run;
+    if report.answered < report.calls {
+        findings.push(format!("{} calls failed; expected none", report.calls - report.answered));
     }
-    if verdict.moves == 0 {
+    if report.moves == 0 {
         findings.push("no shard changed its owner, so the run did not test shard moves".into());
     }
     Ok(summary)
 }
 
-async fn kill(cast: &Testbed, member: Port, number: u64) -> Result<Kill, Error> {
+async fn kill(testbed: &Testbed, member: Port, number: u64) -> Result<Kill, Error> {
     let (fault, silent) = (number * FAULTS, number % 2 == 1);
-    let mut database = cast.database()?.lock().await;
+    let mut database = testbed.database()?.lock().await;
     let what = format!("member {member} of the database is killed");
-    cast.recorder.record(Event::Fault { fault, kind: KILL.into(), what });
+    testbed.recorder.record(Event::Fault { fault, kind: KILL.into(), what });
     if silent {
-        cast.switch.rules().set(fault, between(Ports::of([member]), Ports::ALL, Effect::Cut));
+        testbed.switch.rules().set(fault, between(Ports::of([member]), Ports::ALL, Effect::Cut));
     }
     let killed = super::now();
     database.kill(member).await?;
     let (outage, (refusals, served)) = tokio::try_join!(
         async { database.wait_until_writable(member).await.map(|()| killed.elapsed()) },
-        async { Ok((writes::write_through_all_nodes(cast.started).await?, killed.elapsed())) },
+        async { Ok((writes::write_through_all_nodes(testbed.started).await?, killed.elapsed())) },
     )?;
     for refusal in &refusals {
-        cast.recorder.log(format!("a write was resent after {refusal}"));
+        testbed.recorder.log(format!("a write was resent after {refusal}"));
     }
-    cast.switch.rules().end(fault);
-    cast.recorder.record(Event::Healed { fault, what: "the nodes commit again".into() });
+    testbed.switch.rules().end(fault);
+    testbed.recorder.record(Event::Healed { fault, what: "the nodes commit again".into() });
     let service = served.saturating_sub(outage);
     Ok(Kill { member, silent, outage, service, resent: refusals.len(), failed: 0 })
 }
@@ -154,9 +154,9 @@ fn moves(seed: u64, kill: u64) -> Round {
 
 /// Restarts the node whose store URL lists `member` first, so that the node connects to that member again. Without
 /// this, all nodes would write to the same member after a few failovers.
-async fn reconnect_to(member: Port, cast: &Testbed, nemesis: &Nemesis<'_>) -> Result<(), Error> {
+async fn reconnect_to(member: Port, testbed: &Testbed, nemesis: &Nemesis<'_>) -> Result<(), Error> {
     let port = member - DATABASE + 1;
-    let mut node = cast.node(port)?.lock().await;
+    let mut node = testbed.node(port)?.lock().await;
     if !node.shut_down().await? {
         return Err(Error::failed(format!("node {port} did not shut down gracefully")));
     }
@@ -167,8 +167,8 @@ async fn reconnect_to(member: Port, cast: &Testbed, nemesis: &Nemesis<'_>) -> Re
 
 impl Summary {
     /// Adds a Galera member's counters to the summary. The counters reset when the member restarts.
-    async fn count(&mut self, cast: &Testbed, member: Port) -> Result<(), Error> {
-        let (database, at) = (cast.database()?.lock().await, usize::from(member - DATABASE));
+    async fn count(&mut self, testbed: &Testbed, member: Port) -> Result<(), Error> {
+        let (database, at) = (testbed.database()?.lock().await, usize::from(member - DATABASE));
         self.commits[at] += database.commits().await[at];
         self.conflicts += database.conflicts().await[at];
         Ok(())

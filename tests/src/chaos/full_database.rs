@@ -30,20 +30,20 @@ const CAUSE: &str = "the database's disk is full";
 /// Fails if the run could not be completed. Violations are reported in the summary instead.
 pub async fn run(options: &Options) -> Result<Summary, Error> {
     let options = Options { small_database_disk: true, kinds: Vec::new(), ..options.clone() };
-    run::run_with_faults(&options, async |cast, shared, nemesis| {
-        writes::write_through_all_nodes(cast.started).await?;
-        let database = cast.database()?.lock().await;
+    run::run_with_faults(&options, async |testbed, shared, nemesis| {
+        writes::write_through_all_nodes(testbed.started).await?;
+        let database = testbed.database()?.lock().await;
         let disk = database.fill_disk().await?;
-        cast.recorder.log("the database's disk is full");
-        let rejected = write_until_rejected(shared, cast.started).await;
+        testbed.recorder.log("the database's disk is full");
+        let rejected = write_until_rejected(shared, testbed.started).await;
         tokio::time::sleep(STAYS_FULL).await;
         disk.empty()?;
         drop(database);
         // Restart the database, which may exit if it cannot write its log. A node that exited is reported as a finding.
         nemesis.heal().await?;
         let begun = super::now();
-        writes::write_through_all_nodes(cast.started).await?;
-        cast.recorder
+        writes::write_through_all_nodes(testbed.started).await?;
+        testbed.recorder
             .log(format!("the nodes committed again {:?} after space was freed", begun.elapsed()));
         rejected
     })
@@ -55,9 +55,9 @@ pub async fn run(options: &Options) -> Result<Summary, Error> {
 async fn write_until_rejected(shared: &Shared, nodes: u8) -> Result<(), Error> {
     let give_up = super::now() + CALL_TIMEOUT / 2;
     let mut last = "none failed".to_owned();
-    let links = (1..=nodes).filter_map(|port| shared.link(port)).cycle();
-    for (register, link) in (0..).zip(links).take_while(|_| super::now() < give_up) {
-        if let Err(error) = link.unary(writes::request(register, DEADLINE)).await {
+    let connections = (1..=nodes).filter_map(|port| shared.connection(port)).cycle();
+    for (register, connection) in (0..).zip(connections).take_while(|_| super::now() < give_up) {
+        if let Err(error) = connection.unary(writes::request(register, DEADLINE)).await {
             last = error.to_string();
             shared.recorder().log(format!("a write failed: {last}"));
             if error.retry() == Retry::Never {

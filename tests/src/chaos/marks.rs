@@ -42,12 +42,12 @@ pub async fn create_subscribers(options: &Options, shared: &Shared) -> Result<()
         };
         let mut ports = testbed::node_ports(options.nodes).into_iter().cycle();
         loop {
-            let link = ports.next().and_then(|port| shared.usable_link(port));
-            let Some(link) = link else {
+            let connection = ports.next().and_then(|port| shared.usable_connection(port));
+            let Some(connection) = connection else {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             };
-            match link.unary(call.clone()).await {
+            match connection.unary(call.clone()).await {
                 Ok(_) => break,
                 Err(error) if super::now() > give_up => {
                     return Err(Error::failed(format!(

@@ -271,9 +271,9 @@ impl<'a> Nemesis<'a> {
     }
 
     async fn probe(&self, port: Port, number: u32) -> Result<(), Error> {
-        let link = self
+        let connection = self
             .shared
-            .link(port)
+            .connection(port)
             .ok_or_else(|| Error::failed(format!("no connection to node {port}")))?;
         let call = callboard_proto::gateway::v1::InvokeRequest {
             actor: Some(actors::id(REGISTER, &format!("probe-{port}-{}", number % 64))),
@@ -281,7 +281,7 @@ impl<'a> Nemesis<'a> {
             timeout_ms: PROBE_MS,
             ..Default::default()
         };
-        match link.unary(call).await {
+        match connection.unary(call).await {
             Ok(_) => Ok(()),
             Err(error) => Err(Error::failed(error.to_string())),
         }

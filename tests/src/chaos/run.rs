@@ -14,7 +14,7 @@ use std::{
 use tokio::task::JoinSet;
 
 use super::{
-    CALL_TIMEOUT, Error, Options, alarms,
+    CALL_TIMEOUT, Error, Options, schedules,
     client::{self, Shared},
     dead_letters,
     history::{self, Recorder},
@@ -150,7 +150,7 @@ pub(super) async fn run_with_faults(
     recorder.log(format!("all nodes served {} ms after the start", first.as_millis()));
     marks::create_subscribers(options, &shared).await?;
     let mut clients = Clients::start(options, &shared);
-    let alarms = tokio::spawn(alarms::run(Arc::clone(&shared), options.seed));
+    let schedules = tokio::spawn(schedules::run(Arc::clone(&shared), options.seed));
     tokio::time::sleep(WARM_UP).await;
     let made = Box::pin(faults(&testbed, &shared, &nemesis)).await;
     shared.stopping.store(true, Ordering::Relaxed);
@@ -159,14 +159,14 @@ pub(super) async fn run_with_faults(
         findings.push(error.to_string());
         // If the cluster does not serve, skip the final reads, because each would wait for its full timeout.
         if let Err(still) = nemesis.wait_until_serving().await {
-            alarms.abort();
+            schedules.abort();
             findings.extend(nemesis.report().await.0);
             findings.push(format!("the final states were not read: {still}"));
             return Ok(Summary { took: begun.elapsed(), findings, ..Summary::default() });
         }
     }
     clients.join().await?;
-    alarms
+    schedules
         .await
         .map_err(|error| Error::failed(format!("the schedule workload failed: {error}")))??;
     nemesis.restart_single_node().await?;

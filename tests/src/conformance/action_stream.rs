@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::{
     check::{Check, Failure, json},
-    stage::START_TIMEOUT,
+    fixture::START_TIMEOUT,
 };
 
 /// Converts pairs into a metadata map.

@@ -10,7 +10,7 @@ use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
     session::{Session, is_cancelled, reply, run, turn},
-    stage::Stage,
+    fixture::Fixture,
     typed::{run_typed_turn, typed},
 };
 
@@ -33,8 +33,8 @@ async fn next_heartbeat_or_result(session: &mut Session) -> Result<(Vec<u64>, bo
         .await
 }
 
-async fn heartbeat(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn heartbeat(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let start = Instant::now();
     session.run(typed("k", None, [turn(1, "beat", &json!({"ms": 5_500}))])).await;
@@ -52,12 +52,12 @@ async fn heartbeat(stage: Stage) -> Check {
     ensure((2..=most).contains(&heartbeats), text)
 }
 
-async fn waiting(stage: Stage) -> Check {
+async fn waiting(fixture: Fixture) -> Check {
     const TIMEOUT: Duration = Duration::from_secs(3);
     // With this many turns, a host with a small thread pool queues some turns for longer than their timeout, and must
     // send heartbeats for them. In a single-threaded runtime the turns interleave instead, and each finishes in time.
     const TURNS: u64 = 60;
-    let mut host = stage.host().await?;
+    let mut host = fixture.host().await?;
     let (hello, _) = host.session.handshake().await?;
     let session = &mut host.session;
     session.check_works(5000).await?;
@@ -88,14 +88,14 @@ async fn waiting(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn too_long(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn too_long(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let mut wait = turn(1, "wait", &json!({}));
     wait.timeout_ms = 1_000;
     wait.attempt = 4711;
     session.run(run("too-long", None, [wait])).await;
-    stage.log().wait_for_all(&["Conformance", "too-long", "wait", "4711"]).await?;
+    fixture.log().wait_for_all(&["Conformance", "too-long", "wait", "4711"]).await?;
     session.send([node_frame::Frame::Cancel(CancelTurn { turn_id: 1 })]).await;
     let result = session.result(1).await?;
     let over =
@@ -103,8 +103,8 @@ async fn too_long(stage: Stage) -> Check {
     ensure(over, format!("unexpected outcome of a timed-out turn: {:?}", result.outcome))
 }
 
-async fn deleted(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn deleted(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let result = run_typed_turn(&mut host.session, None, turn(1, "leave", &json!({}))).await?;
     same("the reply", reply(&result)?, json!({"count": 1}))?;
     let expected = Workflow { delete: true, ..Workflow::default() };

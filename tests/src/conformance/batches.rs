@@ -9,7 +9,7 @@ use super::{
     Scenario,
     check::{Check, ensure, same},
     session::{Session, reply, run, turn},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 const ACTORS: u64 = 100;
@@ -49,8 +49,8 @@ async fn collect(session: &mut Session) -> Check {
     ensure(session.left_over().is_empty(), format!("too many frames: {:?}", session.left_over()))
 }
 
-async fn thousand(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn thousand(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let (hello, _) = host.session.handshake().await?;
     let session = &mut host.session;
     // Warm up, because the first turn of a process is slow in every runtime.
@@ -75,8 +75,8 @@ async fn thousand(stage: Stage) -> Check {
     ensure(messages <= MESSAGES_MAX, text)
 }
 
-async fn single(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn single(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for id in 1..=200 {
         let state = json!({"total": id});
@@ -89,8 +89,8 @@ async fn single(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn largest(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn largest(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let padding = "x".repeat(900 << 10);
     let mut turns: Vec<_> = (1..=64).map(|id| turn(id, "add", &json!({"amount": 1}))).collect();

@@ -7,7 +7,7 @@ use super::{
     Scenario,
     check::{Check, same},
     session::{actor, error, reply, run, turn},
-    stage::Stage,
+    fixture::Fixture,
     typed::{run_typed_turn, stored, typed, without_nulls},
 };
 
@@ -21,8 +21,8 @@ fn facts(error: &CallError) -> (bool, bool, Retry) {
     (error.from_actor, error.crashed, error.retry())
 }
 
-async fn crashed(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn crashed(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let result = session.run_turn("k", None, turn(1, "crash", &json!({}))).await?;
     let expected = (true, true, Retry::Never);
@@ -33,8 +33,8 @@ async fn crashed(stage: Stage) -> Check {
     same("from_actor, crashed and retry of a declared error", facts(error(&result)?), expected)
 }
 
-async fn again(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn again(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "again", &json!({"reason": "BUSY", "pause_ms": 1500})),
@@ -55,8 +55,8 @@ async fn again(stage: Stage) -> Check {
     same("the state afterwards", after, json!({"count": 2}))
 }
 
-async fn not_run(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn not_run(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let mut bad = turn(3, "add", &json!({}));
     bad.payload = Some(stored(0, r#"{"amount": "#));
@@ -76,7 +76,7 @@ async fn not_run(stage: Stage) -> Check {
         let failure = error(&result)?;
         same("code and reason", (failure.code, failure.reason.as_str()), (code, reason))?;
         same("from_actor and crashed", (failure.from_actor, failure.crashed), (false, false))?;
-        stage.log().wait_for_all(&[name, &key, &action, "4711"]).await?;
+        fixture.log().wait_for_all(&[name, &key, &action, "4711"]).await?;
     }
     let result = run_typed_turn(session, None, turn(9, "edit", &json!({"add": 1}))).await?;
     same("the next turn", without_nulls(reply(&result)?), json!({"count": 1}))

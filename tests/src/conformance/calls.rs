@@ -13,7 +13,7 @@ use super::{
     gateway::{Event, IncomingCall, Transport},
     program::{Program, Role},
     server::FakeServer,
-    stage::{START_TIMEOUT, Stage},
+    fixture::{START_TIMEOUT, Fixture},
     tools::ControlCall,
 };
 
@@ -32,9 +32,9 @@ impl Client {
     ///
     /// # Errors
     /// Fails if either cannot be started.
-    pub async fn start(stage: &Stage) -> Result<Self, Failure> {
-        let server = stage.server().await?;
-        let program = stage.program(Role::Client, &server)?;
+    pub async fn start(fixture: &Fixture) -> Result<Self, Failure> {
+        let server = fixture.server().await?;
+        let program = fixture.program(Role::Client, &server)?;
         Ok(Client { server, program, next_id: 1 })
     }
 

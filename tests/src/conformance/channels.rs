@@ -17,7 +17,7 @@ use tonic::Status;
 use super::{
     check::{Failure, json},
     gateway,
-    stage::START_TIMEOUT,
+    fixture::START_TIMEOUT,
 };
 
 /// The publication time of all channel messages in scenarios, in Unix milliseconds.

@@ -17,7 +17,7 @@ use super::{
     calls::{Client, server_error},
     check::{Check, Failure, ensure, read_json, same},
     gateway::{Event, IncomingCall, Transport},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client":
@@ -41,8 +41,8 @@ fn argument(call: &IncomingCall) -> Result<Value, Failure> {
     }
 }
 
-async fn call(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn call(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let more = json!({"timeout_ms": 20_000, "metadata": {"traceparent": "00-ab"}});
         let id = client.invoke(transport, more).await?;
@@ -71,8 +71,8 @@ async fn call(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn no_value(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn no_value(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let mut command = client.command(transport);
         if let Value::Object(fields) = &mut command {
@@ -93,8 +93,8 @@ async fn no_value(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn request_ids(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn request_ids(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let mut seen = BTreeSet::new();
     for transport in [BOTH, BOTH].concat() {
         let id = client.invoke(transport, json!({})).await?;
@@ -117,8 +117,8 @@ async fn request_ids(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn errors(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn errors(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let mut limit = server_error("PAYLOAD_TOO_LARGE", 3, Retry::Never);
     limit.metadata.insert("limit_bytes".to_owned(), "1048576".to_owned());
     let raised = CallError {
@@ -145,8 +145,8 @@ async fn errors(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn any_order(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn any_order(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let first = client.invoke(transport, json!({"key": "a"})).await?;
         let second = client.invoke(transport, json!({"key": "b"})).await?;
@@ -161,8 +161,8 @@ async fn any_order(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn deadline(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn deadline(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         // Establish the connection first, so that only the deadline is measured.
         let id = client.invoke(transport, json!({})).await?;
@@ -186,8 +186,8 @@ async fn deadline(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn cancellation(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn cancellation(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
         let call = client.call().await?;
@@ -210,10 +210,10 @@ async fn cancellation(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn batching(stage: Stage) -> Check {
+async fn batching(fixture: Fixture) -> Check {
     const CALLS: usize = 300;
     const MESSAGES_MAX: usize = CALLS / 2;
-    let mut client = Client::start(&stage).await?;
+    let mut client = Client::start(&fixture).await?;
     let id = client.invoke(Transport::Stream, json!({})).await?;
     client.call().await?.reply(&json!(1)).await;
     client.ok(id).await?;
@@ -246,8 +246,8 @@ async fn batching(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn ends(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn ends(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
         let call = client.call().await?;

@@ -17,7 +17,7 @@ use super::{
     check::{Check, Failure, ensure, json as payload, read_json, same},
     gateway::{Event, Transport},
     program::{Mode, Role},
-    stage::{START_TIMEOUT, Stage},
+    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["channels":
@@ -48,8 +48,8 @@ fn published_message(publication: &IncomingPublication) -> Result<Value, Failure
     }
 }
 
-async fn publication(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn publication(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let fields =
         json!({"channel": "rooms/1", "message": {"text": "ä"}, "metadata": {"traceparent": "00"}});
     let id = client.send_command("publish", fields).await?;
@@ -70,8 +70,8 @@ async fn publication(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn publish_retry(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn publish_retry(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for key in [json!({}), json!({"idempotency_key": "mine"})] {
         let mut fields = json!({"channel": "c", "message": 1});
         if let (Value::Object(fields), Value::Object(key)) = (&mut fields, &key) {
@@ -101,8 +101,8 @@ async fn publish_retry(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn refused(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn refused(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("publish", json!({"channel": "c", "message": null})).await?;
     let error = server_error("FAN_OUT_TOO_LARGE", 9, Retry::Never);
     client.publication().await?.error(&error);
@@ -128,9 +128,9 @@ fn call(transport: Transport, more: Value) -> Value {
     call
 }
 
-async fn later(stage: Stage) -> Check {
+async fn later(fixture: Fixture) -> Check {
     const DUE: i64 = 1_900_000_000_123;
-    let mut client = Client::start(&stage).await?;
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         for (more, times) in
             [(json!({"delay_ms": 1_500}), (1_500, 0)), (json!({"at_ms": DUE}), (0, DUE))]
@@ -150,8 +150,8 @@ async fn later(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn send(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn send(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id =
             client.send_command("send", call(transport, json!({"idempotency_key": "x"}))).await?;
@@ -177,8 +177,8 @@ async fn expect_message(client: &mut Client, id: u64, channel: &str, message: &s
     )
 }
 
-async fn received(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn received(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("subscribe", json!({"channels": ["a", "b"]})).await?;
     let stream = client.subscription().await?;
     same("channels", stream.request.channels.clone(), vec!["a".to_owned(), "b".to_owned()])?;
@@ -222,9 +222,9 @@ fn as_json(channel: &str, id: &str) -> ChannelMessage {
     channel_message(channel, id, Some(Body::Json(value(Kind::StructValue(fields)))))
 }
 
-async fn digits(stage: Stage) -> Check {
+async fn digits(fixture: Fixture) -> Check {
     const WHOLE: &str = "9007199254740993";
-    let mut client = Client::start(&stage).await?;
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     let stream = client.subscription().await?;
     ensure(stream.request.as_json_text, "the subscription does not request JSON as text")?;
@@ -238,8 +238,8 @@ async fn digits(stage: Stage) -> Check {
     same("a number that a double holds", received["rate"].clone(), json!(0.5))
 }
 
-async fn resumed(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn resumed(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     let stream = client.subscription().await?;
     stream.subscribed("t0").await;
@@ -266,10 +266,10 @@ async fn resumed(stage: Stage) -> Check {
     expect_message(&mut client, id, "a", "m4").await
 }
 
-async fn moved(stage: Stage) -> Check {
-    let (one, two) = (stage.server().await?, stage.server().await?);
+async fn moved(fixture: Fixture) -> Check {
+    let (one, two) = (fixture.server().await?, fixture.server().await?);
     let addresses = format!("{},{}", one.address(), two.address());
-    let mut program = stage.program_at(Role::Client, Mode::Default, &addresses)?;
+    let mut program = fixture.program_at(Role::Client, Mode::Default, &addresses)?;
     let command = json!({"op": "subscribe", "id": 1, "channels": ["a"]});
     program.commands(&[command]).await?;
     let mut servers = [one, two];
@@ -297,8 +297,8 @@ async fn moved(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn ended(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn ended(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     for (reason, retry) in [("NO_LEADER", Retry::Safe), ("SHUTTING_DOWN", Retry::SameId)] {
         client.subscription().await?.error(&server_error(reason, 14, retry)).await;
@@ -313,8 +313,8 @@ async fn ended(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn cancelled(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn cancelled(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("subscribe", json!({"channels": ["a"]})).await?;
     let stream = client.subscription().await?;
     stream.subscribed("t0").await;

@@ -14,7 +14,7 @@ use super::{
     gateway::{Event, IncomingCall, Transport},
     program::{Mode, Program, Role},
     server::FakeServer,
-    stage::{START_TIMEOUT, Stage},
+    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover":
@@ -40,14 +40,14 @@ struct Failover {
 }
 
 impl Failover {
-    async fn start(stage: &Stage) -> Result<Self, Failure> {
-        let servers = [stage.server().await?, stage.server().await?];
-        Self::with(stage, servers)
+    async fn start(fixture: &Fixture) -> Result<Self, Failure> {
+        let servers = [fixture.server().await?, fixture.server().await?];
+        Self::with(fixture, servers)
     }
 
-    fn with(stage: &Stage, servers: [FakeServer; 2]) -> Result<Self, Failure> {
+    fn with(fixture: &Fixture, servers: [FakeServer; 2]) -> Result<Self, Failure> {
         let list = format!("{},{}", servers[0].address(), servers[1].address());
-        let program = stage.program_at(Role::Client, Mode::Default, &list)?;
+        let program = fixture.program_at(Role::Client, Mode::Default, &list)?;
         Ok(Failover { servers, program, next_id: 1 })
     }
 
@@ -115,8 +115,8 @@ fn identity(call: &IncomingCall) -> (String, i64) {
     (call.request.request_id.clone(), call.request.created_at_ms)
 }
 
-async fn broken(stage: Stage) -> Check {
-    let mut client = Failover::start(&stage).await?;
+async fn broken(fixture: Fixture) -> Check {
+    let mut client = Failover::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport).await?;
         let (node, first) = client.call().await?;
@@ -131,8 +131,8 @@ async fn broken(stage: Stage) -> Check {
     client.end().await
 }
 
-async fn refused(stage: Stage) -> Check {
-    let mut client = Failover::start(&stage).await?;
+async fn refused(fixture: Fixture) -> Check {
+    let mut client = Failover::start(&fixture).await?;
     let reasons = [
         ("SHUTTING_DOWN", Retry::Safe),
         ("LEASE_LOST", Retry::SameId),
@@ -154,9 +154,9 @@ async fn refused(stage: Stage) -> Check {
     client.end().await
 }
 
-async fn crashed(stage: Stage) -> Check {
+async fn crashed(fixture: Fixture) -> Check {
     const CALLS: usize = 20;
-    let mut client = Failover::start(&stage).await?;
+    let mut client = Failover::start(&fixture).await?;
     for transport in BOTH {
         let mut ids = BTreeSet::new();
         for _ in 0..CALLS {
@@ -188,8 +188,8 @@ async fn crashed(stage: Stage) -> Check {
     client.end().await
 }
 
-async fn stops(stage: Stage) -> Check {
-    let mut client = Failover::start(&stage).await?;
+async fn stops(fixture: Fixture) -> Check {
+    let mut client = Failover::start(&fixture).await?;
     for transport in BOTH {
         let taken = client.invoke(transport).await?;
         let (node, held) = client.call().await?;
@@ -204,11 +204,11 @@ async fn stops(stage: Stage) -> Check {
     client.end().await
 }
 
-async fn absent(stage: Stage) -> Check {
+async fn absent(fixture: Fixture) -> Check {
     for dead in 0..2 {
-        let mut servers = [stage.server().await?, stage.server().await?];
+        let mut servers = [fixture.server().await?, fixture.server().await?];
         servers[dead].kill();
-        let mut client = Failover::with(&stage, servers)?;
+        let mut client = Failover::with(&fixture, servers)?;
         for transport in BOTH {
             let id = client.invoke(transport).await?;
             client.call_at(1 - dead).await?.reply(&json!(1)).await;
@@ -219,8 +219,8 @@ async fn absent(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn silent(stage: Stage) -> Check {
-    let mut client = Failover::start(&stage).await?;
+async fn silent(fixture: Fixture) -> Check {
+    let mut client = Failover::start(&fixture).await?;
     let mut ids = BTreeSet::from([client.invoke(Transport::Stream).await?]);
     let (node, streamed) = client.call().await?;
     ids.insert(client.invoke(Transport::Unary).await?);
@@ -246,8 +246,8 @@ async fn silent(stage: Stage) -> Check {
     client.end().await
 }
 
-async fn stays(stage: Stage) -> Check {
-    let mut client = Failover::start(&stage).await?;
+async fn stays(fixture: Fixture) -> Check {
+    let mut client = Failover::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport).await?;
         let (node, first) = client.call().await?;

@@ -11,7 +11,7 @@ use super::{
     calls::{Client, server_error},
     check::{Check, ensure, same},
     gateway::Transport,
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client limits":
@@ -23,8 +23,8 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client limits":
 const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];
 const WHOLE: &str = "9007199254740993";
 
-async fn too_large(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn too_large(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({"pad": 4 << 20})).await?;
         let failure = client.failed(id).await?;
@@ -38,8 +38,8 @@ async fn too_large(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn error_after_deadline(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn error_after_deadline(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         // Warm up, because the first call of a program is slow in every runtime.
         let id = client.invoke(transport, json!({})).await?;
@@ -72,8 +72,8 @@ async fn error_after_deadline(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn digits(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn digits(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({"whole": WHOLE})).await?;
         let call = client.call().await?;

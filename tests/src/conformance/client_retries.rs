@@ -12,7 +12,7 @@ use super::{
     calls::{Client, server_error},
     check::{Check, ensure, same},
     gateway::{IncomingCall, Transport},
-    stage::{START_TIMEOUT, Stage},
+    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client retries":
@@ -35,8 +35,8 @@ fn identity(call: &IncomingCall) -> (String, i64) {
     (call.request.request_id.clone(), call.request.created_at_ms)
 }
 
-async fn retried(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn retried(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let reasons = [
         ("MAILBOX_FULL", 8, Retry::Safe),
         ("SYSTEM_OVER_QUOTA", 8, Retry::Safe),
@@ -67,8 +67,8 @@ async fn retried(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn never(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn never(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         for retry in [Retry::Never, Retry::Unspecified] {
             let id = client.invoke(transport, json!({})).await?;
@@ -81,9 +81,9 @@ async fn never(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn retry_after(stage: Stage) -> Check {
+async fn retry_after(fixture: Fixture) -> Check {
     const AFTER: Duration = Duration::from_millis(900);
-    let mut client = Client::start(&stage).await?;
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
         let mut error = server_error("MAILBOX_FULL", 8, Retry::Safe);
@@ -103,8 +103,8 @@ async fn retry_after(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn backs_off(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn backs_off(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
         let mut call = client.call().await?;
@@ -125,8 +125,8 @@ async fn backs_off(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn deadline(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn deadline(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         // Warm up with one call, because the program takes seconds to start on a busy machine.
         let id = client.invoke(transport, json!({})).await?;
@@ -171,8 +171,8 @@ async fn deadline(stage: Stage) -> Check {
     ensure(status.success(), format!("the client program exited with {status}"))
 }
 
-async fn beyond_deadline(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn beyond_deadline(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         // Warm up with one call, so that the program's startup time does not affect the next call.
         let id = client.invoke(transport, json!({})).await?;
@@ -190,8 +190,8 @@ async fn beyond_deadline(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn broken(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn broken(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let ids = [
             client.invoke(transport, json!({"key": "a"})).await?,
@@ -216,8 +216,8 @@ async fn broken(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn crashed(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn crashed(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
         let held = client.call().await?;
@@ -231,8 +231,8 @@ async fn crashed(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn unreachable(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn unreachable(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     client.server.kill();
     for transport in BOTH {
         let start = Instant::now();
@@ -248,8 +248,8 @@ async fn unreachable(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn cancelled(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn cancelled(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     for transport in BOTH {
         let id = client.invoke(transport, json!({})).await?;
         let mut error = server_error("MAILBOX_FULL", 8, Retry::Safe);

@@ -13,7 +13,7 @@ use super::{
     calls::{Client, server_error},
     check::{Check, Failure, ensure, same},
     gateway::{Event, Transport, status},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client streaming":
@@ -41,8 +41,8 @@ async fn expect_line(client: &mut Client, id: u64, field: &str, value: Value) ->
     same("the next line", client.outcome(id).await?, json!({"id": id, field: value}))
 }
 
-async fn incremental_delivery(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn incremental_delivery(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let (id, stream) = open(&mut client, json!({"metadata": {"a": "b"}})).await?;
     same("the action", stream.request.action.as_str(), "add")?;
     same("the metadata", &stream.request.metadata, &entries(&[("a", "b")]))?;
@@ -63,8 +63,8 @@ async fn incremental_delivery(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn early_cancel(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn early_cancel(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let (id, stream) = open(&mut client, json!({"take": 1})).await?;
     stream.message(&json!(1), &[]).await;
     expect_line(&mut client, id, "message", json!(1)).await?;
@@ -83,8 +83,8 @@ async fn early_cancel(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn retries(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn retries(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let busy = || status(&server_error("MAILBOX_FULL", 8, Retry::Safe));
     let (id, mut stream) = open(&mut client, json!({})).await?;
     let request_id = stream.request.request_id.clone();
@@ -112,8 +112,8 @@ async fn retries(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn metadata(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn metadata(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let attached = entries(&[("etag", "7")]);
     let refusal = CallError {
         from_actor: true,

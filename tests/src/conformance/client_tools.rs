@@ -23,7 +23,7 @@ use super::{
     Scenario,
     calls::{Client, server_error},
     check::{Check, Failure, ensure, json as payload, read_json, same},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["tools":
@@ -105,8 +105,8 @@ fn expected_json(name: &str) -> Value {
     })
 }
 
-async fn spec(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn spec(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let spec = spec_of(json!({
         "argument": {"amount": 2}, "metadata": {"why": "daily"}, "cron": "0 9 * * 1-5",
         "time_zone": "Europe/Berlin", "jitter_ms": 1_500, "overlap": "queue",
@@ -140,8 +140,8 @@ async fn spec(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn when(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn when(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let times = [
         (json!({"at_ms": 1_900_000_000_001_i64}), When::AtMs(1_900_000_000_001)),
         (json!({"delay_ms": 2_500}), When::DelayMs(2_500)),
@@ -179,8 +179,8 @@ async fn when(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn nameless(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn nameless(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let spec = spec_of(json!({"every_ms": 1_000}));
     let id = client.send_command("create_schedule", json!({"spec": spec})).await?;
     let method = "SchedulesService/CreateSchedule";
@@ -199,8 +199,8 @@ async fn nameless(stage: Stage) -> Check {
     same("the result", client.ok(id).await?, expected_json(&first.name))
 }
 
-async fn managed(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn managed(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let schedule = || Some(schedule("s"));
     let spec = spec_of(json!({"cron": "@weekly"}));
     let fields = json!({"name": "s", "spec": spec, "if_generation": 2});
@@ -246,8 +246,8 @@ async fn managed(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn trigger(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn trigger(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let method = "SchedulesService/TriggerSchedule";
     let id = client.send_command("trigger_schedule", json!({"name": "s"})).await?;
     let (first, call) = client.control::<TriggerScheduleRequest>(method).await?;
@@ -260,8 +260,8 @@ async fn trigger(stage: Stage) -> Check {
     same("the result", client.ok(id).await?, expected_json("s"))
 }
 
-async fn listed(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn listed(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let method = "SchedulesService/ListSchedules";
     let id = client.send_command("list_schedules", json!({"prefix": "s"})).await?;
     let (request, call) = client.control::<ListSchedulesRequest>(method).await?;
@@ -279,8 +279,8 @@ async fn listed(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn preview(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn preview(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let spec = spec_of(json!({"cron": "0 0 29 2 *", "time_zone": "Asia/Tokyo"}));
     let fields = json!({"spec": spec, "count": 2, "after_ms": 1_700_000_000_000_i64});
     let id = client.send_command("preview_schedule", fields).await?;
@@ -295,8 +295,8 @@ async fn preview(stage: Stage) -> Check {
     same("the times", client.ok(id).await?, json!(times_ms))
 }
 
-async fn refused(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn refused(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("get_schedule", json!({"name": "none"})).await?;
     let (_, call) = client.control::<GetScheduleRequest>("SchedulesService/GetSchedule").await?;
     call.error(&server_error("UNKNOWN_SCHEDULE", 5, Retry::Never));
@@ -306,8 +306,8 @@ async fn refused(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn actors(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn actors(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let actor = json!({"type": "Counter", "key": "k/1"});
     let id = client.send_command("checkpoint_actor", actor.clone()).await?;
     let (request, call) =
@@ -339,8 +339,8 @@ fn revision(revision: u64) -> Revision {
     }
 }
 
-async fn history(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn history(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let id = client.send_command("history", json!({"type": "Counter", "key": "k"})).await?;
     for (below, revisions) in [(0, vec![5, 4]), (4, vec![2]), (2, vec![])] {
         let (request, call) =
@@ -362,9 +362,9 @@ async fn history(stage: Stage) -> Check {
     client.no_more_calls().await
 }
 
-async fn past(stage: Stage) -> Check {
+async fn past(fixture: Fixture) -> Check {
     const TIME: i64 = 1_700_000_000_003;
-    let mut client = Client::start(&stage).await?;
+    let mut client = Client::start(&fixture).await?;
     let points = [(json!({"revision": 3}), None), (json!({"time_ms": TIME}), Some(TIME))];
     for (point, time) in points {
         let actor = with(json!({"type": "Counter", "key": "k"}), point);
@@ -433,8 +433,8 @@ fn dead_letter_json(id: &str) -> Value {
     })
 }
 
-async fn dead_letters(stage: Stage) -> Check {
-    let mut client = Client::start(&stage).await?;
+async fn dead_letters(fixture: Fixture) -> Check {
+    let mut client = Client::start(&fixture).await?;
     let method = "DeadLettersService/ListDeadLetters";
     let id = client.send_command("list_dead_letters", json!({"source_type": "Counter"})).await?;
     for (token, next, ids) in [("", "more", ["a", "b"].as_slice()), ("more", "", &["c"])] {

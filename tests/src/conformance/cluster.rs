@@ -13,7 +13,7 @@ use super::{
     program::{Mode, Program, Role},
     server::FakeServer,
     session::{End, Session},
-    stage::{START_TIMEOUT, Stage},
+    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["cluster":
@@ -43,13 +43,13 @@ struct Cluster {
 impl Cluster {
     /// Starts `count` nodes and a host. The host is configured with the first node, and discovers the others from its
     /// Welcome.
-    async fn start(stage: &Stage, count: usize) -> Result<Self, Failure> {
+    async fn start(fixture: &Fixture, count: usize) -> Result<Self, Failure> {
         let mut servers = Vec::new();
         for _ in 0..count {
-            servers.push(stage.server().await?);
+            servers.push(fixture.server().await?);
         }
         let first = servers[0].address().to_string();
-        let program = stage.program_at(Role::Host, Mode::Default, &first)?;
+        let program = fixture.program_at(Role::Host, Mode::Default, &first)?;
         let nodes = addresses(&servers);
         let mut sessions = Vec::new();
         let mut hello = None;
@@ -99,13 +99,13 @@ async fn credit(session: &mut Session) -> Result<u32, Failure> {
         .await
 }
 
-async fn every_node(stage: Stage) -> Check {
+async fn every_node(fixture: Fixture) -> Check {
     let mut servers = Vec::new();
     for _ in 0..3 {
-        servers.push(stage.server().await?);
+        servers.push(fixture.server().await?);
     }
     let first = servers[0].address().to_string();
-    let _program = stage.program_at(Role::Host, Mode::Default, &first)?;
+    let _program = fixture.program_at(Role::Host, Mode::Default, &first)?;
     let nodes = addresses(&servers);
     let mut offered = None;
     let mut sessions = Vec::new();
@@ -124,11 +124,11 @@ async fn every_node(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn every_address(stage: Stage) -> Check {
-    let mut servers = [stage.server().await?, stage.server().await?, stage.server().await?];
+async fn every_address(fixture: Fixture) -> Check {
+    let mut servers = [fixture.server().await?, fixture.server().await?, fixture.server().await?];
     servers[0].kill();
     let list = servers.iter().map(|server| server.address().to_string()).collect::<Vec<_>>();
-    let _program = stage.program_at(Role::Host, Mode::Default, &list.join(","))?;
+    let _program = fixture.program_at(Role::Host, Mode::Default, &list.join(","))?;
     let mut sessions = Vec::new();
     for (id, server) in (2..).zip(&mut servers[1..]) {
         let mut session = server.session(START_TIMEOUT).await?;
@@ -146,8 +146,8 @@ async fn every_address(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn comes_back(stage: Stage) -> Check {
-    let mut cluster = Cluster::start(&stage, 2).await?;
+async fn comes_back(fixture: Fixture) -> Check {
+    let mut cluster = Cluster::start(&fixture, 2).await?;
     for round in 1..=2 {
         start_waiting(&mut cluster.sessions[0], "held", 10 * round).await?;
         cluster.servers[1].kill();
@@ -163,9 +163,9 @@ async fn comes_back(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn joins(stage: Stage) -> Check {
-    let mut cluster = Cluster::start(&stage, 2).await?;
-    cluster.servers.push(stage.server().await?);
+async fn joins(fixture: Fixture) -> Check {
+    let mut cluster = Cluster::start(&fixture, 2).await?;
+    cluster.servers.push(fixture.server().await?);
     cluster.send_topology(1, 4, addresses(&cluster.servers)).await;
     let (session, hello) = cluster.session_of(2).await?;
     same("instance_id", &hello.instance_id, &cluster.hello.instance_id)?;
@@ -173,8 +173,8 @@ async fn joins(stage: Stage) -> Check {
     cluster.works(1).await
 }
 
-async fn removed(stage: Stage) -> Check {
-    let mut cluster = Cluster::start(&stage, 3).await?;
+async fn removed(fixture: Fixture) -> Check {
+    let mut cluster = Cluster::start(&fixture, 3).await?;
     start_waiting(&mut cluster.sessions[1], "k", 1).await?;
     let mut nodes = addresses(&cluster.servers);
     nodes.remove(1);
@@ -189,8 +189,8 @@ async fn removed(stage: Stage) -> Check {
     ensure(!cluster.servers[1].has_session(), "the removed node got another session")
 }
 
-async fn older_topology(stage: Stage) -> Check {
-    let mut cluster = Cluster::start(&stage, 2).await?;
+async fn older_topology(fixture: Fixture) -> Check {
+    let mut cluster = Cluster::start(&fixture, 2).await?;
     let nodes = addresses(&cluster.servers);
     cluster.send_topology(0, 9, nodes.clone()).await;
     cluster.works(1).await?;
@@ -205,8 +205,8 @@ async fn older_topology(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn one_drains(stage: Stage) -> Check {
-    let mut cluster = Cluster::start(&stage, 2).await?;
+async fn one_drains(fixture: Fixture) -> Check {
+    let mut cluster = Cluster::start(&fixture, 2).await?;
     start_waiting(&mut cluster.sessions[0], "a", 1).await?;
     start_waiting(&mut cluster.sessions[1], "b", 1).await?;
     let draining = node_frame::Frame::Draining(Draining { grace_ms: 10_000 });
@@ -221,8 +221,8 @@ async fn one_drains(stage: Stage) -> Check {
     ensure(!cluster.servers[0].has_session(), "the other node got another session")
 }
 
-async fn drain_all(stage: Stage) -> Check {
-    let mut cluster = Cluster::start(&stage, 2).await?;
+async fn drain_all(fixture: Fixture) -> Check {
+    let mut cluster = Cluster::start(&fixture, 2).await?;
     for session in &mut cluster.sessions {
         start_waiting(session, "k", 1).await?;
     }
@@ -242,11 +242,11 @@ async fn drain_all(stage: Stage) -> Check {
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
-async fn two_names(stage: Stage) -> Check {
-    let mut server = stage.server().await?;
+async fn two_names(fixture: Fixture) -> Check {
+    let mut server = fixture.server().await?;
     let address = server.address();
     let both = format!("{address},localhost:{}", address.port());
-    let mut program = stage.program_at(Role::Host, Mode::Default, &both)?;
+    let mut program = fixture.program_at(Role::Host, Mode::Default, &both)?;
     let mut kept = server.session(START_TIMEOUT).await?;
     kept.handshake_as(1, Vec::new()).await?;
     let mut second = server.session(START_TIMEOUT).await?;
@@ -264,12 +264,12 @@ async fn two_names(stage: Stage) -> Check {
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
-async fn unreachable(stage: Stage) -> Check {
-    let mut server = stage.server().await?;
-    let mut gone = stage.server().await?;
+async fn unreachable(fixture: Fixture) -> Check {
+    let mut server = fixture.server().await?;
+    let mut gone = fixture.server().await?;
     gone.kill();
     let first = server.address().to_string();
-    let mut program = stage.program_at(Role::Host, Mode::Default, &first)?;
+    let mut program = fixture.program_at(Role::Host, Mode::Default, &first)?;
     let mut session = server.session(START_TIMEOUT).await?;
     let node = |node_id, address: &str| NodeAddress { node_id, address: address.to_owned() };
     let nodes = vec![
@@ -292,10 +292,10 @@ async fn unreachable(stage: Stage) -> Check {
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
-async fn credits(stage: Stage) -> Check {
-    let mut servers = vec![stage.server().await?, stage.server().await?];
+async fn credits(fixture: Fixture) -> Check {
+    let mut servers = vec![fixture.server().await?, fixture.server().await?];
     let first = servers[0].address().to_string();
-    let _program = stage.program_at(Role::Host, Mode::Default, &first)?;
+    let _program = fixture.program_at(Role::Host, Mode::Default, &first)?;
     let nodes = addresses(&servers);
     let mut one = servers[0].session(START_TIMEOUT).await?;
     let (hello, _) = one.handshake_as(1, nodes.clone()).await?;
@@ -311,8 +311,8 @@ async fn credits(stage: Stage) -> Check {
     one.check_works(1).await
 }
 
-async fn independent(stage: Stage) -> Check {
-    let mut cluster = Cluster::start(&stage, 2).await?;
+async fn independent(fixture: Fixture) -> Check {
+    let mut cluster = Cluster::start(&fixture, 2).await?;
     // Send turns of the same actor from two nodes. This happens when an isolated node still waits for a turn after
     // another node has taken over the actor. The first turn must not block the second.
     start_waiting(&mut cluster.sessions[0], "works-2", 1).await?;
@@ -320,10 +320,10 @@ async fn independent(stage: Stage) -> Check {
     let_finish(&mut cluster.sessions[0], 1).await
 }
 
-async fn sidecar(stage: Stage) -> Check {
-    let mut servers = vec![stage.server().await?, stage.server().await?];
+async fn sidecar(fixture: Fixture) -> Check {
+    let mut servers = vec![fixture.server().await?, fixture.server().await?];
     let first = servers[0].address().to_string();
-    let _program = stage.program_at(Role::Host, Mode::Sidecar, &first)?;
+    let _program = fixture.program_at(Role::Host, Mode::Sidecar, &first)?;
     let nodes = addresses(&servers);
     for id in 1..=3 {
         let mut session = servers[0].session(START_TIMEOUT).await?;

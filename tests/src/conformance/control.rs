@@ -11,7 +11,7 @@ use super::{
     Scenario,
     check::{Check, ensure, json as payload, same},
     session::{Session, is_cancelled, reply, run, turn},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["control":
@@ -26,8 +26,8 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["control":
     "a turn that comes twice is answered once" => duplicate,
 ];
 
-async fn ping(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn ping(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for _ in 0..10 {
         session.ping().await?;
@@ -35,10 +35,10 @@ async fn ping(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn ping_while_busy(stage: Stage) -> Check {
+async fn ping_while_busy(fixture: Fixture) -> Check {
     const BUSY_MS: u64 = 4_000;
     const SLOWEST: Duration = Duration::from_millis(3_000);
-    let mut host = stage.ready().await?;
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.check_works(1).await?;
     let start = Instant::now();
@@ -63,8 +63,8 @@ fn cancel_turn(turn_id: u64) -> node_frame::Frame {
     node_frame::Frame::Cancel(CancelTurn { turn_id })
 }
 
-async fn cancel(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn cancel(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "add", &json!({"amount": 1})),
@@ -82,8 +82,8 @@ async fn cancel(stage: Stage) -> Check {
     same("the turn after", reply(&session.result(3).await?)?, json!({"total": 3}))
 }
 
-async fn cancel_queued(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn cancel_queued(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "wait", &json!({})),
@@ -99,8 +99,8 @@ async fn cancel_queued(stage: Stage) -> Check {
     same("the turn after", reply(&session.result(3).await?)?, json!({"total": 2}))
 }
 
-async fn cancel_late(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn cancel_late(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let result = session.run_turn("k", None, turn(1, "add", &json!({"amount": 1}))).await?;
     same("the reply", reply(&result)?, json!({"total": 1}))?;
@@ -114,8 +114,8 @@ async fn cancel_late(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn cancel_unknown(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn cancel_unknown(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.send([cancel_turn(77), cancel_turn(0), cancel_turn(u64::MAX)]).await;
     session.check_works(1).await?;
@@ -133,8 +133,8 @@ async fn answer_call(session: &Session, turn_id: u64, call_index: u32) {
     session.send([node_frame::Frame::CallResult(result)]).await;
 }
 
-async fn concurrent(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn concurrent(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for id in 1..=20 {
         session.run(run(&format!("k{id}"), None, [turn(id, "call", &call_argument())])).await;
@@ -152,8 +152,8 @@ async fn concurrent(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn sequential(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn sequential(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(run("k", None, [turn(1, "call", &call_argument())])).await;
     session.call().await?;
@@ -167,8 +167,8 @@ async fn sequential(stage: Stage) -> Check {
     same("the second run's reply", reply(&session.result(2).await?)?, json!({"total": 11}))
 }
 
-async fn duplicate(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn duplicate(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let waiting = run("k", None, [turn(1, "call", &call_argument())]);
     session.run(waiting.clone()).await;

@@ -17,7 +17,7 @@ use super::{
     server::Outgoing,
     session::{reply, run, turn},
     settings,
-    stage::Stage,
+    fixture::Fixture,
 };
 
 /// The time within which a rejected program must exit.
@@ -59,8 +59,8 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["handshake":
     "a large Hello-to-Welcome delay is waited for" => slow_welcome,
 ];
 
-async fn hello(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn hello(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let hello = host.session.hello().await?;
     same("protocol_major", hello.protocol_major, 1)?;
     same("protocol_minor", hello.protocol_minor, 0)?;
@@ -80,14 +80,14 @@ async fn hello(stage: Stage) -> Check {
     ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
 
-async fn instance_ids(stage: Stage) -> Check {
-    let (mut one, mut two) = (stage.host().await?, stage.host().await?);
+async fn instance_ids(fixture: Fixture) -> Check {
+    let (mut one, mut two) = (fixture.host().await?, fixture.host().await?);
     let (one, two) = (one.session.hello().await?, two.session.hello().await?);
     ensure(one.instance_id != two.instance_id, "two programs share an instance id")
 }
 
-async fn register(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn register(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     host.session.hello().await?;
     host.session.welcome().await;
     let register = host.session.register().await?;
@@ -113,8 +113,8 @@ async fn register(stage: Stage) -> Check {
     same("the files that a type names", files, ["google/protobuf/wrappers.proto"])
 }
 
-async fn protocol_refused(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn protocol_refused(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     host.session.hello().await?;
     let error = CallError {
         code: 9,
@@ -127,12 +127,12 @@ async fn protocol_refused(stage: Stage) -> Check {
     host.session.half_close();
     let status = host.program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(!status.success(), "the program exited with code 0 although it was rejected")?;
-    stage.log().wait_for("PROTOCOL_VERSION").await?;
-    stage.log().wait_for("upgrade the SDK").await
+    fixture.log().wait_for("PROTOCOL_VERSION").await?;
+    fixture.log().wait_for("upgrade the SDK").await
 }
 
-async fn types_refused(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn types_refused(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     host.session.hello().await?;
     host.session.welcome().await;
     let register = host.session.register().await?;
@@ -146,12 +146,12 @@ async fn types_refused(stage: Stage) -> Check {
     host.session.registered(register.register_id, Some(error)).await;
     let status = host.program.wait_for_exit(EXIT_TIMEOUT).await?;
     ensure(!status.success(), "the program exited with code 0 although its types were rejected")?;
-    stage.log().wait_for("INCOMPATIBLE_TYPE").await?;
-    stage.log().wait_for("registered as NAMED").await
+    fixture.log().wait_for("INCOMPATIBLE_TYPE").await?;
+    fixture.log().wait_for("registered as NAMED").await
 }
 
-async fn unknown_frames(stage: Stage) -> Check {
-    let host = stage.ready().await?;
+async fn unknown_frames(fixture: Fixture) -> Check {
+    let host = fixture.ready().await?;
     let mut session = host.session;
     // Unknown fields, as a later minor version might add: field 99 of NodeFrame, then field 98 of ConnectResponse.
     let unknown: &[u8] = &[0x0a, 0x04, 0x9a, 0x06, 0x01, 0x78, 0x92, 0x06, 0x01, 0x79];
@@ -165,8 +165,8 @@ async fn unknown_frames(stage: Stage) -> Check {
     session.ping().await
 }
 
-async fn slow_welcome(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn slow_welcome(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     host.session.hello().await?;
     // Delay the Welcome, as a busy node might.
     tokio::time::sleep(Duration::from_secs(1)).await;

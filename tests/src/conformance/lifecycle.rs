@@ -17,7 +17,7 @@ use super::{
     check::{Check, Failure, ensure, json as payload, same},
     server::Outgoing,
     session::{End, Session, error, reply, run, turn},
-    stage::{START_TIMEOUT, Stage},
+    fixture::{START_TIMEOUT, Fixture},
 };
 
 /// The time within which a signalled program must exit after its work is done.
@@ -65,8 +65,8 @@ pub(super) async fn wait_for_drain(session: &mut Session) -> Check {
     same("Drain.permanent", permanent, false)
 }
 
-async fn broken_stream(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn broken_stream(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let (hello, register) = host.session.handshake().await?;
     for id in 1..=3 {
         host.session.send_message(Err(Status::unavailable("the node fell over"))).await;
@@ -83,8 +83,8 @@ async fn broken_stream(stage: Stage) -> Check {
     host.session.check_works(9).await
 }
 
-async fn crashed_server(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn crashed_server(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let (hello, _) = host.session.handshake().await?;
     for id in 1..=2 {
         host.server.restart().await?;
@@ -94,8 +94,8 @@ async fn crashed_server(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn turns_of_broken_session(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn turns_of_broken_session(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     start_waiting(&mut host.session, "k", 1).await?;
     host.session.run(run("waiting", None, [turn(2, "wait", &json!({}))])).await;
     host.session.send_message(Err(Status::unavailable("gone"))).await;
@@ -111,10 +111,10 @@ async fn turns_of_broken_session(stage: Stage) -> Check {
     ensure(left.is_empty(), format!("frames of the broken session: {left:?}"))
 }
 
-async fn late_server(stage: Stage) -> Check {
-    let mut server = stage.server().await?;
+async fn late_server(fixture: Fixture) -> Check {
+    let mut server = fixture.server().await?;
     server.kill();
-    let mut program = stage.program(super::program::Role::Host, &server)?;
+    let mut program = fixture.program(super::program::Role::Host, &server)?;
     // Wait long enough for several connection attempts to fail.
     tokio::time::sleep(Duration::from_secs(2)).await;
     ensure(program.is_running()?, "the program exited because no server was available")?;
@@ -124,8 +124,8 @@ async fn late_server(stage: Stage) -> Check {
     session.check_works(1).await
 }
 
-async fn draining(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn draining(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let (hello, _) = host.session.handshake().await?;
     start_waiting(&mut host.session, "k", 1).await?;
     let leaving = node_frame::Frame::Draining(Draining { grace_ms: 5_000 });
@@ -140,8 +140,8 @@ async fn draining(stage: Stage) -> Check {
     next.check_works(3).await
 }
 
-async fn drain(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn drain(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     start_waiting(&mut host.session, "k", 1).await?;
     host.program.signal("TERM").await?;
     wait_for_drain(&mut host.session).await?;
@@ -157,8 +157,8 @@ async fn drain(stage: Stage) -> Check {
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
-async fn drain_idle(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn drain_idle(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     // The Pong proves that the host has processed Registered. A signal before that is handled differently.
     host.session.ping().await?;
     host.program.signal("TERM").await?;
@@ -172,8 +172,8 @@ async fn drain_idle(stage: Stage) -> Check {
     ensure(status.success(), format!("the program exited with {status}"))
 }
 
-async fn second_signal(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn second_signal(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     start_waiting(&mut host.session, "k", 1).await?;
     host.program.signal("TERM").await?;
     wait_for_drain(&mut host.session).await?;
@@ -181,16 +181,16 @@ async fn second_signal(stage: Stage) -> Check {
     host.program.wait_for_exit(EXIT_TIMEOUT).await.map(drop)
 }
 
-async fn signal_without_server(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn signal_without_server(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     host.server.kill();
     drop(host.session);
     host.program.signal("TERM").await?;
     host.program.wait_for_exit(EXIT_TIMEOUT).await.map(drop)
 }
 
-async fn nonsense(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn nonsense(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let frames = [
         node_frame::Frame::Topology(Default::default()),
         node_frame::Frame::CallResult(TurnCallResult::default()),
@@ -213,8 +213,8 @@ async fn nonsense(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn bad_state(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn bad_state(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [turn(1, "add", &json!({"amount": 1})), turn(2, "read", &json!({}))];
     let mut broken = run("k", None, turns);
@@ -233,8 +233,8 @@ async fn bad_state(stage: Stage) -> Check {
     session.check_works(3).await
 }
 
-async fn garbage(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn garbage(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let (hello, _) = host.session.handshake().await?;
     let bytes: &[u8] = &[0x0a, 0xff, 0xff, 0xff, 0xff, 0x0f, 0x01];
     host.session.send_message(Ok(Outgoing::Raw(bytes.into()))).await;

@@ -11,7 +11,7 @@ use super::{
     calls::server_error,
     check::{Check, json as payload, read_json, same},
     session::{Session, error, is_cancelled, reply, run, turn},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["calls inside turns":
@@ -38,8 +38,8 @@ async fn answer(
     session.send([node_frame::Frame::CallResult(result)]).await;
 }
 
-async fn call(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn call(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(run("k", None, [turn(1, "call", &argument("grow"))])).await;
     let call = session.call().await?;
@@ -59,8 +59,8 @@ async fn call(stage: Stage) -> Check {
     same("the reply", reply(&result)?, json!({"reply": {"total": 8}}))
 }
 
-async fn indexes(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn indexes(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let argument = json!({"type": "Other", "key": "o", "action": "add", "count": 3});
     session.run(run("k", None, [turn(1, "calls", &argument), turn(2, "calls", &argument)])).await;
@@ -79,8 +79,8 @@ async fn indexes(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn refused(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn refused(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [turn(1, "call", &argument("grow")), turn(2, "add", &json!({"amount": 1}))];
     session.run(run("k", Some(&json!({"total": 1})), turns)).await;
@@ -95,8 +95,8 @@ async fn refused(stage: Stage) -> Check {
     same("the turn after", reply(&session.result(2).await?)?, json!({"total": 2}))
 }
 
-async fn actor_error(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn actor_error(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(run("k", None, [turn(1, "call", &argument("grow"))])).await;
     session.call().await?;
@@ -122,8 +122,8 @@ async fn actor_error(stage: Stage) -> Check {
     same("details", &failure.details, &vec![detail])
 }
 
-async fn no_value(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn no_value(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(run("k", None, [turn(1, "call", &argument("grow"))])).await;
     session.call().await?;
@@ -131,8 +131,8 @@ async fn no_value(stage: Stage) -> Check {
     same("the reply", reply(&session.result(1).await?)?, json!({"reply": null}))
 }
 
-async fn cancelled(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn cancelled(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(run("k", None, [turn(1, "call", &argument("grow"))])).await;
     session.call().await?;
@@ -144,8 +144,8 @@ async fn cancelled(stage: Stage) -> Check {
     session.check_works(2).await
 }
 
-async fn stray(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn stray(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(run("k", None, [turn(1, "call", &argument("grow"))])).await;
     session.call().await?;

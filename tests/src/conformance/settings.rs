@@ -10,7 +10,7 @@ use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
     session::{actor, reply, run, state, turn},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 const POOL: &str = "ConformancePool";
@@ -32,14 +32,14 @@ pub(super) fn definition<'a>(
     found.ok_or_else(|| Failure(format!("{name} is not registered: {:?}", register.types)))
 }
 
-async fn registered(stage: &Stage) -> Result<Register, Failure> {
-    let mut host = stage.host().await?;
+async fn registered(fixture: &Fixture) -> Result<Register, Failure> {
+    let mut host = fixture.host().await?;
     let (_, register) = host.session.handshake().await?;
     Ok(register)
 }
 
-async fn registered_settings(stage: Stage) -> Check {
-    let register = registered(&stage).await?;
+async fn registered_settings(fixture: Fixture) -> Check {
+    let register = registered(&fixture).await?;
     let definition = definition(&register, "Conformance")?;
     let timers: Vec<(&str, u64)> =
         definition.timers.iter().map(|t| (t.action.as_str(), t.interval_ms)).collect();
@@ -62,8 +62,8 @@ async fn registered_settings(stage: Stage) -> Check {
     same("the pool of another kind", (definition.pool_min, definition.pool_max), (0, 0))
 }
 
-async fn pool(stage: Stage) -> Check {
-    let register = registered(&stage).await?;
+async fn pool(fixture: Fixture) -> Check {
+    let register = registered(&fixture).await?;
     let definition = definition(&register, POOL)?;
     same("kind", definition.kind(), Kind::Pooled)?;
     same("durability", definition.durability(), Durability::Unspecified)?;
@@ -73,8 +73,8 @@ async fn pool(stage: Stage) -> Check {
     same("state_type", definition.state_type.as_str(), "")
 }
 
-async fn timer(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn timer(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let mut tick = turn(1, "tick", &json!({}));
     tick.payload = None;
     tick.metadata.insert("callboard-timer".to_owned(), "tick".to_owned());
@@ -83,8 +83,8 @@ async fn timer(stage: Stage) -> Check {
     same("the state", state(&result)?, Some(json!({"total": 2})))
 }
 
-async fn channel(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn channel(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let mut turns = Vec::new();
     for (id, action, channel) in [(1, "news", "news"), (2, "receive", "alerts")] {
@@ -102,8 +102,8 @@ async fn channel(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn instances(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn instances(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for id in 1..=40 {
         let key = (id % 4).to_string();

@@ -13,7 +13,7 @@ use super::{
     check::{Check, Failure, ensure, read_json, same},
     session::{Session, error, is_cancelled, run, state, turn},
     settings,
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["streaming":
@@ -62,8 +62,8 @@ async fn expect_no_frames(session: &mut Session, other_turn: u64) -> Check {
     ensure(session.left_over().is_empty(), format!("unexpected frames: {:?}", session.left_over()))
 }
 
-async fn in_order(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn in_order(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let session = &mut host.session;
     let (_, register) = session.handshake().await?;
     for action in &settings::definition(&register, TYPE)?.actions {
@@ -87,10 +87,10 @@ async fn in_order(stage: Stage) -> Check {
     expect_no_frames(session, 3).await
 }
 
-async fn window(stage: Stage) -> Check {
+async fn window(fixture: Fixture) -> Check {
     // Each message is one digit in quotes.
     const EACH: u32 = 3 + MESSAGE_COST;
-    let mut host = stage.ready().await?;
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(single_turn_run(1, "count", &json!({"to": 3}), EACH + 1)).await;
     message(session, 1, 1).await?;
@@ -105,27 +105,27 @@ async fn window(stage: Stage) -> Check {
     expect_no_frames(session, 4).await
 }
 
-async fn cancelled(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn cancelled(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for (turn_id, window_bytes) in [(1, 1), (2, 0)] {
         session
             .run(single_turn_run(turn_id, "count", &json!({"to": 1_u64 << 50}), window_bytes))
             .await;
-        stage.log().wait_for(&format!("count of k{turn_id} begins")).await?;
+        fixture.log().wait_for(&format!("count of k{turn_id} begins")).await?;
         if window_bytes > 0 {
             message(session, turn_id, 1).await?;
         }
         session.send([node_frame::Frame::Cancel(CancelTurn { turn_id })]).await;
         let result = session.result(turn_id).await?;
         ensure(is_cancelled(&result) && result.state.is_none(), format!("{result:?}"))?;
-        stage.log().wait_for(&format!("count of k{turn_id} cleans up")).await?;
+        fixture.log().wait_for(&format!("count of k{turn_id} cleans up")).await?;
     }
     expect_no_frames(session, 3).await
 }
 
-async fn failing(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn failing(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.run(single_turn_run(1, "count", &json!({"to": 1, "fail": true}), WIDE)).await;
     message(session, 1, 1).await?;
@@ -137,8 +137,8 @@ async fn failing(stage: Stage) -> Check {
     expect_no_frames(session, 3).await
 }
 
-async fn held_back(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn held_back(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     session.check_works(2).await?;
     let mut run = single_turn_run(1, "count", &json!({"to": 2}), 1);
@@ -152,8 +152,8 @@ async fn held_back(stage: Stage) -> Check {
     same("the state", state(&session.result(1).await?)?, Some(json!({"total": 2})))
 }
 
-async fn metadata(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn metadata(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     for (turn_id, fail) in [(1, false), (2, true)] {
         host.session.run(single_turn_run(turn_id, "attach", &json!({"fail": fail}), 0)).await;
         let result = host.session.result(turn_id).await?;

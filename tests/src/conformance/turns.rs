@@ -10,7 +10,7 @@ use super::{
     Scenario,
     check::{Check, ensure, same},
     session::{EPOCH, actor, error, reply, run, state, turn},
-    stage::Stage,
+    fixture::Fixture,
     typed::{TYPED, stored, typed},
 };
 
@@ -32,8 +32,8 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["turns":
     "keys are text of any kind" => keys,
 ];
 
-async fn initial(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn initial(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let result = session.run_turn("k", None, turn(1, "add", &json!({"amount": 5}))).await?;
     same("the reply", reply(&result)?, json!({"total": 5}))?;
@@ -42,8 +42,8 @@ async fn initial(stage: Stage) -> Check {
     same("the reply of another actor", reply(&result)?, json!({"total": 0}))
 }
 
-async fn order(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn order(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = (1..=20).map(|id| turn(id, "add", &json!({"amount": id})));
     session.run(run("k", Some(&json!({"total": 100})), turns)).await;
@@ -58,8 +58,8 @@ async fn order(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn unchanged(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn unchanged(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let before = json!({"total": 9});
     let turns = [
@@ -75,8 +75,8 @@ async fn unchanged(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn actor_error(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn actor_error(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let argument = json!({"reason": "TOO_MUCH", "message": "no more than \"ten\" – ever"});
     let turns = [
@@ -97,8 +97,8 @@ async fn actor_error(stage: Stage) -> Check {
     same("the state after the error", state(&after)?, Some(json!({"total": 12})))
 }
 
-async fn crash(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn crash(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [turn(1, "crash", &json!({})), turn(2, "add", &json!({"amount": 1}))];
     session.run(run("k", Some(&json!({"total": 10})), turns)).await;
@@ -112,11 +112,11 @@ async fn crash(stage: Stage) -> Check {
         ensure(!message.contains(mark), format!("the message shows a stack: {message:?}"))?;
     }
     same("after the crash", reply(&session.result(2).await?)?, json!({"total": 11}))?;
-    stage.log().wait_for("boom").await
+    fixture.log().wait_for("boom").await
 }
 
-async fn unknown(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn unknown(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "no_such_action", &json!({})),
@@ -144,8 +144,8 @@ async fn unknown(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn bad_argument(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn bad_argument(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let payload = |content_type: &str, data: &'static [u8]| Payload {
         content_type: content_type.to_owned(),
@@ -175,8 +175,8 @@ async fn bad_argument(stage: Stage) -> Check {
     same("the state afterwards", reply(&session.result(5).await?)?, json!({"total": 1}))
 }
 
-async fn read_only(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn read_only(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "read", &json!({})),
@@ -196,8 +196,8 @@ async fn read_only(stage: Stage) -> Check {
     same("the next turn's total", reply(&session.result(3).await?)?, json!({"total": 8}))
 }
 
-async fn dropped(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn dropped(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let state = r#"{"count":1,"home":{"city":""},"lines":[],"any":[7]}"#;
     let turns = [turn(1, "meddle", &json!({})), turn(2, "look", &json!({}))];
     host.session.run(typed("meddled", Some(stored(2, state)), turns)).await;
@@ -209,11 +209,11 @@ async fn dropped(stage: Stage) -> Check {
         reply(&host.session.result(2).await?)?,
         json!({"count": 1, "any": [7]}),
     )?;
-    stage.log().wait_for_all(&[TYPED, "meddled", "meddle", "state.any"]).await
+    fixture.log().wait_for_all(&[TYPED, "meddled", "meddle", "state.any"]).await
 }
 
-async fn no_value(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn no_value(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let result = session.run_turn("k", None, turn(1, "none", &json!({}))).await?;
     match result.outcome {
@@ -225,8 +225,8 @@ async fn no_value(stage: Stage) -> Check {
     }
 }
 
-async fn missing_argument(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn missing_argument(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let mut bare = turn(1, "read", &json!({}));
     bare.payload = None;
@@ -239,8 +239,8 @@ async fn missing_argument(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn tags(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn tags(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "tag", &json!({"name": "colour", "value": "red"})),
@@ -267,8 +267,8 @@ async fn tags(stage: Stage) -> Check {
     same("the last turn sees", reply(&session.result(5).await?)?, json!({"colour": "red"}))
 }
 
-async fn tags_after_error(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn tags_after_error(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "tag", &json!({"name": "a", "value": "1"})),
@@ -281,8 +281,8 @@ async fn tags_after_error(stage: Stage) -> Check {
     same("tags after a crash", reply(&session.result(3).await?)?, json!({"a": "1"}))
 }
 
-async fn context(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn context(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let caller = ActorId { r#type: "Caller".to_owned(), ..actor("caller-key") };
     let mut called = turn(1, "context", &json!({}));
@@ -311,8 +311,8 @@ async fn context(stage: Stage) -> Check {
     same("the metadata of another call", &second["metadata"], &json!({}))
 }
 
-async fn keys(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn keys(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let long = "k".repeat(512);
     for (id, key) in (1..).zip(["é", "e\u{301}", "a/b?c=d", " ", "__proto__", "日本", &long]) {

@@ -10,7 +10,7 @@ use super::{
     Scenario,
     check::{Check, Failure, same},
     session::{Session, actor, reply, run, state, turn},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 /// The type's name.
@@ -88,8 +88,8 @@ pub(super) fn without_nulls(value: Value) -> Value {
     }
 }
 
-async fn initial(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn initial(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let read = session.run_turn("a", None, turn(1, "read", &json!({}))).await?;
     same("the state of a read-only turn", state(&read)?, None)?;
@@ -103,8 +103,8 @@ async fn initial(stage: Stage) -> Check {
     same("the initial state of the typed actor", typed_state(&result)?, Some(expected))
 }
 
-async fn unchanged(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn unchanged(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     // Whitespace, escapes, field order, set order and number formats differ from the SDK's own output, but the values
     // are equal.
@@ -125,8 +125,8 @@ async fn unchanged(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn unknown_fields(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn unknown_fields(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let mut expected = json!({
         "count": 1, "new": [{"deep": true}], "home": {"city": "a", "zip": {"code": "0"}},
@@ -157,8 +157,8 @@ async fn unknown_fields(stage: Stage) -> Check {
     same("in the small type", state(&result)?, Some(json!({"total": 2, "new": {"a": 1}})))
 }
 
-async fn shorter_list(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn shorter_list(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let lines =
         json!([{"name": "first", "price": 5}, {"name": "second", "price": 6}, {"name": "third"}]);
     let before = json!({"count": 1, "home": {"city": ""}, "lines": lines});

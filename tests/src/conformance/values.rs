@@ -10,7 +10,7 @@ use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
     session::{error, reply, run, turn},
-    stage::Stage,
+    fixture::Fixture,
     typed::{run_typed_turn, stored, typed, typed_state, without_nulls},
 };
 
@@ -82,16 +82,16 @@ fn same_usual(what: &str, written: Value, whole: &str) -> Check {
     same(what, written, expected)
 }
 
-async fn written(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn written(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let result = run_typed_turn(&mut host.session, None, turn(1, "usual", &json!({}))).await?;
     same_usual("the reply", reply(&result)?, &reply_text(&result)?)?;
     let state = typed_state(&result)?.unwrap_or_default();
     same_usual("the state", state["usual"].clone(), &text(result.state.as_ref()))
 }
 
-async fn read(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn read(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for (id, price) in [(1, format!("\"{PRICE}\"")), (2, PRICE.to_owned())] {
         let usual = usual_text(&price);
@@ -117,8 +117,8 @@ fn has_digits(what: &str, text: &str) -> Check {
     Ok(())
 }
 
-async fn digits(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn digits(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let numbers = NUMBERS.join(",");
     let mut edit = turn(1, "edit", &json!({}));
@@ -137,8 +137,8 @@ async fn digits(stage: Stage) -> Check {
     has_digits("an unknown field", &text(result.state.as_ref()))
 }
 
-async fn digits_of_calls(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn digits_of_calls(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let numbers = format!("[{}]", NUMBERS.join(","));
     let mut call = turn(1, "call", &json!({}));
@@ -153,8 +153,8 @@ async fn digits_of_calls(stage: Stage) -> Check {
     has_digits("the reply", &reply_text(&session.result(1).await?)?)
 }
 
-async fn refused(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn refused(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let spoils = [
         ("state", "nan", "state.any.list[2].price"),

@@ -12,7 +12,7 @@ use super::{
     check::{Check, ensure, same},
     session::{Session, actor, error, reply, run, state, turn},
     settings::definition,
-    stage::Stage,
+    fixture::Fixture,
     typed::{TYPED, run_typed_turn, stored, typed, typed_state, without_nulls},
 };
 
@@ -29,8 +29,8 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["versions":
     "parameters of a content type change nothing" => parameters,
 ];
 
-async fn registration(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn registration(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let (_, register) = host.session.handshake().await?;
     let typed = definition(&register, TYPED)?;
     same("state_version", typed.state_version, 2)?;
@@ -54,8 +54,8 @@ async fn registration(stage: Stage) -> Check {
     same("a type without a version", (plain.state_version, plain.outcomes_ms), (0, 0))
 }
 
-async fn migrated(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn migrated(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for (version, member) in [(0, "total"), (1, "sum")] {
         let old = format!(r#"{{"{member}":41,"lines":[{{"name":"a","kept":1}}],"kept":2}}"#);
@@ -69,8 +69,8 @@ async fn migrated(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn migrated_unchanged(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn migrated_unchanged(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "look", &json!({})),
@@ -89,8 +89,8 @@ async fn migrated_unchanged(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn moved(stage: Stage) -> Check {
-    let mut host = stage.host().await?;
+async fn moved(fixture: Fixture) -> Check {
+    let mut host = fixture.host().await?;
     let (_, register) = host.session.handshake().await?;
     let definition = definition(&register, MOVED)?;
     let registration = (definition.state_type.as_str(), definition.state_version);
@@ -133,8 +133,8 @@ fn is_unreadable(what: &str, result: &TurnResult) -> Check {
     same(&format!("code, reason, from_actor and crashed with {what}"), facts, expected)
 }
 
-async fn unreadable(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn unreadable(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     for (id, (what, state)) in (1..).zip(bad_states()) {
         let key = format!("unreadable-{id}");
@@ -142,7 +142,7 @@ async fn unreadable(stage: Stage) -> Check {
         edit.attempt = 4711;
         session.run(typed(&key, Some(state), [edit])).await;
         is_unreadable(what, &session.result(id).await?)?;
-        stage.log().wait_for_all(&[TYPED, &key, "edit", "4711"]).await?;
+        fixture.log().wait_for_all(&[TYPED, &key, "edit", "4711"]).await?;
     }
     // A type without a state version must reject a versioned state.
     let mut later = run("k", None, [turn(9, "add", &json!({"amount": 1}))]);
@@ -162,8 +162,8 @@ async fn run_check(
     run_typed_turn(session, Some(state), check).await
 }
 
-async fn check(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn check(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let good =
         [stored(2, r#"{"count":1,"home":{"city":""},"lines":[]}"#), stored(0, r#"{"total":1}"#)];
@@ -179,8 +179,8 @@ async fn check(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn parameters(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn parameters(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let with = |text: &str| Payload {
         content_type: "application/json; charset=utf-8".to_owned(),
         ..stored(0, text)

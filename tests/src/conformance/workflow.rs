@@ -10,7 +10,7 @@ use super::{
     Scenario,
     check::{Check, Failure, ensure, json as payload, read_json, same},
     session::{error, reply, run, state, turn},
-    stage::Stage,
+    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["workflow":
@@ -74,8 +74,8 @@ fn is_next(next: &NextCall, key: &str) -> Check {
     same("the next action", next.action.as_str(), "grow")
 }
 
-async fn order(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn order(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let argument = json!({
         "tell": [effect("b", 1), with(effect("a", 2), json!({"metadata": {"why": "ä"}})),
                  effect("b", 3)],
@@ -106,9 +106,9 @@ async fn order(stage: Stage) -> Check {
     same("checkpoint, deactivate", (workflow.checkpoint, workflow.deactivate), (false, false))
 }
 
-async fn times(stage: Stage) -> Check {
+async fn times(fixture: Fixture) -> Check {
     const DUE: i64 = 1_900_000_000_123;
-    let mut host = stage.ready().await?;
+    let mut host = fixture.ready().await?;
     let argument = json!({"tell": [
         with(effect("a", 1), json!({"delay_ms": 5_250})),
         with(effect("a", 2), json!({"at_ms": DUE})),
@@ -119,8 +119,8 @@ async fn times(stage: Stage) -> Check {
     same("delays and due times", times, vec![(5_250, 0), (0, DUE)])
 }
 
-async fn no_value(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn no_value(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let argument = json!({"tell": [{"type": "Other", "key": "a", "action": "add"}]});
     let result = host.session.run_turn("k", None, turn(1, "workflow", &argument)).await?;
     let workflow = workflow(&result)?;
@@ -129,8 +129,8 @@ async fn no_value(stage: Stage) -> Check {
     same("the content type of no value", payload.content_type.as_str(), "")
 }
 
-async fn nothing(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn nothing(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [turn(1, "add", &json!({"amount": 1})), turn(2, "workflow", &json!({}))];
     session.run(run("k", None, turns)).await;
@@ -140,8 +140,8 @@ async fn nothing(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn failed(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn failed(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let argument = |key: &str, fail: bool| {
         json!({
@@ -168,16 +168,16 @@ async fn failed(stage: Stage) -> Check {
     same("the workflow of a failed turn", result.workflow, None)
 }
 
-async fn read_only(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn read_only(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let read = turn(1, "tell_read", &json!({}));
     let result = host.session.run_turn("k", Some(&json!({"total": 7})), read).await?;
     same("the reply", reply(&result)?, json!({"total": 7}))?;
     same("the workflow of a read-only turn", result.workflow, None)
 }
 
-async fn pipe(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn pipe(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let pipe =
         json!({"type": "Other", "key": "o/1", "action": "grow", "argument": {"size": [1, 2]}});
     let turn = turn(1, "workflow", &json!({"pipe": pipe}));
@@ -192,8 +192,8 @@ async fn pipe(stage: Stage) -> Check {
     }
 }
 
-async fn forward(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn forward(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let forward = json!({"type": "Other", "key": "o/1", "action": "grow"});
     let turn = turn(1, "workflow", &json!({"forward": forward}));
     let result = host.session.run_turn("k", None, turn).await?;
@@ -205,8 +205,8 @@ async fn forward(stage: Stage) -> Check {
     }
 }
 
-async fn effects_with_next_call(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn effects_with_next_call(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let next = json!({"type": "Other", "key": "n", "action": "grow"});
     let more =
@@ -229,8 +229,8 @@ async fn effects_with_next_call(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn checkpoint_and_deactivate(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn checkpoint_and_deactivate(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let session = &mut host.session;
     let turns = [
         turn(1, "workflow", &json!({"checkpoint": true})),
@@ -245,8 +245,8 @@ async fn checkpoint_and_deactivate(stage: Stage) -> Check {
     Ok(())
 }
 
-async fn trace(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn trace(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let own = json!({"metadata": {"traceparent": "own"}});
     let argument = json!({
         "tell": [effect("a", 1), with(effect("b", 2), own)],
@@ -269,8 +269,8 @@ async fn trace(stage: Stage) -> Check {
     same("how many entries", metadata.len(), 2)
 }
 
-async fn thousand(stage: Stage) -> Check {
-    let mut host = stage.ready().await?;
+async fn thousand(fixture: Fixture) -> Check {
+    let mut host = fixture.ready().await?;
     let effects: Vec<Value> = (0..1_000).map(|n| effect("a", n)).collect();
     let turn = turn(1, "workflow", &json!({"tell": effects}));
     let result = host.session.run_turn("k", None, turn).await?;

@@ -24,7 +24,7 @@ use super::{
     call_log::{CallLog, CallStatus, amount},
 };
 use crate::{
-    link::Link,
+    connection::Connection,
     local::caller::{json as payload, now_ms},
 };
 
@@ -65,7 +65,7 @@ impl Kind {
 /// The state that all clients of a test share.
 pub struct Shared {
     /// The connection to the node.
-    pub link: Link,
+    pub connection: Connection,
     /// The log of all calls.
     pub call_log: CallLog,
     /// Set to stop the clients from making new calls.
@@ -82,9 +82,9 @@ pub struct Shared {
 impl Shared {
     /// Creates the shared state for a test with `actors` actors.
     #[must_use]
-    pub fn new(link: Link, actors: u32) -> Self {
+    pub fn new(connection: Connection, actors: u32) -> Self {
         Self {
-            link,
+            connection,
             call_log: CallLog::default(),
             stopping: AtomicBool::new(false),
             replies: Default::default(),
@@ -129,7 +129,7 @@ impl Shared {
     async fn send_with_retries(&self, number: u64, count: usize, call: InvokeRequest) {
         let end = tokio::time::Instant::now() + crate::TIMEOUT;
         while tokio::time::Instant::now() < end {
-            match self.link.stream(call.clone()).await {
+            match self.connection.stream(call.clone()).await {
                 Ok(response) => {
                     self.count(&response);
                     return self.call_log.close(number, count, &CallStatus::Acknowledged);

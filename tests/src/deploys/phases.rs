@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     chaos::{HostCommand, process::Process},
-    link::Link,
+    connection::Connection,
     ports,
 };
 
@@ -71,7 +71,7 @@ pub async fn run(options: &Options, command: &HostCommand) -> Result<Summary, Er
     serve.args(["dev", "--port", &port, "--admin-port", &admin, "--data"]).arg(&data);
     node.start(serve)?;
     let address = format!("127.0.0.1:{port}");
-    let shared = Arc::new(Shared::new(Link::new(&address)?, options.actors));
+    let shared = Arc::new(Shared::new(Connection::new(&address)?, options.actors));
     let hosts = std::array::from_fn(|version| {
         let name = format!("{}-v{version}", command.name);
         Process::new(&name, &options.folder.join(format!("{name}.log")))

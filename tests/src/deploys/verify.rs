@@ -40,12 +40,12 @@ pub async fn verify(shared: &Shared) -> Result<(Vec<String>, usize), Error> {
     let mut waiting = promised.clone();
     let mut dead_letters = 0;
     while !waiting.is_empty() {
-        for dead_letter in shared.link.dead_letters().await.map_err(|error| failed(&error))? {
+        for dead_letter in shared.connection.dead_letters().await.map_err(|error| failed(&error))? {
             if dead_letter.action != "gift" {
                 return Ok((vec![describe_dead_letter(&dead_letter)], dead_letters));
             }
             dead_letters += 1;
-            shared.link.retry_dead_letter(dead_letter.id).await.map_err(|error| failed(&error))?;
+            shared.connection.retry_dead_letter(dead_letter.id).await.map_err(|error| failed(&error))?;
         }
         let accounts = read(shared, waiting.keys().copied()).await?;
         waiting.retain(|actor, numbers| {
@@ -86,7 +86,7 @@ async fn read(
     let reads = actors.map(|actor| async move {
         let request = GetStateRequest { actor: Some(id(actor)), ..GetStateRequest::default() };
         let state = shared
-            .link
+            .connection
             .get_state(request)
             .await
             .map_err(|error| failed(&error))?

@@ -209,9 +209,9 @@ async fn a_stream_with_more_calls_in_flight_than_allowed_gets_refusals_and_goes_
     let most = limits::STREAM_IN_FLIGHT_MAX as u64;
     for from in (0..most + 100).step_by(1_000) {
         let calls = from..(from + 1_000).min(most + 100);
-        let mut patient = call("Slow", "a", "wait", "");
-        patient.timeout_ms = 300_000;
-        stream.send(calls.map(|n| (n, patient.clone())).collect()).await;
+        let mut long_call = call("Slow", "a", "wait", "");
+        long_call.timeout_ms = 300_000;
+        stream.send(calls.map(|n| (n, long_call.clone())).collect()).await;
     }
     for _ in 0..100 {
         let (id, outcome) = stream.reply().await;

@@ -11,15 +11,15 @@ use serde_json::{Value, json};
 use crate::{host::CounterHost, node::Node};
 
 /// A node with one `Counter` host, and helpers that run the CLI against it.
-struct Stage {
+struct Fixture {
     // Declared first so that the host stops before the node does.
     _host: CounterHost,
     node: Node,
 }
 
-// === impl Stage ===
+// === impl Fixture ===
 
-impl Stage {
+impl Fixture {
     fn new() -> Self {
         let node = Node::start();
         Self { _host: CounterHost::start(node.address()), node }
@@ -55,41 +55,41 @@ fn text(output: &Output) -> String {
 
 #[test]
 fn a_call_prints_its_reply_and_the_state_is_stored() {
-    let stage = Stage::new();
-    let reply = text(&stage.run(&["invoke", "Counter/u1", "add", "-d", r#"{"amount": 2}"#]));
+    let fixture = Fixture::new();
+    let reply = text(&fixture.run(&["invoke", "Counter/u1", "add", "-d", r#"{"amount": 2}"#]));
     assert_eq!(serde_json::from_str::<Value>(&reply).ok(), Some(json!({"total": 2})));
-    let state = text(&stage.run(&["state", "get", "Counter/u1"]));
+    let state = text(&fixture.run(&["state", "get", "Counter/u1"]));
     assert_eq!(serde_json::from_str::<Value>(&state).ok(), Some(json!({"total": 2})));
 }
 
 #[test]
 fn a_call_with_the_same_key_is_applied_once() {
-    let stage = Stage::new();
+    let fixture = Fixture::new();
     let add = ["invoke", "Counter/u1", "add", "-d", r#"{"amount": 2}"#, "--key", "order-17"];
-    let first = stage.json(&add);
-    let second = stage.json(&add);
+    let first = fixture.json(&add);
+    let second = fixture.json(&add);
     assert_eq!(first["reply"], json!({"total": 2}));
     assert_eq!(first["requestId"], "order-17");
     assert_eq!(second, first, "the retry returns the stored outcome");
     let other = ["invoke", "Counter/u1", "add", "-d", r#"{"amount": 3}"#, "--key", "order-17"];
-    let (exit, error) = stage.failure(&other);
+    let (exit, error) = fixture.failure(&other);
     assert_eq!((exit, &error["reason"]), (Some(6), &json!("REQUEST_ID_REUSED")));
 }
 
 #[test]
 fn an_async_call_runs_without_a_waiting_caller() {
-    let stage = Stage::new();
-    let accepted = stage.json(&["invoke", "Counter/u1", "add", "-d", "{}", "--async"]);
+    let fixture = Fixture::new();
+    let accepted = fixture.json(&["invoke", "Counter/u1", "add", "-d", "{}", "--async"]);
     assert_eq!((&accepted["accepted"], &accepted["durable"]), (&json!(true), &json!(true)));
     // Calls from one caller to one actor run in order, so this total includes the accepted call.
-    let reply = stage.json(&["invoke", "Counter/u1", "add", "-d", r#"{"amount": 1}"#]);
+    let reply = fixture.json(&["invoke", "Counter/u1", "add", "-d", r#"{"amount": 1}"#]);
     assert_eq!(reply["reply"]["total"], 2);
 }
 
 #[test]
 fn an_error_of_the_actor_is_exit_code_8_with_the_actors_own_reason() {
-    let stage = Stage::new();
-    let (exit, error) = stage.failure(&["invoke", "Counter/u1", "fail"]);
+    let fixture = Fixture::new();
+    let (exit, error) = fixture.failure(&["invoke", "Counter/u1", "fail"]);
     assert_eq!(exit, Some(8));
     assert_eq!(error["reason"], "OUT_OF_LUCK");
     assert_eq!(error["message"], "the actor does not want to");
@@ -98,7 +98,7 @@ fn an_error_of_the_actor_is_exit_code_8_with_the_actors_own_reason() {
 
 #[test]
 fn not_found_is_exit_code_3() {
-    let stage = Stage::new();
+    let fixture = Fixture::new();
     let unknown: [(&[&str], &str); 4] = [
         (&["invoke", "Nobody/u1", "add"], "UNKNOWN_TYPE"),
         (&["invoke", "Counter/u1", "substract"], "UNKNOWN_ACTION"),
@@ -106,35 +106,35 @@ fn not_found_is_exit_code_3() {
         (&["state", "get", "Counter/never-called"], "NO_STATE"),
     ];
     for (command, reason) in unknown {
-        let (exit, error) = stage.failure(command);
+        let (exit, error) = fixture.failure(command);
         assert_eq!((exit, &error["reason"]), (Some(3), &json!(reason)), "{command:?}: {error}");
     }
 }
 
 #[test]
 fn list_commands_show_actors_types_systems_and_hosts() {
-    let stage = Stage::new();
+    let fixture = Fixture::new();
     for key in ["a", "b/c", "d"] {
-        stage.json(&["invoke", &format!("Counter/{key}"), "add", "-d", "{}"]);
+        fixture.json(&["invoke", &format!("Counter/{key}"), "add", "-d", "{}"]);
     }
-    let names = text(&stage.run(&["actors", "list", "-o", "name"]));
+    let names = text(&fixture.run(&["actors", "list", "-o", "name"]));
     assert_eq!(names, "Counter/a\nCounter/b/c\nCounter/d\n");
-    let names = text(&stage.run(&["actors", "list", "Counter", "--prefix", "b", "-o", "name"]));
+    let names = text(&fixture.run(&["actors", "list", "Counter", "--prefix", "b", "-o", "name"]));
     assert_eq!(names, "Counter/b/c\n");
-    let some = stage.json(&["actors", "list", "Counter", "--limit", "2"]);
+    let some = fixture.json(&["actors", "list", "Counter", "--limit", "2"]);
     assert_eq!(
         (some["items"].as_array().map(Vec::len), &some["truncated"]),
         (Some(2), &json!(true))
     );
-    let actor = stage.json(&["actors", "get", "Counter/b/c"]);
+    let actor = fixture.json(&["actors", "get", "Counter/b/c"]);
     assert_eq!((&actor["kind"], &actor["key"]), (&json!("Actor"), &json!("b/c")));
     assert_eq!((&actor["active"], &actor["revision"]), (&json!(true), &json!(1)));
 
-    assert_eq!(text(&stage.run(&["types", "list", "-o", "name"])), "Counter\n");
-    assert_eq!(text(&stage.run(&["systems", "list", "-o", "name"])), "default\n");
-    let hosts = stage.json(&["hosts", "list"]);
+    assert_eq!(text(&fixture.run(&["types", "list", "-o", "name"])), "Counter\n");
+    assert_eq!(text(&fixture.run(&["systems", "list", "-o", "name"])), "default\n");
+    let hosts = fixture.json(&["hosts", "list"]);
     assert_eq!(hosts["items"][0]["types"], json!(["default/Counter"]));
-    let described = text(&stage.run(&["types", "describe", "Counter"]));
+    let described = text(&fixture.run(&["types", "describe", "Counter"]));
     assert!(described.contains("durable") && described.contains("total"), "{described}");
 }
 
@@ -151,9 +151,9 @@ fn a_node_that_serves_is_healthy_and_an_unknown_service_is_not_found() {
 
 #[test]
 fn the_grpcurl_twin_does_the_same() {
-    let stage = Stage::new();
+    let fixture = Fixture::new();
     let add = ["invoke", "Counter/u1", "add", "-d", r#"{"amount": 2}"#, "--print-grpcurl"];
-    let twin = text(&stage.run(&add));
+    let twin = text(&fixture.run(&add));
     let output = crate::node::succeeds(
         std::process::Command::new("bash")
             .args(["-c", &twin])
@@ -161,6 +161,6 @@ fn the_grpcurl_twin_does_the_same() {
     );
     let answer: Value = serde_json::from_slice(&output.stdout).expect("grpcurl prints JSON");
     assert_eq!(answer["json"], json!({"total": 2}));
-    let total = stage.json(&["invoke", "Counter/u1", "total", "-d", "{}"]);
+    let total = fixture.json(&["invoke", "Counter/u1", "total", "-d", "{}"]);
     assert_eq!(total["reply"]["total"], 2);
 }

@@ -133,8 +133,8 @@ async fn a_turn_that_times_out_and_one_that_loses_its_host_are_failures_too() {
         node.host(Definition { name: "Slow".into(), turn_timeout_ms: 100, ..counters() }).await;
     let mut leaving = node.host(Definition { turn_timeout_ms: 300_000, ..counters() }).await;
     let mut stream = node.caller().await.stream().await;
-    let patient = InvokeRequest { timeout_ms: 300_000, ..call("Slow", "s", "add", "1") };
-    stream.send(vec![(1, patient), (2, add("c", "1"))]).await;
+    let long_call = InvokeRequest { timeout_ms: 300_000, ..call("Slow", "s", "add", "1") };
+    stream.send(vec![(1, long_call), (2, add("c", "1"))]).await;
     slow.turn().await;
     leaving.turn().await;
     leaving.close().await;

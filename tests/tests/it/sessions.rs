@@ -82,15 +82,15 @@ async fn a_host_that_dies_in_a_turn_costs_no_call() {
     let pending = tokio::spawn(async move { caller.invoke(add("a")).await });
     let turn = doomed.turn().await;
     assert_eq!(turn.attempt, 1);
-    let mut heir = node.host(counter_type()).await;
+    let mut successor = node.host(counter_type()).await;
     drop(doomed);
-    let again = heir.turn().await;
+    let again = successor.turn().await;
     assert_eq!((again.attempt, again.request_id), (2, turn.request_id));
-    heir.reply(&heir_turn(&again.turn_id), "1", Some("1")).await;
+    successor.reply(&turn_with_id(&again.turn_id), "1", Some("1")).await;
     assert_eq!(text(&pending.await.expect("no panic").expect("added")), "1");
 }
 
-fn heir_turn(turn_id: &u64) -> Turn {
+fn turn_with_id(turn_id: &u64) -> Turn {
     Turn { turn_id: *turn_id, ..Turn::default() }
 }
 
@@ -123,8 +123,8 @@ async fn a_turn_that_takes_too_long_is_run_elsewhere_and_the_late_answer_is_drop
     hasty.turn_timeout_ms = 4_000;
     let mut slow = node.host(hasty.clone()).await;
     let caller = node.caller().await;
-    let patient = InvokeRequest { timeout_ms: 120_000, ..add("a") };
-    let pending = tokio::spawn(async move { caller.invoke(patient).await });
+    let long_call = InvokeRequest { timeout_ms: 120_000, ..add("a") };
+    let pending = tokio::spawn(async move { caller.invoke(long_call).await });
     let late = slow.turn().await;
     slow.credit(0).await;
     let mut quick = node.host(hasty).await;

@@ -63,13 +63,13 @@ fn message(turn: &Turn, text: &str) -> Frame {
 }
 
 /// Two nodes, and a caller of one actor.
-struct Scene {
+struct Fixture {
     mesh: Mesh,
     caller: Caller,
     key: String,
 }
 
-impl Scene {
+impl Fixture {
     async fn at(gateway: u64) -> (Self, ScriptedHost) {
         let mesh = Mesh::start(2).await;
         let host = mesh.host(OWNER, report()).await;
@@ -80,9 +80,9 @@ impl Scene {
     }
 
     async fn served(gateway: u64) -> Self {
-        let (scene, host) = Self::at(gateway).await;
+        let (fixture, host) = Self::at(gateway).await;
         serve(host);
-        scene
+        fixture
     }
 
     fn call(&self, action: &str, count: usize) -> InvokeRequest {
@@ -121,10 +121,10 @@ async fn error_of(reading: ActionStream) -> ErrorKind {
 #[tokio::test]
 async fn messages_come_while_the_turn_runs_and_it_commits_once_at_the_end() {
     for gateway in GATEWAYS {
-        let (scene, mut host) = Scene::at(gateway).await;
-        let (request, reading, turn) = scene.begin(&mut host).await;
-        let in_flight = scene.read(&request).await;
-        assert_eq!(scene.revision().await, 0);
+        let (fixture, mut host) = Fixture::at(gateway).await;
+        let (request, reading, turn) = fixture.begin(&mut host).await;
+        let in_flight = fixture.read(&request).await;
+        assert_eq!(fixture.revision().await, 0);
         host.send(vec![message(&turn, "1")]).await;
         host.reply(&turn, "", Some("2")).await;
         let (messages, end) = reading.rest().await;
@@ -132,31 +132,31 @@ async fn messages_come_while_the_turn_runs_and_it_commits_once_at_the_end() {
         assert_eq!(messages, ["1"]);
         assert_eq!((end.revision, end.durable, &end.request_id), (1, true, &request.request_id));
         assert_eq!(error_of(in_flight).await, ErrorKind::MessagesNotKept);
-        assert_eq!(error_of(scene.read(&request).await).await, ErrorKind::MessagesNotKept);
-        assert_eq!(scene.revision().await, 1);
+        assert_eq!(error_of(fixture.read(&request).await).await, ErrorKind::MessagesNotKept);
+        assert_eq!(fixture.revision().await, 1);
     }
 }
 
 #[tokio::test]
 async fn a_stream_has_any_number_of_messages_and_another_action_has_one() {
     for gateway in GATEWAYS {
-        let scene = Scene::served(gateway).await;
+        let fixture = Fixture::served(gateway).await;
         for count in [0, 5_000] {
-            let (messages, end) = scene.read(&scene.call("rows", count)).await.rest().await;
+            let (messages, end) = fixture.read(&fixture.call("rows", count)).await.rest().await;
             end.expect("committed");
             assert!(messages.into_iter().eq((0..count).map(|row| row.to_string())));
         }
-        let (messages, end) = scene.read(&scene.call("tag", 1)).await.rest().await;
+        let (messages, end) = fixture.read(&fixture.call("tag", 1)).await.rest().await;
         assert_eq!((messages, end.expect("committed").revision), (vec!["true".to_owned()], 3));
     }
 }
 
 #[tokio::test]
 async fn a_json_caller_gets_json_and_the_first_message_has_the_id_and_the_metadata() {
-    let scene = Scene::served(1).await;
+    let fixture = Fixture::served(1).await;
     let argument = Some(Argument::JsonText("2".into()));
-    let request = InvokeRequest { argument, ..scene.call("rows", 2) };
-    let first = scene.read(&request).await.message().await;
+    let request = InvokeRequest { argument, ..fixture.call("rows", 2) };
+    let first = fixture.read(&request).await.message().await;
     assert_eq!(first.reply, Some(Reply::JsonText("0".into())));
     assert_eq!((first.request_id, first.metadata["etag"].as_str()), (request.request_id, "xx"));
 }
@@ -166,14 +166,14 @@ async fn a_slow_reader_delays_only_its_own_turn() {
     // More pages than the caller's connection can buffer.
     const PAGES: usize = 640;
     for gateway in GATEWAYS {
-        let scene = Scene::served(gateway).await;
-        let slow = scene.mesh.caller(gateway).await;
-        let mut reading = slow.read(scene.call("pages", PAGES)).await.expect("taken");
+        let fixture = Fixture::served(gateway).await;
+        let slow = fixture.mesh.caller(gateway).await;
+        let mut reading = slow.read(fixture.call("pages", PAGES)).await.expect("taken");
         reading.message().await;
-        let actor = Some(actor("Report", &scene.mesh.key_on("Report", OWNER, 1)));
-        let other = InvokeRequest { actor, ..scene.call("pages", PAGES + 100) };
-        scene.read(&other).await.rest().await.1.expect("a longer one that began later has ended");
-        assert_eq!(scene.revision().await, 0, "the turn waits");
+        let actor = Some(actor("Report", &fixture.mesh.key_on("Report", OWNER, 1)));
+        let other = InvokeRequest { actor, ..fixture.call("pages", PAGES + 100) };
+        fixture.read(&other).await.rest().await.1.expect("a longer one that began later has ended");
+        assert_eq!(fixture.revision().await, 0, "the turn waits");
         let (messages, end) = reading.rest().await;
         assert_eq!(end.expect("committed").revision, 1);
         assert!(messages.into_iter().eq((1..PAGES).map(page)));
@@ -183,13 +183,13 @@ async fn a_slow_reader_delays_only_its_own_turn() {
 #[tokio::test]
 async fn a_unary_call_to_a_streaming_action_is_rejected_and_an_async_call_gets_no_window() {
     for gateway in GATEWAYS {
-        let (scene, mut host) = Scene::at(gateway).await;
-        let refused = scene.caller.invoke(scene.call("rows", 1)).await.expect_err("refused");
+        let (fixture, mut host) = Fixture::at(gateway).await;
+        let refused = fixture.caller.invoke(fixture.call("rows", 1)).await.expect_err("refused");
         assert!(refused.message.contains("StreamAction"), "{refused}");
-        let one_way = InvokeRequest { mode: InvokeMode::Async.into(), ..scene.call("rows", 1) };
-        let refused = scene.caller.read(one_way.clone()).await.expect_err("refused");
+        let one_way = InvokeRequest { mode: InvokeMode::Async.into(), ..fixture.call("rows", 1) };
+        let refused = fixture.caller.read(one_way.clone()).await.expect_err("refused");
         assert_eq!(refused.kind, ErrorKind::InvalidArgument);
-        scene.caller.invoke(one_way).await.expect("accepted");
+        fixture.caller.invoke(one_way).await.expect("accepted");
         assert_eq!(host.turn().await.window_bytes, 0);
     }
 }

@@ -18,7 +18,7 @@ use callboard_tests::{
 use callboard_types::{ErrorKind, ShardId, Tick, shard_of};
 
 /// Connects a host of a `workflow_type` type to every node.
-async fn talkers(mesh: &Mesh, nodes: u64, name: &str, durability: Durability) {
+async fn start_hosts(mesh: &Mesh, nodes: u64, name: &str, durability: Durability) {
     for node in 1..=nodes {
         serve_workflows(mesh.host(node, workflow_type(name, durability)).await);
     }
@@ -70,7 +70,7 @@ async fn until_delivered(mesh: &Mesh) {
 #[tokio::test]
 async fn effects_reach_actors_of_other_nodes_once_and_in_order() {
     let mesh = Mesh::start(3).await;
-    talkers(&mesh, 3, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 3, "Log", Durability::Durable).await;
     let (source, near, far) =
         (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 1, 1), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(3).await;
@@ -89,7 +89,7 @@ async fn effects_reach_actors_of_other_nodes_once_and_in_order() {
 #[tokio::test]
 async fn effects_of_a_node_that_died_are_delivered_once_and_in_order_by_the_next_owner() {
     let mesh = Mesh::start(3).await;
-    talkers(&mesh, 3, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 3, "Log", Durability::Durable).await;
     let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(3).await;
     let shard = shard_of(&source, 64);
@@ -108,7 +108,7 @@ async fn effects_of_a_node_that_died_are_delivered_once_and_in_order_by_the_next
 #[tokio::test]
 async fn effects_wait_for_a_target_whose_node_died_or_whose_shard_moves() {
     let mesh = Mesh::start(3).await;
-    talkers(&mesh, 3, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 3, "Log", Durability::Durable).await;
     let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(1).await;
     let shard = shard_of(&target, 64);
@@ -130,7 +130,7 @@ async fn effects_wait_for_a_target_whose_node_died_or_whose_shard_moves() {
 #[tokio::test]
 async fn poison_becomes_a_dead_letter_and_the_source_goes_on() {
     let mesh = Mesh::start(2).await;
-    talkers(&mesh, 2, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(1).await;
     let poison = call("Log", &source, "tell", &format!("Log/{target}/0+deaf"));
@@ -150,7 +150,7 @@ async fn poison_becomes_a_dead_letter_and_the_source_goes_on() {
 #[tokio::test]
 async fn a_delayed_effect_is_never_early_and_survives_its_node() {
     let mesh = Mesh::start(2).await;
-    talkers(&mesh, 2, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(2).await;
     let began = Tick::now();
@@ -165,7 +165,7 @@ async fn a_delayed_effect_is_never_early_and_survives_its_node() {
 #[tokio::test]
 async fn effects_wait_for_a_host_of_their_target() {
     let mesh = Mesh::start(2).await;
-    talkers(&mesh, 2, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     let mut absent = mesh.host_unready(2).await;
     absent
         .register("default", vec![workflow_type("Late", Durability::Durable)])
@@ -177,7 +177,7 @@ async fn effects_wait_for_a_host_of_their_target() {
     let caller = mesh.caller(1).await;
     let tell = call("Log", &source, "tell", &format!("Late/{target}/1..4"));
     caller.invoke(tell).await.expect("told");
-    talkers(&mesh, 2, "Late", Durability::Durable).await;
+    start_hosts(&mesh, 2, "Late", Durability::Durable).await;
     until_delivered(&mesh).await;
     assert_eq!(noted(&caller, "Late", &target).await, numbers(4));
 }
@@ -185,8 +185,8 @@ async fn effects_wait_for_a_host_of_their_target() {
 #[tokio::test]
 async fn effects_of_and_to_actors_without_rows_arrive_while_nothing_fails() {
     let mesh = Mesh::start(2).await;
-    talkers(&mesh, 2, "Memory", Durability::Volatile).await;
-    talkers(&mesh, 2, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 2, "Memory", Durability::Volatile).await;
+    start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     let (source, log) = (mesh.key_on("Memory", 1, 0), mesh.key_on("Log", 2, 0));
     let caller = mesh.caller(1).await;
     let tell = call("Memory", &source, "tell", &format!("Log/{log}/1..20"));
@@ -202,7 +202,7 @@ async fn effects_of_and_to_actors_without_rows_arrive_while_nothing_fails() {
 #[tokio::test]
 async fn callers_may_not_use_names_of_internal_actions() {
     let mesh = Mesh::start(1).await;
-    talkers(&mesh, 1, "Log", Durability::Durable).await;
+    start_hosts(&mesh, 1, "Log", Durability::Durable).await;
     let refused = mesh.caller(1).await.invoke(call("Log", "a", "$delete", "")).await;
     let error = refused.expect_err("refused");
     assert_eq!(error.kind, ErrorKind::InvalidArgument, "{error}");

@@ -24,7 +24,7 @@ const IMPORTED_PER_SECOND_MIN: f64 = 5_000.0;
 
 /// Imports actors into an empty node, exports them, and backs them up.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let stage = bench.fixture(&bench.folder("data")).await?;
+    let fixture = bench.fixture(&bench.folder("data")).await?;
     let [given, exported, backup] =
         ["given.jsonl", "exported.jsonl", "full.backup"].map(|name| bench.folder(name));
     let mut file = BufWriter::new(File::create(&given)?);
@@ -38,7 +38,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let actors = bench.scale.actors as f64;
     let run = async |verb: &str, file: &Path| {
         let mut command = Command::new(&bench.node_bin);
-        command.args(["-q", "--server", stage.node.address()]).args(verb.split(' ')).arg(file);
+        command.args(["-q", "--server", fixture.node.address()]).args(verb.split(' ')).arg(file);
         let begun = measure::now();
         let output = command.kill_on_drop(true).output().await?;
         if !output.status.success() {
@@ -51,7 +51,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let (import, imported) = run("import", &given).await?;
     let (export, rate) = run("export", &exported).await?;
     let (full, _) = run("backup --full", &backup).await?;
-    stage.stop().await?;
+    fixture.stop().await?;
     if fs::read(given)? != fs::read(exported)? {
         return Err(Error::failed("the export differs from what was imported"));
     }

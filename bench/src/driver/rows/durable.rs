@@ -20,19 +20,19 @@ const HOT_KEY_PER_SECOND_MIN: f64 = 20_000.0;
 pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(256).await?;
     let store = store_alone(bench, 256, 1_000).await?;
-    let stage = bench.fixture(&bench.folder("durable")).await?;
+    let fixture = bench.fixture(&bench.folder("durable")).await?;
     let line = format!(
         "--mode stream --concurrency 256 --type BenchDurable --action Add --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.durable
     );
-    let measured = stage.load(bench, &line).await?;
+    let measured = fixture.load(bench, &line).await?;
     let line = format!(
         "--mode stream --concurrency 256 --action Add --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.seconds
     );
-    let volatile_us = stage.load(bench, &line).await?.node_us;
+    let volatile_us = fixture.load(bench, &line).await?.node_us;
     let store_after = store_alone(bench, 256, 1_000).await?;
-    stage.stop().await?;
+    fixture.stop().await?;
     let report = &measured.report;
     // The machine's speed drifts over ten minutes, so the store is measured before and after the row.
     let ceiling = (store.per_second + store_after.per_second) / 2.0;
@@ -63,13 +63,13 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
 /// Compares the latency of one caller on one key with that of a single store commit.
 pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
     let store = store_alone(bench, 1, 1).await?;
-    let stage = bench.fixture(&bench.folder("durable-latency")).await?;
+    let fixture = bench.fixture(&bench.folder("durable-latency")).await?;
     let line = format!(
         "--mode stream --concurrency 1 --keys 1 --type BenchDurable --action Add --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.seconds
     );
-    let measured = stage.load(bench, &line).await?;
-    stage.stop().await?;
+    let measured = fixture.load(bench, &line).await?;
+    fixture.stop().await?;
     let report = &measured.report;
     let over = report.p50_us / store.p50_us;
     Ok(vec![
@@ -83,13 +83,13 @@ pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
 /// Measures 64 callers of one actor. The node can then send the actor's turns to the host, and commit them, in batches.
 pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(64).await?;
-    let stage = bench.fixture(&bench.folder("durable-hot")).await?;
+    let fixture = bench.fixture(&bench.folder("durable-hot")).await?;
     let line = format!(
         "--mode stream --concurrency 64 --keys 1 --type BenchDurable --action Add --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.seconds
     );
-    let measured = stage.load(bench, &line).await?;
-    stage.stop().await?;
+    let measured = fixture.load(bench, &line).await?;
+    fixture.stop().await?;
     let report = &measured.report;
     Ok(vec![
         Row::load("durable Add, 64 callers, one key", report)

@@ -24,23 +24,23 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         format!("--mode stream --key-order once --keys {actors} --seconds {ONCE_SECONDS_MAX}");
     let mut rows = Vec::new();
 
-    let stage = bench.fixture(&data).await?;
-    let stored = stage
+    let fixture = bench.fixture(&data).await?;
+    let stored = fixture
         .load(bench, &format!("{once} --concurrency 256 --type BenchDurable --action Add"))
         .await?;
-    stage.stop().await?;
+    fixture.stop().await?;
     rows.push(
         Row::load(format!("first Add of {} actors", thousands(actors as f64)), &stored.report)
             .with_node_us(stored.node_us),
     );
 
-    let stage = bench.fixture(&data).await?;
-    let before = resident_after_probe(bench, &stage, "BenchDurable").await?;
-    let woken = stage
+    let fixture = bench.fixture(&data).await?;
+    let before = resident_after_probe(bench, &fixture, "BenchDurable").await?;
+    let woken = fixture
         .load(bench, &format!("{once} --concurrency 256 --type BenchDurable --action Peek"))
         .await?;
-    let after = stage.node.resident_bytes()?;
-    stage.stop().await?;
+    let after = fixture.node.resident_bytes()?;
+    fixture.stop().await?;
     rows.push(
         Row::load("cold activations of stored actors, 256", &woken.report)
             .with_node_us(woken.node_us)
@@ -49,8 +49,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     rows.push(idle("durable", actors, before, after));
 
     let paced_keys = 500 * bench.scale.paced;
-    let stage = bench.fixture(&data).await?;
-    let paced = stage
+    let fixture = bench.fixture(&data).await?;
+    let paced = fixture
         .load(
             bench,
             &format!(
@@ -59,19 +59,19 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             ),
         )
         .await?;
-    stage.stop().await?;
+    fixture.stop().await?;
     rows.push(
         Row::load("cold activations at 500/s", &paced.report)
             .with_node_us(paced.node_us)
             .with_target("p99 ≤ 3,000 us", paced.report.p99_us <= COLD_P99_US_MAX),
     );
 
-    let stage = bench.fixture(&bench.folder("resting-volatile")).await?;
-    let before = resident_after_probe(bench, &stage, "BenchVolatile").await?;
-    stage
+    let fixture = bench.fixture(&bench.folder("resting-volatile")).await?;
+    let before = resident_after_probe(bench, &fixture, "BenchVolatile").await?;
+    fixture
         .load(bench, &format!("{once} --concurrency 256 --type BenchVolatile --action Add"))
         .await?;
-    let after = stage.node.resident_bytes()?;
+    let after = fixture.node.resident_bytes()?;
     rows.push(idle("volatile", actors, before, after));
 
     // Update the actors and measure again. Memory use would grow if each state kept a reference to the whole message
@@ -81,9 +81,9 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
          --seconds {}",
         bench.scale.seconds
     );
-    let churned = stage.load(bench, &churn).await?;
-    let after = stage.node.resident_bytes()?;
-    stage.stop().await?;
+    let churned = fixture.load(bench, &churn).await?;
+    let after = fixture.node.resident_bytes()?;
+    fixture.stop().await?;
     let each = churned.report.calls as f64 / actors as f64;
     rows.push(idle(&format!("volatile, {each:.1} Adds later,"), actors, before, after));
     Ok(rows)
@@ -92,15 +92,15 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
 /// Returns the node's memory use after a few calls, so that fixed overhead is not attributed to the actors.
 async fn resident_after_probe(
     bench: &Bench,
-    stage: &Fixture,
+    fixture: &Fixture,
     actor_type: &str,
 ) -> Result<u64, Error> {
     let line = format!(
         "--mode stream --keys 64 --key-start 900000000 --concurrency 256 --type {actor_type} \
          --action Peek --warmup 0 --seconds 1"
     );
-    stage.load(bench, &line).await?;
-    stage.node.resident_bytes()
+    fixture.load(bench, &line).await?;
+    fixture.node.resident_bytes()
 }
 
 fn idle(kind: &str, actors: u64, before: u64, after: u64) -> Row {

@@ -58,9 +58,9 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         share("live trace with values: share of the rate", traced, 0.97),
         share("OTLP at 1 %: share of the rate", with_spans, 0.98),
     ];
-    let stage = bench.fixture(&bench.folder("listed")).await?;
-    rows.extend(pages(bench, &stage).await?);
-    stage.stop().await?;
+    let fixture = bench.fixture(&bench.folder("listed")).await?;
+    rows.extend(pages(bench, &fixture).await?);
+    fixture.stop().await?;
     Ok(rows)
 }
 
@@ -88,33 +88,33 @@ async fn rate(
     ];
     settings.extend((tracing_mode == Tracing::Spans).then(|| endpoint.to_owned()));
     let node = Node::serve(&bench.node_bin, &data, port, &settings)?.until_ready(&data).await?;
-    let stage = Fixture { host: bench.host(node.address()).await?, node };
+    let fixture = Fixture { host: bench.host(node.address()).await?, node };
     let mut trace = Command::new(&bench.node_bin);
-    trace.args(["-q", "--server", stage.node.address()]).stdout(Stdio::null()).kill_on_drop(true);
+    trace.args(["-q", "--server", fixture.node.address()]).stdout(Stdio::null()).kill_on_drop(true);
     trace.args("trace BenchVolatile --values --count 100000".split(' '));
     let trace = (tracing_mode == Tracing::LiveTrace).then(|| trace.spawn()).transpose()?;
     let line = format!(
         "--mode stream --concurrency 256 --type BenchVolatile --action Echo --warmup 1 --seconds {}",
         bench.scale.baseline
     );
-    let rate = stage.load(bench, &line).await?.report.per_second;
+    let rate = fixture.load(bench, &line).await?.report.per_second;
     if let Some(mut trace) = trace {
         if trace.try_wait()?.is_some() {
             return Err(Error::failed("the trace ended early"));
         }
         trace.kill().await?;
     }
-    stage.stop().await?;
+    fixture.stop().await?;
     Ok(rate)
 }
 
 /// Times complete `actors list` commands, including process startup.
-async fn pages(bench: &Bench, stage: &Fixture) -> Result<Vec<Row>, Error> {
+async fn pages(bench: &Bench, fixture: &Fixture) -> Result<Vec<Row>, Error> {
     let file = bench.folder("listed.jsonl");
     let line = |key| format!(r#"{{"type":"BenchDurable","key":"{key:09}","state":{key}}}"#) + "\n";
     std::fs::write(&file, (0..bench.scale.actors).map(line).collect::<String>())?;
     let ask = async |verb: &[&str]| {
-        callboard(&bench.node_bin, &[&["-q", "--server", stage.node.address()], verb].concat())
+        callboard(&bench.node_bin, &[&["-q", "--server", fixture.node.address()], verb].concat())
             .await
     };
     ask(&["import", &file.to_string_lossy()]).await?;

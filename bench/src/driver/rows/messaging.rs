@@ -29,15 +29,15 @@ const SUBSCRIBER_MAX: f64 = 1.2;
 /// Measures durable turns that each send a one-way call to another durable actor.
 pub(crate) async fn measure_effects(bench: &Bench) -> Result<Vec<Row>, Error> {
     let calls = bench.scale.calls();
-    let stage = bench.fixture(&bench.folder("effects")).await?;
+    let fixture = bench.fixture(&bench.folder("effects")).await?;
     let tell = "--concurrency 256 --type BenchDurable --action Tell";
     // Warm up, so that senders and targets are active before the measurement.
-    stage.counted_load(bench, tell, calls / 4).await?;
-    let plain = stage
+    fixture.counted_load(bench, tell, calls / 4).await?;
+    let plain = fixture
         .counted_load(bench, "--concurrency 256 --type BenchDurable --action Count", calls)
         .await?;
-    let with_effect = stage.counted_load(bench, tell, calls).await?;
-    stage.stop().await?;
+    let with_effect = fixture.counted_load(bench, tell, calls).await?;
+    fixture.stop().await?;
     let ratio = (with_effect.us - plain.us) / plain.us;
     Ok(vec![
         Row::load("durable Count, stream, 256", &plain.measured.report)
@@ -51,16 +51,16 @@ pub(crate) async fn measure_effects(bench: &Bench) -> Result<Vec<Row>, Error> {
 
 /// Measures a three-step pipe over durable actors in repeated runs.
 pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let stage = bench.fixture(&bench.folder("pipe")).await?;
+    let fixture = bench.fixture(&bench.folder("pipe")).await?;
     let line = format!(
         "--mode stream --concurrency 256 --type BenchDurable --action Pipe --warmup {} --seconds {}",
         bench.scale.warmup, bench.scale.seconds
     );
     let mut runs = Vec::new();
     for _ in 0..PIPE_RUNS {
-        runs.push(stage.load(bench, &line).await?);
+        runs.push(fixture.load(bench, &line).await?);
     }
-    stage.stop().await?;
+    fixture.stop().await?;
     let (first, last) = (&runs[0], &runs[PIPE_RUNS - 1]);
     let slowest = runs.iter().map(|run| run.report.per_second).fold(f64::INFINITY, f64::min);
     let ratio = last.report.per_second / first.report.per_second;
@@ -78,16 +78,16 @@ pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
 /// Measures publishing to a channel. Each message is delivered exactly once to every stored actor of a subscribed type.
 pub(crate) async fn measure_broadcast(bench: &Bench) -> Result<Vec<Row>, Error> {
     let messages = bench.scale.calls() / SUBSCRIBERS;
-    let stage = bench.fixture(&bench.folder("broadcast")).await?;
+    let fixture = bench.fixture(&bench.folder("broadcast")).await?;
     let subscribers = format!("--concurrency 256 --type BenchSubscriber --keys {SUBSCRIBERS}");
     let make = format!("--action Count --key-order once {subscribers}");
-    stage.counted_load(bench, &make, SUBSCRIBERS).await?;
+    fixture.counted_load(bench, &make, SUBSCRIBERS).await?;
     // Warm up: the first message has to find its subscribers in the store.
-    stage.publish(1, SUBSCRIBERS).await?;
+    fixture.publish(1, SUBSCRIBERS).await?;
     let plain = format!("--action Count --accept {subscribers}");
-    let plain = stage.counted_load(bench, &plain, messages * SUBSCRIBERS).await?;
-    let subscriber_us = stage.publish(messages, SUBSCRIBERS).await?;
-    stage.stop().await?;
+    let plain = fixture.counted_load(bench, &plain, messages * SUBSCRIBERS).await?;
+    let subscriber_us = fixture.publish(messages, SUBSCRIBERS).await?;
+    fixture.stop().await?;
     let ratio = subscriber_us / plain.us;
     let name = format!("{messages} broadcasts to {} subscribers", thousands(SUBSCRIBERS as f64));
     Ok(vec![

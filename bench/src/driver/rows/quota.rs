@@ -28,8 +28,8 @@ const FLOOD_PER_SECOND: u64 = 5_000;
 
 /// Measures fixed-rate durable adds, first alone and then during the flood.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let stage = bench.fixture(&bench.folder("quota")).await?;
-    let address = stage.node.address().to_owned();
+    let fixture = bench.fixture(&bench.folder("quota")).await?;
+    let address = fixture.node.address().to_owned();
     let host = bench.host_with(&address, ["--system", FLOODING]).await?;
     let limits = Some(Amounts { calls_per_second: Some(QUOTA_PER_SECOND), ..Amounts::default() });
     let quota = SetQuotaRequest { system: FLOODING.to_owned(), limits };
@@ -38,7 +38,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let (warmup, seconds) = (bench.scale.warmup, bench.scale.seconds);
     let durable = "--mode stream --concurrency 256 --type BenchDurable --action Add";
     let calm = format!("{durable} --rate {CALM_PER_SECOND} --warmup {warmup} --seconds {seconds}");
-    let alone = stage.load(bench, &calm).await?.report;
+    let alone = fixture.load(bench, &calm).await?.report;
     let rate = FLOOD_PER_SECOND.to_string();
     let longer = (warmup + seconds + 2).to_string();
     let flood = ["load", "--server", &address, "--system", FLOODING, "--rate", &rate];
@@ -47,7 +47,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let mut flood = ChildProcess::start(&bench.exe, &arguments)?;
     let timeout = Duration::from_secs(seconds + 120);
     flood.wait_for(timeout, |event| matches!(event, Event::Measuring).then_some(())).await?;
-    let beside = stage.load(bench, &calm).await?.report;
+    let beside = fixture.load(bench, &calm).await?.report;
     // Most of the flood's calls are rejected, as intended.
     let flooded = flood
         .wait_for(timeout, |event| match event {
@@ -57,7 +57,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         .await?;
     flood.stop().await?;
     host.stop().await?;
-    stage.stop().await?;
+    fixture.stop().await?;
 
     let ratio = beside.p99_us / alone.p99_us;
     let refused = format!("{}/s, {} refused", thousands(flooded.per_second), flooded.errors);

@@ -52,17 +52,17 @@ struct Burst {
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let data = bench.folder("schedules");
     let pending = bench.scale.pending;
-    let stage = stage(bench, &data).await?;
-    let few = burst(bench, &stage, AT_ONCE, 1_000.0).await?;
-    let before = stage.node.resident_bytes()?;
+    let fixture = start_fixture(bench, &data).await?;
+    let few = burst(bench, &fixture, AT_ONCE, 1_000.0).await?;
+    let before = fixture.node.resident_bytes()?;
     let line = format!("{} {LATER} --key-order once --keys {pending} --seconds 600", registers());
-    let registered = stage.load(bench, &line).await?;
-    let after = stage.node.resident_bytes()?;
+    let registered = fixture.load(bench, &line).await?;
+    let after = fixture.node.resident_bytes()?;
     let report = &registered.report;
-    let many = burst(bench, &stage, AT_ONCE, report.per_second / 2.0).await?;
-    let sustained = burst(bench, &stage, bench.scale.calls(), report.per_second / 2.0).await?;
-    stage.host.stop().await?;
-    stage.node.stop().await?;
+    let many = burst(bench, &fixture, AT_ONCE, report.per_second / 2.0).await?;
+    let sustained = burst(bench, &fixture, bench.scale.calls(), report.per_second / 2.0).await?;
+    fixture.host.stop().await?;
+    fixture.node.stop().await?;
     let node = node(bench, &data).await?;
     let (ready_after, again) = (node.ready_after(), node.resident_bytes()?);
     node.stop().await?;
@@ -136,7 +136,7 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
 }
 
 /// Starts a node with a raised schedule limit, and a host.
-async fn stage(bench: &Bench, data: &Path) -> Result<Fixture, Error> {
+async fn start_fixture(bench: &Bench, data: &Path) -> Result<Fixture, Error> {
     let node = node(bench, data).await?;
     let host = bench.host(node.address()).await?;
     Ok(Fixture { node, host })
@@ -158,17 +158,17 @@ fn registers() -> String {
 
 /// Registers calls that are due at the same instant, and waits until they have run. `rate` is a conservative estimate
 /// of the registration rate, used to choose the due time.
-async fn burst(bench: &Bench, stage: &Fixture, calls: u64, rate: f64) -> Result<Burst, Error> {
-    let counted = stage.tally().await?.count;
+async fn burst(bench: &Bench, fixture: &Fixture, calls: u64, rate: f64) -> Result<Burst, Error> {
+    let counted = fixture.tally().await?.count;
     let due = payload::now_ms() + REST_MS + (calls as f64 / rate * 1e3) as i64;
     let line = format!("{} --due-at-ms {due} --calls {calls} --seconds 600", registers());
-    stage.load(bench, &line).await?;
+    fixture.load(bench, &line).await?;
     let left = due - payload::now_ms();
     if left < 0 {
         return Err(Error::failed("calls were due before all of them were registered"));
     }
     tokio::time::sleep(Duration::from_millis(left.unsigned_abs())).await;
-    let last_ms = stage.until_counted(counted + calls).await?.last_ms - due;
+    let last_ms = fixture.until_counted(counted + calls).await?.last_ms - due;
     Ok(Burst { last_ms, per_second: calls as f64 * 1e3 / last_ms.max(1) as f64 })
 }
 

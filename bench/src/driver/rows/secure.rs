@@ -31,7 +31,7 @@ const TLS: usize = 2;
 
 /// A node with the credentials needed to call it.
 struct SecuredNode {
-    stage: Fixture,
+    fixture: Fixture,
     /// Additional `load` arguments that pass the credentials.
     credentials: String,
 }
@@ -51,9 +51,9 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     for _ in 0..ROUNDS {
         for (kind, node) in &nodes {
             let line = format!("--concurrency 64 --action Echo {timing} {}", node.credentials);
-            let unary = node.stage.load(bench, &format!("--mode unary {line}")).await?;
+            let unary = node.fixture.load(bench, &format!("--mode unary {line}")).await?;
             unary_us[*kind].push(unary.node_us.unwrap_or_default());
-            let stream = node.stage.load(bench, &format!("--mode stream {line}")).await?;
+            let stream = node.fixture.load(bench, &format!("--mode stream {line}")).await?;
             streamed[*kind].push(stream.report.per_second);
         }
     }
@@ -62,7 +62,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         if at == TLS {
             returned = returning::measure(bench, &node).await?;
         }
-        node.stage.stop().await?;
+        node.fixture.stop().await?;
     }
     let [open_us, keys_us, tls_us] = unary_us.map(median);
     let [open_rate, keys_rate, tls_rate] = streamed.map(median);
@@ -123,14 +123,14 @@ async fn secured_node(bench: &Bench, name: &str, kind: usize) -> Result<SecuredN
     tokio::time::timeout(START_TIMEOUT, serves).await.map_err(late)?;
     if kind == OPEN {
         let host = bench.host(node.address()).await?;
-        return Ok(SecuredNode { stage: Fixture { node, host }, credentials: String::new() });
+        return Ok(SecuredNode { fixture: Fixture { node, host }, credentials: String::new() });
     }
     ask(&["access", "allow", "anonymous", "host"]).await?;
     let key = ask(&["keys", "create", "load", "--role", "caller", "-o", "name", "-q"]).await?;
     let trusts = if kind == TLS { format!("--ca {ca}") } else { String::new() };
     let host = bench.host_with(node.address(), trusts.split_whitespace()).await?;
     let credentials = format!("{trusts} --token {}", key.trim());
-    Ok(SecuredNode { stage: Fixture { node, host }, credentials })
+    Ok(SecuredNode { fixture: Fixture { node, host }, credentials })
 }
 
 /// Runs the `callboard` CLI and returns its standard output.

@@ -35,7 +35,7 @@ pub(crate) async fn measure(
     bench: &Bench,
     wanted: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<Row>, Error> {
-    let stage = bench.fixture(&bench.folder("volatile")).await?;
+    let fixture = bench.fixture(&bench.folder("volatile")).await?;
     let timing = format!("--warmup {} --seconds {}", bench.scale.warmup, bench.scale.seconds);
     let mut rows = Vec::new();
     if wanted("volatile-stream-256") || wanted("volatile-add-stream-256") {
@@ -47,7 +47,7 @@ pub(crate) async fn measure(
                 continue;
             }
             let line = format!("--mode stream --concurrency 256 --action {action} {timing}");
-            let measured = stage.load(bench, &line).await?;
+            let measured = fixture.load(bench, &line).await?;
             let report = &measured.report;
             let row = Row::load(format!("volatile {action}, stream, 256"), report)
                 .beside_echo(report, &echo)
@@ -69,7 +69,7 @@ pub(crate) async fn measure(
     if wanted("volatile-unary-64") {
         let echo = bench.echo(64).await?;
         let line = format!("--mode unary --concurrency 64 --action Echo {timing}");
-        let measured = stage.load(bench, &line).await?;
+        let measured = fixture.load(bench, &line).await?;
         let report = &measured.report;
         rows.push(Row::load("echo unary, 64 in flight", &echo));
         rows.push(
@@ -86,6 +86,6 @@ pub(crate) async fn measure(
             .with_target("p99 ≤ 2 x echo's", report.p99_us <= 2.0 * echo.p99_us),
         );
     }
-    stage.stop().await?;
+    fixture.stop().await?;
     Ok(rows)
 }

@@ -16,7 +16,7 @@ use rand::{Rng, rngs::StdRng};
 
 use crate::{
     chaos::{Error, Options, history::Recorder, node},
-    link::Link,
+    connection::Connection,
     net::Port,
 };
 
@@ -25,7 +25,7 @@ const READ_RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// The state that all clients of a run share.
 pub struct Shared {
-    pub(super) links: Vec<(Port, Link)>,
+    pub(super) connections: Vec<(Port, Connection)>,
     /// A bit set of the node ports that clients may currently use.
     usable: AtomicU64,
     pub(super) recorder: Arc<Recorder>,
@@ -48,9 +48,9 @@ impl Shared {
     /// # Errors
     /// Fails if an address is invalid.
     pub fn new(options: &Options, ports: &[Port], recorder: Arc<Recorder>) -> Result<Self, Error> {
-        let link = |port: &Port| Ok::<_, Error>((*port, Link::new(&node::gateway(*port))?));
+        let connection = |port: &Port| Ok::<_, Error>((*port, Connection::new(&node::gateway(*port))?));
         Ok(Self {
-            links: ports.iter().map(link).collect::<Result<_, _>>()?,
+            connections: ports.iter().map(connection).collect::<Result<_, _>>()?,
             usable: AtomicU64::new(0),
             recorder,
             next_call: AtomicU64::new(1),
@@ -90,15 +90,15 @@ impl Shared {
 
     /// Returns the connection to a node.
     #[must_use]
-    pub fn link(&self, port: Port) -> Option<&Link> {
-        self.links.iter().find(|(at, _)| *at == port).map(|(_, link)| link)
+    pub fn connection(&self, port: Port) -> Option<&Connection> {
+        self.connections.iter().find(|(at, _)| *at == port).map(|(_, connection)| connection)
     }
 
     /// Returns the connection to a node, if clients may currently use that node.
     #[must_use]
-    pub fn usable_link(&self, port: Port) -> Option<&Link> {
+    pub fn usable_connection(&self, port: Port) -> Option<&Connection> {
         let usable = self.usable.load(Ordering::Relaxed) >> port & 1 == 1;
-        self.link(port).filter(|_| usable)
+        self.connection(port).filter(|_| usable)
     }
 
     /// Reads an actor's committed state, trying each usable node in turn.
@@ -107,12 +107,12 @@ impl Shared {
     /// Fails if no node responds before the deadline.
     pub async fn read(&self, actor: ActorId, give_up: Instant) -> Result<Bytes, Error> {
         let mut last = "no node was available".to_owned();
-        for (port, _) in self.links.iter().cycle() {
+        for (port, _) in self.connections.iter().cycle() {
             if crate::now() > give_up {
                 break;
             }
-            if let Some(link) = self.usable_link(*port) {
-                match state_of(link, actor.clone()).await {
+            if let Some(connection) = self.usable_connection(*port) {
+                match state_of(connection, actor.clone()).await {
                     Ok(data) => return Ok(data),
                     Err(error) => last = error.to_string(),
                 }
@@ -123,12 +123,12 @@ impl Shared {
         Err(Error::failed(format!("failed to read the final state of {kind}/{key}: {last}")))
     }
 
-    pub(super) fn pick(&self, random: &mut StdRng) -> Option<(Port, Link)> {
+    pub(super) fn pick(&self, random: &mut StdRng) -> Option<(Port, Connection)> {
         let usable = self.usable.load(Ordering::Relaxed);
-        let links = self.links.iter().filter(|(port, _)| usable >> port & 1 == 1);
-        let links: Vec<_> = links.collect();
-        let index = random.random_range(0..links.len().max(1));
-        links.get(index).map(|(port, link)| (*port, link.clone()))
+        let connections = self.connections.iter().filter(|(port, _)| usable >> port & 1 == 1);
+        let connections: Vec<_> = connections.collect();
+        let index = random.random_range(0..connections.len().max(1));
+        connections.get(index).map(|(port, connection)| (*port, connection.clone()))
     }
 
     pub(super) fn expected(&self, actor: &str) -> u64 {
@@ -143,8 +143,8 @@ impl Shared {
 }
 
 /// Reads an actor's committed state from a node. Returns empty bytes if the actor does not exist.
-pub(super) async fn state_of(link: &Link, actor: ActorId) -> Result<Bytes, CallError> {
-    match link
+pub(super) async fn state_of(connection: &Connection, actor: ActorId) -> Result<Bytes, CallError> {
+    match connection
         .get_state(GetStateRequest { actor: Some(actor), as_json: false, as_json_text: false })
         .await
     {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use super::{Entry, Event, Reply, Report};
 use crate::{
     chaos::{
-        alarms,
+        schedules,
         history::CallKind,
         side_effects::{ALARM, SUBSCRIBER, SUBSCRIBER_KEYS, TELLER},
     },
@@ -190,8 +190,8 @@ impl<'a> ParsedHistory<'a> {
             // An occurrence that was due after the deletion must never fire.
             let gone = alarm.deleted_ms.is_some_and(|deleted_ms| due_ms > deleted_ms);
             (!gone).then(|| ExpectedMark {
-                actor: format!("{ALARM}/{}", alarms::name(number)),
-                amount: alarms::AMOUNT,
+                actor: format!("{ALARM}/{}", schedules::name(number)),
+                amount: schedules::AMOUNT,
                 number: u64::from(firing),
                 not_before_ms: due_ms,
                 may_miss: alarm.deleting,

@@ -110,7 +110,7 @@ async fn a_wrong_secret_is_logged_on_both_sides_with_advice_and_a_rate_limit() {
     fleet.terminate(2);
     let mut settings = fleet.settings();
     settings.retain(|(key, _)| *key != "cluster.secret");
-    settings.push(("cluster.secret", "a secret that somebody typed anew".into()));
+    settings.push(("cluster.secret", "a secret that no other node knows".into()));
     let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
     fleet.member(2).spawn(&settings);
     let (at, peer) = (fleet.member(2).admin().to_owned(), fleet.member(2).peer().to_owned());

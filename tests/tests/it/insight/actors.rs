@@ -96,9 +96,9 @@ async fn actors_that_live_in_memory_only_are_listed_each_once_and_in_order() {
     let mut stream = Caller::new(shell.channel().await).stream().await;
     let keys: Vec<String> = (0..9_000).map(|number| format!("t{number:04}")).collect();
     for some in keys.chunks(500) {
-        let patient =
+        let long_call =
             |key: &String| InvokeRequest { timeout_ms: 300_000, ..call("Tab", key, "add", "1") };
-        stream.send((0..).zip(some.iter().map(patient)).collect()).await;
+        stream.send((0..).zip(some.iter().map(long_call)).collect()).await;
         for _ in some {
             stream.reply().await.1.expect("added");
         }

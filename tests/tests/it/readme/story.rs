@@ -77,15 +77,15 @@ impl Story {
 
     /// Runs the steps. On failure, panics with the transcript.
     pub(super) fn play(&self) {
-        let stage = Stage::prepare(&format!("{}-{}-steps", self.name, self.steps.len()));
+        let fixture = Fixture::prepare(&format!("{}-{}-steps", self.name, self.steps.len()));
         let script = self.script();
-        fs::write(stage.folder.join("story.sh"), script.replace("7070", &stage.port.to_string()))
-            .expect("the stage can be written to");
+        fs::write(fixture.folder.join("story.sh"), script.replace("7070", &fixture.port.to_string()))
+            .expect("the folder can be written to");
         let output = Command::new("bash")
             .arg("../story.sh")
-            .current_dir(stage.folder.join("clone"))
-            .env("CALLBOARD_SERVER", format!("127.0.0.1:{}", stage.port))
-            .env("CALLBOARD__LISTEN__GATEWAY", format!("127.0.0.1:{}", stage.port))
+            .current_dir(fixture.folder.join("clone"))
+            .env("CALLBOARD_SERVER", format!("127.0.0.1:{}", fixture.port))
+            .env("CALLBOARD__LISTEN__GATEWAY", format!("127.0.0.1:{}", fixture.port))
             .env("CALLBOARD__LISTEN__ADMIN", "127.0.0.1:0")
             .env("PATH", node::path_for(&script))
             .stdin(Stdio::null())
@@ -141,14 +141,14 @@ fn add(script: &mut String, function: &str, block: &str) {
 const PRELUDE: &str = include_str!("story/prelude.sh");
 
 /// The working directory and gateway port of one story.
-struct Stage {
+struct Fixture {
     folder: PathBuf,
     port: u16,
 }
 
-// === impl Stage ===
+// === impl Fixture ===
 
-impl Stage {
+impl Fixture {
     /// Creates a directory with a copy of the repository's files.
     fn prepare(story: &str) -> Self {
         let folder = node::target().join("readme").join(story);

@@ -93,11 +93,11 @@ async fn every_method_survives_malformed_bytes_and_keeps_the_connection() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn json_that_nests_without_end_is_refused_wherever_it_comes_from() {
     let node = LocalNode::start().await;
-    let keeper = definition("Keeper", Durability::Durable, &["put"]);
-    node.host(keeper).await.answer_all(|_, _| (deep_json(), Some(deep_json())));
+    let document = definition("Document", Durability::Durable, &["put"]);
+    node.host(document).await.answer_all(|_, _| (deep_json(), Some(deep_json())));
     let mut gateway = GatewayServiceClient::new(node.channel().await);
     let put =
-        |argument| InvokeRequest { argument: Some(argument), ..call("Keeper", "a", "put", "") };
+        |argument| InvokeRequest { argument: Some(argument), ..call("Document", "a", "put", "") };
     let refused = gateway.invoke(put(Argument::JsonText(deep_json()))).await.expect_err("no");
     assert_eq!(from_status(&refused).kind, ErrorKind::InvalidArgument);
     let message = Some(publish_request::Message::JsonText(deep_json()));
@@ -109,7 +109,7 @@ async fn json_that_nests_without_end_is_refused_wherever_it_comes_from() {
     gateway.invoke(put(Argument::Payload(json("1")))).await.expect("bytes are passed on");
     let as_value = put(Argument::Json(prost_types::Value::default()));
     gateway.invoke(as_value).await.expect_err("no value nests so deep");
-    let actor = Some(actor("Keeper", "a"));
+    let actor = Some(actor("Document", "a"));
     let ask = GetStateRequest { actor, as_json: true, as_json_text: true };
     let kept = gateway.get_state(ask).await.expect("shown").into_inner();
     assert_eq!((kept.state.map(|state| state.data.len()), kept.json), (Some(2 * DEEP), None));

@@ -7,27 +7,27 @@ use super::*;
 #[tokio::test]
 async fn reply_metadata_comes_with_replies_and_errors_but_not_in_error_metadata() {
     for gateway in GATEWAYS {
-        let scene = Scene::served(gateway).await;
-        let reply = scene.caller.invoke(scene.call("tag", 1)).await.expect("answered");
+        let fixture = Fixture::served(gateway).await;
+        let reply = fixture.caller.invoke(fixture.call("tag", 1)).await.expect("answered");
         assert_eq!(reply.metadata["etag"], "x");
-        let mut stream = scene.caller.stream().await;
-        stream.send(vec![(1, scene.call("tag", 2)), (2, scene.call("fail", 3))]).await;
+        let mut stream = fixture.caller.stream().await;
+        stream.send(vec![(1, fixture.call("tag", 2)), (2, fixture.call("fail", 3))]).await;
         assert_eq!(stream.reply().await.1.expect("answered").metadata["etag"], "xx");
         let error = status::to_proto(&stream.reply().await.1.expect_err("failed"));
         assert_eq!((error.reply_metadata["etag"].as_str(), error.metadata.len()), ("xxx", 0));
-        let error = scene.caller.invoke(scene.call("fail", 1)).await.expect_err("failed");
+        let error = fixture.caller.invoke(fixture.call("fail", 1)).await.expect_err("failed");
         assert!(error.metadata.is_empty(), "{error:?}");
     }
 }
 
 #[tokio::test]
 async fn too_much_metadata_discards_the_turn() {
-    let scene = Scene::served(OWNER).await;
+    let fixture = Fixture::served(OWNER).await;
     for action in ["tag", "fail", "rows"] {
-        let reading = scene.read(&scene.call(action, limits::METADATA_BYTES_MAX)).await;
+        let reading = fixture.read(&fixture.call(action, limits::METADATA_BYTES_MAX)).await;
         assert_eq!(error_of(reading).await, ErrorKind::MetadataTooLarge);
     }
-    assert_eq!(scene.caller.invoke(scene.call("tag", 1)).await.expect("answered").revision, 1);
+    assert_eq!(fixture.caller.invoke(fixture.call("tag", 1)).await.expect("answered").revision, 1);
 }
 
 #[tokio::test]

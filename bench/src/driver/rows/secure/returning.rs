@@ -22,7 +22,7 @@ pub(super) async fn measure(bench: &Bench, node: &SecuredNode) -> Result<Vec<Row
         "--mode stream --concurrency 64 --rate {OTHERS_PER_SECOND} --warmup 1 --seconds {seconds} {}",
         node.credentials
     );
-    let alone = node.stage.load(bench, &other).await?.report;
+    let alone = node.fixture.load(bench, &other).await?.report;
     let returning = async {
         // Wait until the connected client has finished its warm-up.
         tokio::time::sleep(Duration::from_secs(2)).await;
@@ -30,7 +30,7 @@ pub(super) async fn measure(bench: &Bench, node: &SecuredNode) -> Result<Vec<Row
         // node or the connected client.
         let exe = bench.exe.display().to_string();
         let mut line = vec!["-n", "19", &exe, "load", "--mode", "returning"];
-        line.extend(["--concurrency", CLIENTS, "--server", node.stage.node.address()]);
+        line.extend(["--concurrency", CLIENTS, "--server", node.fixture.node.address()]);
         line.extend(node.credentials.split_whitespace());
         let mut clients = ChildProcess::start(Path::new("nice"), &line)?;
         let done = clients.wait_for(TIMEOUT, |event| match event {
@@ -41,7 +41,7 @@ pub(super) async fn measure(bench: &Bench, node: &SecuredNode) -> Result<Vec<Row
         clients.stop().await?;
         Ok::<_, Error>(report)
     };
-    let (beside, returned) = tokio::join!(node.stage.load(bench, &other), returning);
+    let (beside, returned) = tokio::join!(node.fixture.load(bench, &other), returning);
     let (beside, returned) = (beside?.report, returned?);
     if returned.errors > 0 {
         return Err(Error::failed(format!("clients were not served: {:?}", returned.error_kinds)));

@@ -19,7 +19,7 @@ IDLE = timedelta(seconds=2)
 SAVE = timedelta(seconds=1)
 
 #: The upper bound of a counter's random `life` id, which every language represents exactly.
-LIVES = 1 << 52
+INCARNATION_ID_MAX = 1 << 52
 
 
 @dataclass
@@ -113,7 +113,7 @@ class ChaosRegister(JsonActor[Value]):
 
 
 @dataclass
-class Life:
+class CounterState:
     """A counter's state: a random id that its first turn generates, and the count."""
 
     life: int = 0
@@ -129,35 +129,35 @@ class Counted:
     count: int
 
 
-class ChaosCounter(JsonActor[Life]):
+class ChaosCounter(JsonActor[CounterState]):
     """Counts calls for as long as it is in memory."""
 
-    state_type = Life
+    state_type = CounterState
     settings = Settings(durability=Durability.VOLATILE, idle_timeout=IDLE)
 
     @action()
-    async def count(self, ctx: Context[Life]) -> Counted:
+    async def count(self, ctx: Context[CounterState]) -> Counted:
         """Counts the call."""
         return _count(ctx)
 
 
-class ChaosTally(JsonActor[Life]):
+class ChaosTally(JsonActor[CounterState]):
     """Counts calls, and is saved periodically."""
 
-    state_type = Life
+    state_type = CounterState
     settings = Settings(
         durability=Durability.SNAPSHOT, idle_timeout=IDLE, snapshot_interval=SAVE
     )
 
     @action()
-    async def count(self, ctx: Context[Life]) -> Counted:
+    async def count(self, ctx: Context[CounterState]) -> Counted:
         """Counts the call."""
         return _count(ctx)
 
 
-def _count(ctx: Context[Life]) -> Counted:
+def _count(ctx: Context[CounterState]) -> Counted:
     if ctx.state.life == 0:
-        ctx.state.life = random.randrange(1, LIVES)
+        ctx.state.life = random.randrange(1, INCARNATION_ID_MAX)
     ctx.state.count += 1
     return Counted(ctx.fence.epoch, ctx.state.life, ctx.state.count)
 

@@ -16,10 +16,10 @@ public final class Accounts {
   record Entry(long n, long amount) {}
 
   /** A one-way call that the account must send. */
-  record Told(String key, long delay_ms, long n, long amount) {}
+  record TellTarget(String key, long delay_ms, long n, long amount) {}
 
   /** A call that also triggers a one-way call. */
-  record Tell(long n, long amount, Told tell) {
+  record Tell(long n, long amount, TellTarget tell) {
     Entry entry() {
       return new Entry(n, amount);
     }
@@ -40,7 +40,7 @@ public final class Accounts {
 
   private Accounts() {}
 
-  static void tell(Context<?> context, Told told) {
+  static void tell(Context<?> context, TellTarget told) {
     Entry entry = new Entry(told.n(), told.amount());
     context.tell(ActorId.of("Account", told.key()).action(ADD).with(entry), Duration.ofMillis(told.delay_ms()));
   }

@@ -23,7 +23,7 @@ class Entry:
 
 
 @dataclass
-class Told:
+class TellTarget:
     """A one-way call that the account must send."""
 
     key: str
@@ -38,10 +38,10 @@ class Tell:
 
     n: int
     amount: int
-    tell: Told
+    tell: TellTarget
 
 
-def tell(ctx: Context[Any], told: Told) -> None:
+def tell(ctx: Context[Any], told: TellTarget) -> None:
     """Sends the one-way call."""
     other = ctx.ref("Account", told.key)
     call = other.call("add", Entry(told.n, told.amount))

@@ -1,8 +1,8 @@
-# The shell functions that implement a story's steps. The script runs in the copy of the repository; STAGE is its parent
+# Shell functions that implement a story's steps. The script runs in a copy of the repository; WORK_DIR is its parent
 # directory.
 set -euo pipefail
 
-STAGE=$(cd .. && pwd)
+WORK_DIR=$(cd .. && pwd)
 # The startup timeout for a background command, long enough for a cold JVM on a busy machine.
 START_SECONDS_MAX=180
 declare -A pids
@@ -11,7 +11,7 @@ declare -A pids
 finish() {
   local code=$?
   for pid in "${pids[@]}"; do kill -9 -- "-$pid" 2>/dev/null || true; done
-  if [ $code -ne 0 ]; then tail -n 40 "$STAGE"/background-*.log || true; fi
+  if [ $code -ne 0 ]; then tail -n 40 "$WORK_DIR"/background-*.log || true; fi
   exit $code
 }
 trap finish EXIT
@@ -22,27 +22,27 @@ file() {
 }
 
 run() {
-  cat >"$STAGE/commands"
-  sed 's/^/+ /' "$STAGE/commands"
+  cat >"$WORK_DIR/commands"
+  sed 's/^/+ /' "$WORK_DIR/commands"
   # shellcheck disable=SC1091
-  source "$STAGE/commands" >"$STAGE/printed" </dev/null
-  cat "$STAGE/printed"
+  source "$WORK_DIR/commands" >"$WORK_DIR/printed" </dev/null
+  cat "$WORK_DIR/printed"
 }
 
 printed() {
-  cat >"$STAGE/promised"
-  diff -u --label "the page" "$STAGE/promised" --label "in fact" "$STAGE/printed"
+  cat >"$WORK_DIR/promised"
+  diff -u --label "the page" "$WORK_DIR/promised" --label "in fact" "$WORK_DIR/printed"
 }
 
 background() {
-  cat >"$STAGE/background-$1"
+  cat >"$WORK_DIR/background-$1"
   start "$1"
 }
 
 start() {
-  echo "+ $(cat "$STAGE/background-$1")   # in terminal $1"
+  echo "+ $(cat "$WORK_DIR/background-$1")   # in terminal $1"
   set -m
-  bash "$STAGE/background-$1" >>"$STAGE/background-$1.log" 2>&1 </dev/null &
+  bash "$WORK_DIR/background-$1" >>"$WORK_DIR/background-$1.log" 2>&1 </dev/null &
   pids[$1]=$!
   set +m
   wait_until_ready "$1"

@@ -12,7 +12,7 @@ const IDLE = "2s";
 const SAVE = "1s";
 
 /** The upper bound of a counter's random `life` id. Every language can represent such numbers exactly. */
-const LIVES = 2 ** 52;
+const INCARNATION_ID_MAX = 2 ** 52;
 
 interface LedgerState {
   total: number;
@@ -56,14 +56,14 @@ const register = defineActor({
   },
 });
 
-interface Life {
+interface CounterState {
   life: number;
   count: number;
 }
 
-function count(ctx: Ctx<Life>) {
+function count(ctx: Ctx<CounterState>) {
   if (ctx.state.life === 0) {
-    ctx.state.life = 1 + Math.floor(Math.random() * (LIVES - 1));
+    ctx.state.life = 1 + Math.floor(Math.random() * (INCARNATION_ID_MAX - 1));
   }
   ctx.state.count += 1;
   return { epoch: Number(ctx.fencingToken.epoch), life: ctx.state.life, count: ctx.state.count };
@@ -71,7 +71,7 @@ function count(ctx: Ctx<Life>) {
 
 const counter = defineActor({
   type: "ChaosCounter",
-  initial: (): Life => ({ life: 0, count: 0 }),
+  initial: (): CounterState => ({ life: 0, count: 0 }),
   durability: "volatile",
   idleTimeout: IDLE,
   actions: { count },
@@ -79,7 +79,7 @@ const counter = defineActor({
 
 const tally = defineActor({
   type: "ChaosTally",
-  initial: (): Life => ({ life: 0, count: 0 }),
+  initial: (): CounterState => ({ life: 0, count: 0 }),
   durability: "snapshot",
   idleTimeout: IDLE,
   snapshotInterval: SAVE,

@@ -1,4 +1,4 @@
-//! A client connection to a node, for unary calls and for one shared `InvokeStream`. A link reconnects automatically.
+//! A client connection to a node, for unary calls and for one shared `InvokeStream`. It reconnects automatically.
 //! Calls in flight fail when their connection breaks, and later calls use a new connection.
 
 use std::{collections::HashMap, time::Duration};
@@ -47,14 +47,14 @@ struct Job {
 
 /// A connection to a node. Clones share it.
 #[derive(Clone)]
-pub struct Link {
+pub struct Connection {
     jobs: mpsc::Sender<Job>,
     unary: Channel,
 }
 
-impl Link {
-    /// Creates a link to a node, which need not be listening yet. The background task stops when the last clone is
-    /// dropped.
+impl Connection {
+    /// Creates a connection to a node, which need not be listening yet. The background task stops when the last clone
+    /// is dropped.
     pub fn new(server: &str) -> Result<Self, Error> {
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
             .map_err(|error| Error::failed(format!("{server}: {error}")))?
@@ -73,7 +73,7 @@ impl Link {
     pub async fn stream(&self, call: InvokeRequest) -> Result<InvokeResponse, CallError> {
         let (reply, answer) = oneshot::channel();
         if self.jobs.send(Job { call, reply }).await.is_err() {
-            return Err(outcome_unknown("the link is closed"));
+            return Err(outcome_unknown("the connection is closed"));
         }
         match tokio::time::timeout(REPLY_TIMEOUT, answer).await {
             Ok(Ok(answer)) => answer,
@@ -126,7 +126,7 @@ fn outcome_unknown(what: &str) -> CallError {
     CallError::new(ErrorKind::OutcomeUnknown, what)
 }
 
-/// Keeps a stream open, reconnecting as needed, until the link is dropped.
+/// Keeps a stream open, reconnecting as needed, until the `Connection` is dropped.
 async fn keep_streaming(endpoint: Endpoint, mut waiting: mpsc::Receiver<Job>) {
     while !waiting.is_closed() || !waiting.is_empty() {
         if let Some((send_buffer, inbox)) = open(&endpoint).await {
@@ -165,7 +165,7 @@ impl Stream {
         Self { send_buffer, inbox, next_id: 0, in_flight: HashMap::new() }
     }
 
-    /// Sends calls and dispatches replies until the stream breaks or the link is dropped.
+    /// Sends calls and dispatches replies until the stream breaks or the `Connection` is dropped.
     async fn run(mut self, waiting: &mut mpsc::Receiver<Job>) {
         let mut batch = Vec::with_capacity(BATCH_MAX);
         loop {

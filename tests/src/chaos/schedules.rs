@@ -25,7 +25,7 @@ use super::{
 /// How much each firing adds.
 pub const AMOUNT: u32 = 3;
 /// The maximum number of concurrent schedule tasks.
-const ALARMS_MAX: usize = 16;
+const TASKS_MAX: usize = 16;
 /// The range of the base pause between two new schedules, in milliseconds. The actual pause is this value times the
 /// percentage of calls without side effects, so a run with more side effects also creates more schedules.
 const PAUSE_MS: std::ops::Range<u64> = 3..9;
@@ -54,7 +54,7 @@ pub async fn run(shared: Arc<Shared>, seed: u64) -> Result<(), Error> {
     let mut tasks = JoinSet::new();
     let ended = |error| Error::failed(format!("a schedule task failed: {error}"));
     while !shared.stopping.load(Ordering::Relaxed) {
-        if tasks.len() >= ALARMS_MAX
+        if tasks.len() >= TASKS_MAX
             && let Some(joined) = tasks.join_next().await
         {
             joined.map_err(ended)?;
@@ -145,11 +145,11 @@ pub fn name(alarm: u64) -> String {
 }
 
 /// Sends a request to random nodes until it succeeds. Returns false on a permanent error or a timeout.
-async fn send_with_retries(shared: &Shared, random: &mut StdRng, ask: &ScheduleRequest) -> bool {
+async fn send_with_retries(shared: &Shared, random: &mut StdRng, request: &ScheduleRequest) -> bool {
     let give_up = super::now() + CALL_TIMEOUT;
     while super::now() < give_up {
         if let Some(client) = shared.pick_port(random).and_then(connect) {
-            match timeout(ATTEMPT_TIMEOUT, ask.send(client)).await {
+            match timeout(ATTEMPT_TIMEOUT, request.send(client)).await {
                 Ok(Ok(())) => return true,
                 Ok(Err(refused)) => {
                     let error = status::from_status(&refused);

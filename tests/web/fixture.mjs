@@ -19,7 +19,7 @@ export const run = async (program, ...words) => (await promisify(execFile)(progr
 /**
  * Starts a node and a host. `settings` are the node's environment variables, and `access` has the hosts' token or CA.
  */
-export async function stage(settings = {}, access = {}) {
+export async function setUp(settings = {}, access = {}) {
   // The node exits when `cat` does, and `cat` exits when this process closes its stdin.
   const words = "-q -o jsonl dev --ephemeral --port 0 --admin-port 0 -- cat".split(" ");
   const node = spawn("callboard", words, { env: { ...process.env, ...settings }, stdio: ["pipe", "pipe", "inherit"] });

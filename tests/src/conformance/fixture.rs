@@ -23,12 +23,12 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The fixture of one scenario: the command under test and its log.
 #[derive(Debug)]
-pub struct Stage {
+pub struct Fixture {
     command: Vec<String>,
     log: Log,
 }
 
-impl Stage {
+impl Fixture {
     /// Creates a fixture for `command`.
     ///
     /// # Errors
@@ -37,7 +37,7 @@ impl Stage {
         if command.is_empty() {
             return Err(Failure("no command was given".to_owned()));
         }
-        Ok(Stage { command: command.to_vec(), log: Log::default() })
+        Ok(Fixture { command: command.to_vec(), log: Log::default() })
     }
 
     /// Returns the log that captures the program's standard error.
@@ -121,9 +121,9 @@ impl Host {
 /// # Errors
 /// Fails if no Hello arrives. The error includes the command's output.
 pub async fn warm_up(command: &[String]) -> Check {
-    let stage = Stage::new(command)?;
-    let mut server = stage.server().await?;
-    let mut program = stage.program(Role::Host, &server)?;
+    let fixture = Fixture::new(command)?;
+    let mut server = fixture.server().await?;
+    let mut program = fixture.program(Role::Host, &server)?;
     let ended = program.wait_for_exit(FIRST_START_TIMEOUT);
     let failure = tokio::select! {
         session = server.session(FIRST_START_TIMEOUT) => match session?.hello().await {
@@ -132,5 +132,5 @@ pub async fn warm_up(command: &[String]) -> Check {
         },
         status = ended => Failure(format!("the command ended before its Hello: {status:?}")),
     };
-    Err(Failure(format!("{failure}{}", stage.log.tail())))
+    Err(Failure(format!("{failure}{}", fixture.log.tail())))
 }

@@ -22,7 +22,7 @@ export async function run(program: string, words: readonly string[], env: Enviro
 }
 
 /** Arguments that make `setpriv` kill its program when this process exits for any reason. */
-export const TIED = ["--pdeathsig", "KILL"];
+export const DIE_WITH_PARENT = ["--pdeathsig", "KILL"];
 
 /** Retries `check` until it stops throwing. Scrapes and exports are periodic, so there is no event to wait for. */
 export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
