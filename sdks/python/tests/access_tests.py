@@ -38,7 +38,7 @@ async def _echo(request: InvokeRequest) -> InvokeResponse:
     return InvokeResponse(payload=request.payload)
 
 
-async def a_host_and_a_client_reach_a_node_by_tls_and_say_who_they_are(
+async def a_host_and_a_client_connect_with_tls_and_authenticate(
     made: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with FakeNode(made.node(asks_clients=True)) as node:
@@ -63,7 +63,7 @@ async def a_host_and_a_client_reach_a_node_by_tls_and_say_who_they_are(
             assert node.callers == [(f"Bearer {SECRET}", "shop")] * 5
 
 
-async def a_node_is_trusted_whose_ca_the_system_trusts(
+async def the_system_trust_store_is_used_to_verify_a_node(
     made: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH", raising=False)
@@ -73,7 +73,7 @@ async def a_node_is_trusted_whose_ca_the_system_trusts(
         assert await client.call("T", "k", "a", 7) == 7
 
 
-async def the_credentials_of_grpc_win_over_files_and_a_token_goes_with_them(
+async def the_grpc_credentials_override_files_and_still_send_the_token(
     made: Certificates,
 ) -> None:
     own = grpc.ssl_channel_credentials(made.read("ca.pem"))
@@ -83,7 +83,7 @@ async def the_credentials_of_grpc_win_over_files_and_a_token_goes_with_them(
             assert await client.call("T", "k", "a", 7) == 7
 
 
-async def a_call_that_fails_for_want_of_tls_says_what_to_change(
+async def a_tls_misconfiguration_is_explained(
     made: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     time_out_in_the_first_pause(monkeypatch)
@@ -99,7 +99,7 @@ async def a_call_that_fails_for_want_of_tls_says_what_to_change(
 
 
 @pytest.mark.parametrize("transport", ["stream", "unary"])
-async def a_call_that_is_refused_for_its_token_is_not_repeated(transport: Any) -> None:
+async def a_call_with_a_rejected_token_is_not_retried(transport: Any) -> None:
     async with FakeNode() as node:
         node.answer, node.token = _echo, "another"
         async with Client(node.address, transport=transport, token=lambda: SECRET) as client:
@@ -109,7 +109,7 @@ async def a_call_that_is_refused_for_its_token_is_not_repeated(transport: Any) -
         assert len(node.callers) == 1
 
 
-async def a_token_that_is_renewed_costs_no_call_and_no_message() -> None:
+async def a_token_renewal_loses_no_call_or_message() -> None:
     async with FakeNode() as node:
         node.answer, node.token = _echo, "monday"
         node.said = [
@@ -141,7 +141,7 @@ async def a_token_that_is_renewed_costs_no_call_and_no_message() -> None:
                 assert isinstance(await anext(heard), Message)
 
 
-async def a_call_that_outlives_its_token_is_answered_under_the_next_one() -> None:
+async def a_pending_call_survives_the_expiry_of_a_renewed_token() -> None:
     async with FakeNode() as node:
         ids: list[str] = []
 
@@ -160,7 +160,7 @@ async def a_call_that_outlives_its_token_is_answered_under_the_next_one() -> Non
         assert len(set(ids)) == 1
 
 
-async def a_host_that_is_refused_when_it_starts_ends_with_what_the_node_says() -> None:
+async def a_host_rejected_at_startup_fails_with_the_error_from_the_node() -> None:
     async with FakeNode() as node:
         node.token = "another"
         async with Host(Cart, server=node.address, token=SECRET) as host:
@@ -170,7 +170,7 @@ async def a_host_that_is_refused_when_it_starts_ends_with_what_the_node_says() -
         assert SECRET not in str(refused.value)
 
 
-async def a_host_whose_token_cannot_be_had_ends_with_the_reason() -> None:
+async def a_host_fails_with_the_cause_if_fetching_its_token_fails() -> None:
     def token() -> str:
         raise PermissionError("the vault is locked")
 
@@ -179,7 +179,7 @@ async def a_host_whose_token_cannot_be_had_ends_with_the_reason() -> None:
             await host.ready()
 
 
-async def a_host_whose_key_is_changed_while_it_runs_logs_it_and_comes_back(
+async def a_host_whose_key_is_changed_logs_the_error_and_reconnects(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with FakeNode() as node:
@@ -200,7 +200,7 @@ async def a_host_whose_key_is_changed_while_it_runs_logs_it_and_comes_back(
     assert SECRET not in caplog.text
 
 
-async def a_token_does_not_go_in_the_clear_to_a_node_that_another_one_tells(
+async def a_token_is_not_sent_in_plaintext_to_a_discovered_node(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     async with FakeNode() as node, FakeNode() as other:
@@ -217,7 +217,7 @@ async def a_token_does_not_go_in_the_clear_to_a_node_that_another_one_tells(
             session.end()
 
 
-def a_token_goes_in_the_clear_only_where_nobody_listens_or_somebody_said_so() -> None:
+def a_token_is_sent_in_plaintext_only_to_loopback_or_explicit_http() -> None:
     for server in ("node1:7070", "node1:7070,http://node2:7070", "10.0.0.1:7070,127.0.0.1:7070"):
         with pytest.raises(ValueError, match=r"use https://.* or set the CA .* use http://"):
             Client(server, token=SECRET)
@@ -226,7 +226,7 @@ def a_token_goes_in_the_clear_only_where_nobody_listens_or_somebody_said_so() ->
     ConnectionConfig("http://node1:7070", token=SECRET).check_plaintext("10.0.0.2:7070")
 
 
-def all_servers_are_reached_in_the_same_way(made: Certificates) -> None:
+def a_mix_of_tls_and_plaintext_addresses_is_rejected(made: Certificates) -> None:
     ca = made.path("ca.pem")
     for server, given in (("https://a:1,http://b:1", ca), ("https://a:1,b:1", None)):
         with pytest.raises(ValueError, match="mix TLS and plain text"):
@@ -250,7 +250,7 @@ def edited(made: Certificates, tmp_path: Path) -> Path:
     return tmp_path
 
 
-async def a_pem_file_may_have_been_through_any_editor(made: Certificates, edited: Path) -> None:
+async def a_pem_file_with_editor_artifacts_is_accepted(made: Certificates, edited: Path) -> None:
     pair = edited / "both.pem"
     async with FakeNode(made.node(asks_clients=True)) as node:
         node.answer = _echo
@@ -259,7 +259,7 @@ async def a_pem_file_may_have_been_through_any_editor(made: Certificates, edited
                 assert await client.call("T", "k", "a", 7) == 7
 
 
-def a_file_that_cannot_do_is_named_with_its_option(
+def an_invalid_file_is_reported_with_its_option(
     made: Certificates, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "empty.pem").write_text("\n")
@@ -290,7 +290,7 @@ def a_file_that_cannot_do_is_named_with_its_option(
 
 
 @pytest.mark.parametrize("token", [f"{SECRET}\n{SECRET}", f"{SECRET}\0", f"{SECRET}é", "Bearer "])
-async def a_token_that_no_header_can_have_is_refused_and_not_shown(token: str) -> None:
+async def a_token_that_is_an_invalid_header_value_is_rejected_and_not_shown(token: str) -> None:
     async with Client(NOBODY, token=lambda: token) as client:
         asked: list[Callable[[], object]] = [
             lambda: Client(NOBODY, token=token),

@@ -124,7 +124,7 @@ def _kit(**failures: int) -> TestKit[dict[str, Any], Any]:
         ("later", timedelta(hours=1)),
     ],
 )
-async def what_nobody_waits_for_is_tried_again_after_its_pause(what: str, first: timedelta) -> None:
+async def a_one_way_call_is_retried_after_its_backoff(what: str, first: timedelta) -> None:
     kit = _kit(**{what: 1})
     await kit.call("tell", what)
     await kit.deliver()
@@ -136,7 +136,7 @@ async def what_nobody_waits_for_is_tried_again_after_its_pause(what: str, first:
     assert kit.state_of(PAYER) == Bill(paid=1)
 
 
-async def what_fails_by_a_call_that_it_made_is_tried_again_too() -> None:
+async def a_call_is_retried_if_its_nested_call_fails() -> None:
     kit = _kit()
     late = [CallError(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED"), "paid"]
     kit.stub("Late", {"pay": lambda _: late.pop(0)})
@@ -147,7 +147,7 @@ async def what_fails_by_a_call_that_it_made_is_tried_again_too() -> None:
     assert (late, kit.failed) == ([], [])
 
 
-async def a_call_that_always_fails_is_given_up_and_stays_in_the_list() -> None:
+async def a_call_that_always_fails_is_listed_as_failed_after_its_attempts() -> None:
     kit = _kit(crash=99, busy=99)
     for what in ("crash", "busy", "refuse"):
         await kit.call("tell", what)
@@ -160,7 +160,7 @@ async def a_call_that_always_fails_is_given_up_and_stays_in_the_list() -> None:
     ]
 
 
-async def an_actor_that_deletes_itself_answers_and_begins_anew() -> None:
+async def an_actor_that_deletes_itself_replies_and_restarts_with_a_new_state() -> None:
     _kit()
     kit = TestKit(Payer, "p")
     await kit.call("pay")
@@ -170,13 +170,13 @@ async def an_actor_that_deletes_itself_answers_and_begins_anew() -> None:
     assert kit.state == Bill(paid=1)
 
 
-async def the_trace_of_a_call_reaches_the_calls_that_its_turn_waits_for() -> None:
+async def the_trace_context_propagates_to_nested_calls() -> None:
     assert await _kit().call("ask", metadata={"traceparent": "00-1-2-01", "other": "x"}) == (
         "00-1-2-01"
     )
 
 
-async def an_outcome_is_remembered_for_as_long_as_the_type_says() -> None:
+async def an_outcome_is_retained_for_the_configured_period() -> None:
     _kit()
     kit = TestKit(Payer, "p")
     for hours in (0, 23, 2):
@@ -185,7 +185,7 @@ async def an_outcome_is_remembered_for_as_long_as_the_type_says() -> None:
     assert kit.state == Bill(paid=2)
 
 
-async def an_argument_that_no_node_takes_is_refused_with_both_sizes() -> None:
+async def an_oversized_argument_is_rejected_with_its_size_and_the_limit() -> None:
     with pytest.raises(CallError) as refused:
         await _kit().call("tell", "x" * 2_000_000)
     assert refused.value.reason == "PAYLOAD_TOO_LARGE"

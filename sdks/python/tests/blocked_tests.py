@@ -21,7 +21,7 @@ class Heard(logging.Handler):
         self.one.set()
 
 
-async def a_blocked_event_loop_is_told_with_the_line_that_blocks_it() -> None:
+async def a_blocked_event_loop_is_logged_with_the_blocking_line() -> None:
     heard = Heard()
     log = logging.getLogger("callboard.host")
     log.addHandler(heard)

@@ -55,7 +55,7 @@ _CHANGES: list[tuple[Callable[[list[Line]], list[Line]], dict[int, str | None]]]
 
 
 @pytest.mark.parametrize("how", range(len(_CHANGES)))
-async def every_line_keeps_what_newer_code_added_to_it(how: int) -> None:
+async def every_list_item_keeps_its_unknown_fields(how: int) -> None:
     class Docs(JsonActor[Doc]):
         @action
         async def change(self, ctx: Context[Doc]) -> None:
@@ -71,7 +71,7 @@ async def every_line_keeps_what_newer_code_added_to_it(how: int) -> None:
     assert approved == _CHANGES[how][1]
 
 
-async def a_line_that_looks_like_another_one_was_gets_nothing_of_it() -> None:
+async def an_item_does_not_inherit_unknown_fields_from_a_similar_item() -> None:
     class Docs(JsonActor[Doc]):
         @action
         async def swap(self, ctx: Context[Doc]) -> None:
@@ -102,7 +102,7 @@ class Order:
     items: list[Item]
 
 
-async def an_item_gets_nothing_of_one_with_its_name_in_another_order() -> None:
+async def an_item_does_not_inherit_unknown_fields_across_parents() -> None:
     class Orders(JsonActor[list[Order]]):
         @action
         async def recount(self, ctx: Context[list[Order]]) -> None:
@@ -163,7 +163,7 @@ class InDicts(BaseModel):
 
 
 @pytest.mark.parametrize("state", [InSet, InRoot, InDicts])
-async def what_newer_code_added_is_kept_in_sets_and_typed_dicts_too(state: Any) -> None:
+async def all_unknown_fields_are_kept_in_sets_and_typed_dicts(state: Any) -> None:
     class Notes(JsonActor[state]):
         @action
         async def rename(self, ctx: Context[Any], title: str) -> None:
@@ -192,7 +192,7 @@ class Machine:
     spare: dict[str, Part] = field(default_factory=dict)
 
 
-async def a_part_that_takes_the_place_of_another_gets_nothing_of_it() -> None:
+async def a_replacement_object_does_not_inherit_unknown_fields() -> None:
     class Machines(JsonActor[Machine]):
         @action
         async def exchange(self, ctx: Context[Machine], text: str) -> None:

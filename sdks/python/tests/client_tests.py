@@ -64,7 +64,7 @@ async def a_retry_keeps_the_request_id_and_the_time_of_the_call() -> None:
         assert UUID(seen[0].request_id).version == 7
 
 
-async def an_error_that_forbids_a_retry_is_raised_at_once_with_its_facts() -> None:
+async def a_non_retryable_error_is_raised_immediately_with_its_details() -> None:
     async with FakeNode() as node, Client(node.address) as client:
         answer = _fails_first(9, code=9, reason="CLOSED", from_actor=True, metadata={"a": "b"})
         node.answer = answer  # type: ignore[assignment]
@@ -118,7 +118,7 @@ async def a_cancelled_task_cancels_its_call_and_no_other() -> None:
         assert await other == 7
 
 
-async def a_client_without_a_server_says_so_when_the_timeout_is_over(
+async def an_unreachable_server_is_reported_at_the_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     time_out_in_the_first_pause(monkeypatch)
@@ -148,7 +148,7 @@ async def a_closed_client_ends_the_calls_in_flight() -> None:
             await client.call("T", "k", "a")
 
 
-async def an_asynchronous_call_answers_whether_it_is_durable() -> None:
+async def a_one_way_call_reports_whether_it_is_durable() -> None:
     async with FakeNode() as node, Client(node.address) as client:
         node.answer = _echo
         accepted = await client.send("T", "k", "a", idempotency_key="mine")
@@ -161,7 +161,7 @@ async def a_timeout_must_be_positive() -> None:
             await client.call("T", "k", "a", timeout=0)
 
 
-async def a_client_of_several_nodes_moves_its_calls_from_one_that_stops_to_the_next() -> None:
+async def a_client_fails_over_from_a_stopping_node() -> None:
     async with FakeNode() as one, FakeNode() as two:
         held, arrived = asyncio.Event(), asyncio.Event()
         ids: list[str] = []
@@ -193,7 +193,7 @@ async def a_client_of_several_nodes_moves_its_calls_from_one_that_stops_to_the_n
             assert len(ids) == 3
 
 
-def the_nodes_come_from_a_list_a_text_with_commas_or_the_environment(
+def the_addresses_come_from_a_list_a_comma_separated_string_or_the_environment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def nodes(server: str | list[str] | None) -> list[str]:
@@ -208,7 +208,7 @@ def the_nodes_come_from_a_list_a_text_with_commas_or_the_environment(
     assert nodes(None) == ["127.0.0.1:7070"]
 
 
-def a_client_stays_with_a_node_until_that_one_cannot_answer() -> None:
+def a_client_fails_over_only_when_its_node_is_unavailable() -> None:
     nodes = Nodes(["a:1", "b:1", "c:1"])
     first = nodes.address
     nodes.failed(first, CallError(14, "NO_HOST"))
@@ -235,7 +235,7 @@ async def a_blocking_client_calls_without_an_event_loop() -> None:
         assert await asyncio.to_thread(program) == {"n": 1}
 
 
-async def a_blocking_client_hears_a_subscription_item_by_item() -> None:
+async def a_blocking_client_iterates_over_a_subscription() -> None:
     async with FakeNode() as node:
         node.said = [
             SubscribeResponse(subscribed=Subscribed(resume_token="t0")),
@@ -260,7 +260,7 @@ async def a_blocking_client_hears_a_subscription_item_by_item() -> None:
         assert node.resumed == ["", "t1"]
 
 
-async def a_whole_number_that_was_said_is_heard_as_one() -> None:
+async def a_published_integer_is_received_as_an_integer() -> None:
     async with FakeNode() as node, Client(node.address) as client:
         body = json_format.ParseDict({"n": 1, "list": [2.5, 3]}, Value())
         node.said = [
@@ -290,7 +290,7 @@ async def a_closed_subscription_ends_a_loop_that_waits_for_it() -> None:
             assert await waiting == 0
 
 
-async def a_state_is_read_by_the_name_of_its_type_or_as_its_actions_see_it() -> None:
+async def a_state_can_be_read_by_type_name_or_by_definition() -> None:
     class Names(JsonActor[dict[str, set[str]]]): ...
 
     async with FakeNode() as node, Client(node.address) as client:
@@ -311,7 +311,7 @@ async def a_call_is_a_coroutine_that_begins_when_it_is_awaited() -> None:
         assert node.stream_messages == [1]
 
 
-async def a_call_that_no_node_takes_is_refused_at_once_by_its_size() -> None:
+async def an_oversized_call_is_rejected_immediately() -> None:
     async with Client(NOBODY) as client:
         large = "x" * 5_000_000
         for attempt in (

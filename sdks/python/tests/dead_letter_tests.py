@@ -32,7 +32,7 @@ class Sink(JsonActor[list[int]]):
         raise RuntimeError
 
 
-async def all_letters_that_match_are_retried_or_dropped_over_several_batches(server: str) -> None:
+async def all_matching_dead_letters_are_retried_or_dropped_in_batches(server: str) -> None:
     async with served(server, Sink) as client:
         letters = client.dead_letters
 

@@ -45,9 +45,7 @@ _ERRORS: list[Exception] = [
 
 @pytest.mark.parametrize("error", _ERRORS, ids=repr)
 @pytest.mark.parametrize("again", [_pickled, copy.copy, copy.deepcopy])
-def an_error_says_the_same_once_it_was_pickled_or_copied(
-    again: Callable[[Any], Any], error: Exception
-) -> None:
+def an_error_survives_pickling_and_copying(again: Callable[[Any], Any], error: Exception) -> None:
     made = again(error)
     assert type(made) is type(error)
     assert (str(made), made.args, vars(made)) == (str(error), error.args, vars(error))

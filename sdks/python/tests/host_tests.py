@@ -98,7 +98,7 @@ async def a_type_is_registered_with_its_actions_and_read_only_marks() -> None:
         session.end()
 
 
-async def a_run_is_answered_turn_by_turn_on_the_state_of_the_turn_before() -> None:
+async def every_turn_of_a_run_sees_the_state_of_the_previous_turn() -> None:
     async with FakeNode() as node, Host(Cart, server=node.address):
         session = await node.sessions.get()
         await session.welcome()
@@ -139,7 +139,7 @@ async def a_cancelled_thread_sees_it_and_the_turn_is_answered_once(gate: Gate) -
         session.end()
 
 
-async def a_thread_that_stops_early_because_nobody_waits_changes_nothing(gate: Gate) -> None:
+async def a_cancelled_thread_that_returns_early_commits_nothing(gate: Gate) -> None:
     async with FakeNode() as node, Host(gate.actor, server=node.address):
         session = await node.sessions.get()
         await session.welcome()
@@ -207,7 +207,7 @@ async def a_state_that_cannot_be_read_fails_the_turn_and_is_not_replaced() -> No
         session.end()
 
 
-async def a_node_that_leaves_gets_its_turns_finished_while_a_new_session_opens(gate: Gate) -> None:
+async def a_draining_node_gets_its_results_while_a_new_session_opens(gate: Gate) -> None:
     async with FakeNode() as node, Host(gate.actor, server=node.address):
         old = await node.sessions.get()
         await old.welcome()
@@ -239,7 +239,7 @@ async def a_broken_session_is_opened_again_and_its_turns_are_dropped(gate: Gate)
         second.end()
 
 
-async def a_refusal_of_the_types_reaches_whoever_waits_for_the_host() -> None:
+async def a_rejected_registration_is_raised_to_code_that_awaits_the_host() -> None:
     async with FakeNode() as node:
         host = Host(Cart, server=node.address)
         async with host:
@@ -253,7 +253,7 @@ async def a_refusal_of_the_types_reaches_whoever_waits_for_the_host() -> None:
                 await host.ready()
 
 
-async def a_drained_host_answers_what_it_has_and_closes_its_side(gate: Gate) -> None:
+async def a_draining_host_finishes_its_turns_and_half_closes_the_stream(gate: Gate) -> None:
     async with FakeNode() as node:
         host = Host(gate.actor, server=node.address, drain_timeout=120)
         async with host:
@@ -273,7 +273,7 @@ async def a_drained_host_answers_what_it_has_and_closes_its_side(gate: Gate) -> 
             await draining
 
 
-async def a_host_that_a_signal_ends_drains_and_exits_with_zero() -> None:
+async def a_host_drains_on_a_signal_and_exits_with_zero() -> None:
     program = Path(__file__).with_name("cart_host.py")
     async with FakeNode() as node:
         environment = {**os.environ, "CALLBOARD_SERVER": node.address}
@@ -297,7 +297,7 @@ def _addresses(*nodes: FakeNode) -> list[NodeAddress]:
     return [NodeAddress(node_id=n, address=one.address) for n, one in enumerate(nodes, 1)]
 
 
-async def every_node_of_the_cluster_is_served_with_a_share_of_the_turns() -> None:
+async def a_host_splits_its_credits_among_all_nodes() -> None:
     async with FakeNode() as one, FakeNode() as two, Host(Cart, server=one.address, credits=90):
         nodes = _addresses(one, two)
         first = await one.sessions.get()
@@ -322,7 +322,7 @@ async def every_node_of_the_cluster_is_served_with_a_share_of_the_turns() -> Non
         first.end()
 
 
-async def a_node_that_refuses_the_types_does_not_end_a_host_that_others_serve() -> None:
+async def a_host_keeps_running_if_only_one_node_rejects_its_types() -> None:
     async with FakeNode() as one, FakeNode() as two, Host(Cart, server=one.address) as host:
         first = await one.sessions.get()
         await first.welcome(node_id=1, nodes=_addresses(one, two))
@@ -340,14 +340,14 @@ async def a_node_that_refuses_the_types_does_not_end_a_host_that_others_serve() 
         first.end()
 
 
-def a_sidecar_host_is_given_one_node() -> None:
+def a_sidecar_host_accepts_only_one_address() -> None:
     with pytest.raises(ValueError, match="sidecar"):
         Host(Cart, server="a:1,b:1", mode="sidecar")
     with pytest.raises(ValueError, match="mode"):
         Host(Cart, mode="alone")  # type: ignore[arg-type]
 
 
-def a_host_without_actors_or_with_a_name_twice_is_refused() -> None:
+def a_host_with_no_actors_or_duplicate_names_is_rejected() -> None:
     with pytest.raises(TypeError, match="at least one"):
         Host()
     with pytest.raises(TypeError, match="same actor type name"):

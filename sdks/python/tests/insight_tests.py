@@ -89,7 +89,7 @@ async def all_actors_are_listed_by_prefix_tag_and_size(server: str) -> None:
             await keys(client, stuck=True)
 
 
-async def a_busy_actor_tells_which_call_runs_on_which_host_and_what_waits(server: str) -> None:
+async def a_busy_actor_reports_its_running_call_host_and_waiting_calls(server: str) -> None:
     async with served(server, Shelf) as client:
         await client.send("Shelf", "busy", "hold", idempotency_key="first")
         await HELD.wait()
@@ -139,7 +139,7 @@ def a_long_chain_of_exceptions_keeps_both_of_its_ends() -> None:
     assert len(text.encode()) <= 8192 and "the first" in text and "ValueError: 199 ü" in text
 
 
-async def a_trace_has_the_turns_that_were_asked_for_and_ends_at_its_count(server: str) -> None:
+async def a_trace_returns_matching_turns_up_to_its_count(server: str) -> None:
     async with served(server, Shelf) as client:
         limits: dict[str, Any] = {"value_bytes": 20, "count": 2, "lasts": 600}
         async with client.trace("Shelf", "traced", action="put", values=True, **limits) as turns:
@@ -192,7 +192,7 @@ async def scripted(
         await node.stop(None)
 
 
-async def the_largest_states_are_those_of_all_pages_and_lists_go_on_behind_empty_ones() -> None:
+async def a_listing_skips_empty_pages_and_sorts_by_size_across_pages() -> None:
     pages = [{"a": 5, "b": 3}, {}, {"c": 9, "d": 1}]
     asked: list[pb.ListActorsRequest] = []
 
@@ -216,7 +216,7 @@ async def the_largest_states_are_those_of_all_pages_and_lists_go_on_behind_empty
     assert asked[5].only == pb.ActorFilter.ACTOR_FILTER_FAILING
 
 
-async def a_trace_is_asked_for_until_it_has_begun_and_tells_what_is_missing() -> None:
+async def a_trace_is_retried_until_it_starts_and_reports_gaps() -> None:
     attempts: list[object] = []
     seen = asyncio.Event()
 

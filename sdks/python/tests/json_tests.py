@@ -83,7 +83,7 @@ _EVERYTHING = Everything(
 )
 
 
-def every_supported_type_survives_the_way_to_json_and_back() -> None:
+def every_supported_type_round_trips_through_json() -> None:
     assert reader(Everything)(loads(dumps(_EVERYTHING))) == _EVERYTHING
 
 
@@ -92,7 +92,7 @@ def a_time_that_javascript_wrote_is_read() -> None:
     assert reader(datetime)("2030-01-02T00:00:00.000Z") == moment
 
 
-def a_schema_may_grow_members_that_either_side_does_not_know() -> None:
+def a_schema_may_gain_fields_that_the_other_side_does_not_know() -> None:
     assert reader(Node)({"name": "n", "colour": "red"}) == Node("n")
 
 
@@ -115,12 +115,14 @@ def a_schema_may_grow_members_that_either_side_does_not_know() -> None:
         (Optional[int], "x", "whole number"),  # noqa: UP045
     ],
 )
-def a_value_of_another_type_is_refused_with_its_place(kind: Any, value: Any, problem: str) -> None:
+def a_value_of_the_wrong_type_is_rejected_with_its_path(
+    kind: Any, value: Any, problem: str
+) -> None:
     with pytest.raises(PayloadError, match=problem):
         reader(kind)(value)
 
 
-def what_json_cannot_carry_is_refused_when_it_is_written() -> None:
+def a_value_that_json_cannot_represent_is_rejected_on_encoding() -> None:
     for value in (float("nan"), object(), {"x": float("inf")}, "\ud800"):
         with pytest.raises(TypeError, match="JSON"):
             dumps(value)

@@ -97,7 +97,7 @@ async def a_turn_over_a_limit_is_discarded(body: Any, reason: str) -> None:
     assert await _reason(_kit(body)) == reason
 
 
-async def a_told_call_whose_state_is_too_large_is_not_retried() -> None:
+async def a_one_way_call_whose_state_is_too_large_is_not_retried() -> None:
     attempts = []
 
     def grow(ctx: Ctx) -> None:
@@ -124,7 +124,7 @@ async def a_turn_over_its_timeout_runs_three_times(wait: Any) -> None:
     assert attempts == [1, 2, 3]
 
 
-async def a_caller_that_gives_up_first_may_try_again() -> None:
+async def a_caller_that_times_out_first_may_retry() -> None:
     release = asyncio.Event()
     kit = _kit(lambda ctx: release.wait())
     assert await _reason(kit, idempotency_key="k", timeout=0.02) == "DEADLINE_EXCEEDED"

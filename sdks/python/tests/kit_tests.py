@@ -56,7 +56,7 @@ async def a_read_only_action_cannot_change_state() -> None:
     assert "ghost" not in kit.state.items
 
 
-async def an_argument_that_does_not_fit_is_refused_before_the_action_runs() -> None:
+async def an_invalid_argument_is_rejected_before_the_action_runs() -> None:
     kit = TestKit(Cart)
     with pytest.raises(CallError) as refused:
         await kit.call("put", {"name": "pen", "count": "many"})
@@ -76,7 +76,7 @@ async def an_unexpected_exception_becomes_internal_without_its_stack() -> None:
     assert "wanted" in failed.value.message and "Traceback" not in failed.value.message
 
 
-async def what_cannot_travel_fails_its_turn_and_nothing_else() -> None:
+async def a_value_that_cannot_be_encoded_fails_only_its_turn() -> None:
     class Odd(JsonActor[dict[str, int]]):
         @action()
         async def tag(self, ctx: Context[dict[str, int]]) -> None:
@@ -239,7 +239,7 @@ async def a_turn_that_takes_too_long_is_ended() -> None:
     assert kit.state.items == {"pen": 2}
 
 
-async def a_special_call_sees_its_attempt_and_caller() -> None:
+async def a_call_sees_the_attempt_and_caller_that_the_test_sets() -> None:
     class Curious(JsonActor[dict[str, int]]):
         @action()
         async def who(self, ctx: Context[dict[str, int]]) -> str:
@@ -283,7 +283,7 @@ class Safe(JsonActor[dict[str, Any]]):
         ctx.state["who"] = ctx.principal
 
 
-async def an_action_knows_who_outside_asks_also_through_other_actors() -> None:
+async def the_principal_propagates_through_nested_calls() -> None:
     kit = TestKit(Safe, "front")
     assert await kit.call("open", ["back"], principal="jwt:alice") == ["jwt:alice", []]
     await kit.deliver()

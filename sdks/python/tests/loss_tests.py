@@ -78,7 +78,7 @@ class Keeper(JsonActor[Loose]):
 
 
 @pytest.mark.parametrize("how", range(len(_LOOSE)))
-async def what_a_pydantic_model_says_no_type_of_is_refused_unless_it_comes_back(how: int) -> None:
+async def an_untyped_pydantic_field_is_rejected_unless_it_round_trips(how: int) -> None:
     kit = TestKit(Keeper)
     await kit.call("fill")
     with pytest.raises(CallError, match=_LOOSE[how][0]):
@@ -109,7 +109,7 @@ class Tagged(BaseModel):
     labels: set[Label] = set()
 
 
-async def a_pydantic_model_keeps_sets_of_records_in_an_order_that_is_always_the_same() -> None:
+async def a_pydantic_model_writes_sets_of_records_in_a_deterministic_order() -> None:
     class Notes(JsonActor[Tagged]):
         @action
         async def tag(self, ctx: Context[Tagged], name: str) -> None:
@@ -161,7 +161,7 @@ class Logs(JsonActor[Log]):
         return ctx.state.lines.pop()
 
 
-async def a_read_only_action_that_changes_the_state_is_told_in_the_log(
+async def a_state_change_in_a_read_only_action_is_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     kit = TestKit(Logs, "l1")
@@ -174,7 +174,7 @@ async def a_read_only_action_that_changes_the_state_is_told_in_the_log(
     assert kit.state.lines == ["b", "a"]
 
 
-async def a_task_that_outlives_its_turn_reads_a_copy_and_is_told_that_its_changes_are_lost(
+async def a_task_that_outlives_its_turn_gets_a_copy_of_the_state_and_a_warning(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     ended = asyncio.Event()
@@ -220,9 +220,7 @@ class Book(JsonActor[Renamed], state_version=2):
 
 
 @pytest.mark.parametrize(("version", "said"), [(0, "no version"), (1, "version 1")])
-async def a_renamed_member_is_not_left_behind_where_migrate_was_forgotten(
-    version: int, said: str
-) -> None:
+async def a_renamed_field_is_not_silently_lost_without_a_migration(version: int, said: str) -> None:
     kit = TestKit(Book, stored={"count": 4, "title": "T"}, stored_version=version)
     with pytest.raises(CallError, match=rf"{said} and contains title, .* write migrate"):
         await kit.call("touch")
@@ -255,7 +253,7 @@ class Clock(JsonActor[Times]):
 
 
 @pytest.mark.parametrize(("fold", "hour"), [(0, 0), (1, 1)])
-async def a_time_in_the_hour_that_clocks_go_through_twice_is_kept(fold: int, hour: int) -> None:
+async def an_ambiguous_daylight_saving_time_round_trips(fold: int, hour: int) -> None:
     kit = TestKit(Clock)
     await kit.call("note", fold)
     wanted = datetime(2026, 10, 25, hour, 30, tzinfo=timezone.utc)

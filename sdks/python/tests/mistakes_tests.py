@@ -111,9 +111,7 @@ def _named_in_brackets() -> object:
         (_named_in_brackets, "type_name = "),
     ],
 )
-def an_actor_that_could_never_work_is_refused_where_it_is_written(
-    define: Callable[[], object], advice: str
-) -> None:
+def an_invalid_actor_is_rejected_at_definition(define: Callable[[], object], advice: str) -> None:
     with pytest.raises(TypeError, match=advice):
         define()
 
@@ -133,7 +131,7 @@ class Moody(BaseModel):
     days: int = 0
 
 
-async def what_a_turn_cannot_store_or_set_going_is_told_with_what_to_write() -> None:
+async def an_invalid_state_or_side_effect_is_reported_with_advice() -> None:
     class Diary(JsonActor[Moody]):
         @action
         async def turn_page(self, ctx: Context[Moody]) -> None:
@@ -150,13 +148,13 @@ async def what_a_turn_cannot_store_or_set_going_is_told_with_what_to_write() -> 
         await kit.call("remind", date(2030, 1, 1))
 
 
-async def a_schedule_takes_a_zone_by_its_name_or_itself() -> None:
+async def a_schedule_accepts_a_time_zone_name_or_object() -> None:
     zone = ZoneInfo("Europe/Berlin")
     named = When(cron="0 9 * * *", time_zone="Europe/Berlin")
     assert When(cron="0 9 * * *", time_zone=zone).spec() == named.spec()
 
 
-async def an_idempotency_key_that_is_no_text_is_refused_with_what_to_write() -> None:
+async def a_non_string_idempotency_key_is_rejected_with_advice() -> None:
     key: Any = UUID(int=7)
     async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
@@ -164,7 +162,7 @@ async def an_idempotency_key_that_is_no_text_is_refused_with_what_to_write() -> 
                 await caller.call("sit", idempotency_key=key)
 
 
-async def an_option_that_no_call_has_is_refused_and_not_passed_over() -> None:
+async def an_unknown_call_option_is_rejected() -> None:
     options: Any = {"request_id": "order-17"}
     async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
@@ -174,7 +172,7 @@ async def an_option_that_no_call_has_is_refused_and_not_passed_over() -> None:
                 await caller.call("sit", **options)
 
 
-async def a_delay_is_refused_where_calls_are_made_at_once() -> None:
+async def a_delay_is_rejected_for_a_request_reply_call() -> None:
     options: Any = {"delay": 60}
     async with Client(NOBODY) as client:
         for attempt in (
@@ -188,7 +186,7 @@ async def a_delay_is_refused_where_calls_are_made_at_once() -> None:
                 await attempt()
 
 
-async def an_empty_idempotency_key_is_refused_and_not_taken_for_none() -> None:
+async def an_empty_idempotency_key_is_rejected() -> None:
     async with Client(NOBODY) as client:
         for caller in (TestKit(Sitter).ref, client.ref("Sitter", "s")):
             with pytest.raises(ValueError, match="omit it to generate one"):
@@ -203,7 +201,7 @@ async def an_action_that_is_not_marked_is_named_by_the_error() -> None:
         await TestKit(Sums).call("add")
 
 
-async def the_log_says_of_an_action_named_setup_that_it_runs_by_itself(
+async def the_host_warns_that_an_action_named_setup_runs_automatically(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     class Hall(JsonActor[dict[str, str]]):
@@ -251,7 +249,7 @@ async def a_missing_argument_takes_the_default_of_the_method() -> None:
     )
 
 
-async def a_state_that_may_be_missing_or_fills_itself_begins_so() -> None:
+async def an_optional_or_defaultdict_state_has_an_initial_value() -> None:
     class Booking(JsonActor[Optional[Seat]]):  # noqa: UP045
         @action
         async def sit(self, ctx: Context[Seat | None]) -> bool:
@@ -271,7 +269,7 @@ async def a_state_that_may_be_missing_or_fills_itself_begins_so() -> None:
 
 
 @pytest.mark.parametrize("error", [SystemExit(3), GeneratorExit(), pytest.fail.Exception("no")])
-async def what_an_action_raises_ends_its_turn_and_nothing_else(error: BaseException) -> None:
+async def an_exception_in_an_action_fails_only_its_turn(error: BaseException) -> None:
     class Sums(JsonActor[dict[str, int]]):
         @action
         def add(self, ctx: Context[dict[str, int]]) -> None:

@@ -104,7 +104,9 @@ async def a_host_looks_for_its_node_several_times_a_second(delays: list[float]) 
 
 
 @pytest.mark.parametrize("code", [Code.UNAVAILABLE, Code.RESOURCE_EXHAUSTED])
-async def only_a_node_that_refuses_calls_gets_long_pauses(code: Code, delays: list[float]) -> None:
+async def only_a_node_that_rejects_calls_causes_a_long_backoff(
+    code: Code, delays: list[float]
+) -> None:
     async def attempt(deadline: float, remaining: float) -> None:
         if len(delays) < 10:
             raise CallError(code, "ANY", "not now", retry=Retry.SAFE)
@@ -160,7 +162,7 @@ async def a_turn_over_a_size_limit_is_logged_with_a_remedy(
 @pytest.mark.parametrize(
     "form", ["{}\r", '"{}"\r\n', " '{}' ", '" {} "', "\ufeff{}", '\ufeff "\ufeff{}"']
 )
-def a_variable_from_an_env_file_is_read_without_its_wrapping(
+def an_environment_variable_is_stripped_of_quotes_and_padding(
     form: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     values = {"SERVER": "localhost:1", "TOKEN": "cb_1", "HOST_VERSION": "v2"}

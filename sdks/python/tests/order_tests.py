@@ -105,7 +105,7 @@ def a_call_that_is_out_of_order_waits_for_its_predecessor_and_cannot_spin() -> N
     assert scene.sent() == ""
 
 
-def calls_that_are_given_up_together_are_not_sent_and_their_successors_go_on() -> None:
+def calls_cancelled_together_are_not_sent_and_their_successors_proceed() -> None:
     scene = Scene("a")
     scene.queue.refused(scene.calls[0], 5)
     second, third = scene.add("b"), scene.add("c")

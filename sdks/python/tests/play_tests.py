@@ -86,7 +86,7 @@ def edited(folder: Path, text: bytes) -> Path:
     return folder / "edited.jsonl"
 
 
-async def the_code_that_was_recorded_does_the_same_and_the_kit_stays(recording: Path) -> None:
+async def a_replay_of_unchanged_code_matches_and_does_not_affect_the_kit(recording: Path) -> None:
     kit = TestKit(Till, "mine")
     await kit.call("sell", 9)
     now = kit.clock.now()
@@ -94,7 +94,9 @@ async def the_code_that_was_recorded_does_the_same_and_the_kit_stays(recording: 
     assert (kit.state["lines"], kit.revision, kit.clock.now()) == ([{"price": 9}], 1, now)
 
 
-async def what_changed_is_told_by_line_and_place(recording: Path, lines: list[bytes]) -> None:
+async def all_differences_are_reported_by_line_and_path(
+    recording: Path, lines: list[bytes]
+) -> None:
     def at(name: str) -> tuple[int, str, str]:
         (line,) = (n for n, one in enumerate(lines, 1) if f'"action":"{name}"'.encode() in one)
         return line, "t/1", name
@@ -108,7 +110,7 @@ async def what_changed_is_told_by_line_and_place(recording: Path, lines: list[by
     assert played.differences == sorted(expected, key=lambda one: one.line)
 
 
-async def what_editors_do_changes_nothing_and_a_cut_last_line_is_named(
+async def a_recording_tolerates_editor_changes_and_reports_a_truncated_line(
     lines: list[bytes], tmp_path: Path
 ) -> None:
     text = codecs.BOM_UTF8 + b"\r\n\r\n".join(lines) + '\r\n{"key":"é'.encode()[:-1]
@@ -120,7 +122,9 @@ async def a_turn_whose_host_was_lost_is_not_played(lines: list[bytes], tmp_path:
     assert await TestKit(Till).play(edited(tmp_path, text)) == Played(3, 2, [], None)
 
 
-async def what_is_no_recording_of_the_type_is_refused(lines: list[bytes], tmp_path: Path) -> None:
+async def a_file_that_is_not_a_recording_of_the_type_is_rejected(
+    lines: list[bytes], tmp_path: Path
+) -> None:
     for text, why in (
         (b"\n".join([lines[0], b"{", lines[1]]), r"line 2 of .*edited\.jsonl is not a turn"),
         (lines[0] + b'\n{"kind":"Actor"}', 'line 2 of .* not a "Turn"'),

@@ -49,7 +49,7 @@ async def a_forked_process_pool_leaves_the_connections_alone() -> None:
     assert "spawn" in opened
 
 
-async def a_killed_host_is_gone_at_once_whoever_it_forked() -> None:
+async def a_killed_host_disconnects_immediately_despite_forked_children() -> None:
     program = Path(__file__).with_name("forking.py")
     async with FakeNode() as node:
         environment = {**os.environ, "CALLBOARD_SERVER": node.address}
@@ -75,11 +75,11 @@ async def a_killed_host_is_gone_at_once_whoever_it_forked() -> None:
             await host.wait()
 
 
-async def a_client_for_each_event_loop_ends_with_it() -> None:
+async def a_client_is_cleaned_up_with_its_event_loop() -> None:
     assert await _forking("loops") == [str(number) for number in range(20)]
 
 
-async def a_signal_reaches_the_host_and_who_listened_before() -> None:
+async def a_signal_reaches_the_host_and_the_previous_handler() -> None:
     told: list[int] = []
     stop = asyncio.Event()
     before = signal.signal(signal.SIGTERM, lambda number, frame: told.append(number))
@@ -94,7 +94,7 @@ async def a_signal_reaches_the_host_and_who_listened_before() -> None:
         signal.signal(signal.SIGTERM, before)
 
 
-async def a_proxy_of_the_environment_does_not_stand_before_this_machine(
+async def a_loopback_connection_bypasses_the_proxy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("http_proxy", f"http://{NOBODY}")

@@ -174,7 +174,7 @@ def all_generated_code_runs_on_protobuf(version: str, generated: Path, tmp_path:
     assert done.returncode == 0, done.stderr
 
 
-def all_generated_code_loads_beside_what_protoc_makes_of_the_same_files(generated: Path) -> None:
+def all_generated_code_loads_alongside_protoc_output(generated: Path) -> None:
     (generated / "protoc").mkdir()
     names = ["enums", "nested", "proto2", "scalars", "well_known"]
     protoc = [str(ROOT / "tests" / "scripts" / "protoc.sh"), f"-I{MATRIX}", "--python_out=protoc"]

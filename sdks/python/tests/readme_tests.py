@@ -58,12 +58,12 @@ def all_programs_of_the_readme_pass_mypy(programs: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
-def the_reports_of_the_readme_outlast_a_ctrl_c(programs: Path) -> None:
+def the_readme_reports_sample_survives_ctrl_c(programs: Path) -> None:
     program = Path(__file__).with_name("readme_reports.py")
     subprocess.run([sys.executable, program], cwd=programs, check=True, timeout=300)
 
 
-async def the_actors_of_the_readme_do_what_it_says(
+async def the_readme_actors_behave_as_documented(
     programs: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(str(programs))

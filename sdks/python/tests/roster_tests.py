@@ -7,21 +7,21 @@ from callboard.discovery import Discovery
 CLUSTER = [(1, "a:1"), (2, "b:1"), (3, "c:1")]
 
 
-def a_host_wants_the_nodes_that_it_was_given_and_those_that_they_tell_of() -> None:
+def a_host_connects_to_configured_and_discovered_nodes() -> None:
     roster = Discovery(["a:1", "x:1"], True)
     assert roster.wanted() == ["a:1", "x:1"]
     assert roster.welcomed("a:1", 1, CLUSTER)
     assert sorted(roster.wanted()) == ["a:1", "b:1", "c:1", "x:1"]
 
 
-def a_sidecar_host_wants_what_it_was_given_and_nothing_else() -> None:
+def a_sidecar_host_connects_only_to_the_configured_node() -> None:
     roster = Discovery(["a:1"], False)
     roster.welcomed("a:1", 1, CLUSTER)
     roster.topology(9, CLUSTER)
     assert roster.wanted() == ["a:1"]
 
 
-def a_node_is_served_once_and_its_other_names_get_their_turn_when_that_is_lost() -> None:
+def a_node_has_one_session_and_its_other_addresses_are_fallbacks() -> None:
     roster = Discovery(["public:1"], True)
     roster.welcomed("public:1", 1, CLUSTER)
     assert sorted(roster.wanted()) == ["b:1", "c:1", "public:1"]
@@ -34,7 +34,7 @@ def a_node_is_served_once_and_its_other_names_get_their_turn_when_that_is_lost()
     assert sorted(roster.wanted()) == ["a:1", "b:1", "c:1"]
 
 
-def an_address_behind_which_another_node_answers_leaves_the_old_one_to_its_own() -> None:
+def a_node_whose_address_is_taken_over_is_reached_at_its_own_address() -> None:
     roster = Discovery(["balancer:1"], True)
     roster.welcomed("balancer:1", 2, CLUSTER)
     roster.welcomed("a:1", 1, CLUSTER)
@@ -44,7 +44,7 @@ def an_address_behind_which_another_node_answers_leaves_the_old_one_to_its_own()
     assert sorted(roster.wanted()) == ["a:1", "b:1", "c:1"]
 
 
-def a_topology_replaces_what_was_known_and_an_older_one_or_an_old_welcome_does_not() -> None:
+def a_topology_replaces_the_membership_and_stale_updates_are_ignored() -> None:
     roster = Discovery(["a:1"], True)
     roster.welcomed("a:1", 1, CLUSTER)
     roster.topology(7, [(1, "a:1"), (3, "c:2")])
@@ -56,7 +56,7 @@ def a_topology_replaces_what_was_known_and_an_older_one_or_an_old_welcome_does_n
     assert sorted(roster.wanted()) == ["a:1", "b:1", "c:2"]
 
 
-def a_host_that_lost_every_node_believes_the_first_that_answers() -> None:
+def a_host_that_lost_every_node_uses_the_first_membership_it_receives() -> None:
     roster = Discovery(["a:1"], True)
     roster.welcomed("a:1", 1, CLUSTER)
     roster.topology(40, CLUSTER)

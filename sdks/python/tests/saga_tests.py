@@ -180,7 +180,7 @@ STORIES: dict[str, tuple[dict[str, Any], str, int]] = {
 
 
 @pytest.mark.parametrize("story", STORIES)
-async def a_saga_ends_as_its_story_says(story: str) -> None:
+async def every_scenario_ends_in_its_expected_status(story: str) -> None:
     wrong, status, undone = STORIES[story]
     kit = _kit()
     await _play(kit, wrong)
@@ -199,7 +199,7 @@ async def a_saga_ends_as_its_story_says(story: str) -> None:
 
 @pytest.mark.parametrize("story", STORIES)
 @pytest.mark.parametrize("fault", ["before-commit", "after-commit"])
-async def a_crash_at_any_turn_changes_no_target_twice(story: str, fault: Fault) -> None:
+async def a_crash_at_any_turn_applies_no_step_twice(story: str, fault: Fault) -> None:
     wrong, status, _ = STORIES[story]
     kit = _kit()
     await _play(kit, wrong)
@@ -228,7 +228,7 @@ def _at_turn(number: int, fault: Fault) -> Callable[[Effect], Fault | None]:
 
 
 @pytest.mark.parametrize("step", STEPS)
-async def an_unknown_outcome_is_found_applied_by_the_retry(step: str) -> None:
+async def a_retry_after_an_unknown_outcome_is_deduplicated(step: str) -> None:
     kit = _kit()
     lost = [step]
 
@@ -244,7 +244,7 @@ async def an_unknown_outcome_is_found_applied_by_the_retry(step: str) -> None:
     assert _progress(kit).turn == 4  # three steps, one of them twice
 
 
-async def what_a_failed_try_did_to_state_tags_and_data_is_undone() -> None:
+async def a_failed_attempt_rolls_back_state_tags_and_data() -> None:
     kit = _kit()
     await _play(kit, {"two": 2})
     assert kit.state.spoiled == 3 and _progress(kit).data["seen"] == list(STEPS)
@@ -371,7 +371,7 @@ def _shop(crashes: int = 0, busy: int = 0) -> TestKit[Order, Any]:
     return kit
 
 
-async def a_called_actor_that_crashed_is_called_again_and_does_nothing_twice() -> None:
+async def a_crashed_call_is_retried_without_duplicate_effects() -> None:
     kit = _shop(crashes=2)
     await kit.call("buy")
     await kit.clock.advance(60)
@@ -388,7 +388,7 @@ async def a_called_actor_that_crashes_for_ever_is_compensated_too() -> None:
     assert _progress(kit).status == "compensated" and Bank.paid == set()
 
 
-async def an_actor_that_says_try_me_again_is_given_the_time_it_asks_for() -> None:
+async def a_retry_waits_for_the_delay_that_the_actor_requests() -> None:
     kit = _shop(busy=2)
     await kit.call("buy")
     await kit.clock.advance(5.9)
@@ -397,7 +397,7 @@ async def an_actor_that_says_try_me_again_is_given_the_time_it_asks_for() -> Non
     assert _progress(kit).status == "done"
 
 
-async def a_step_that_a_version_does_not_know_waits_for_one_that_does(
+async def a_saga_waits_for_a_version_that_knows_its_step(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     kit = _shop()
@@ -421,7 +421,7 @@ async def a_late_or_repeated_turn_does_nothing() -> None:
     assert (kit.state, _totals(kit)) == before
 
 
-async def a_turn_that_vanished_is_noticed_by_the_watch() -> None:
+async def the_watchdog_detects_a_lost_turn() -> None:
     kit = _kit()
     kit.inject(_at_turn(2, "crashed-host"))
     await kit.call("start", Work())
@@ -443,7 +443,7 @@ async def a_second_start_is_refused_until_the_first_is_over() -> None:
     assert await kit.call("start", Work()) != first
 
 
-def the_progress_travels_as_text_for_states_of_protobuf() -> None:
+def the_progress_can_be_stored_as_text_in_a_protobuf_state() -> None:
     progress = Progress("id", "running", "one", 1, data={"a": 1})
     assert Progress.from_json(progress.to_json()) == progress
     assert Progress.from_json("") is None

@@ -73,7 +73,7 @@ async def a_call_of_an_actor_service_carries_key_system_token_and_metadata() -> 
         await client.call(Scratch.WRITE, request)
 
 
-async def a_stream_gives_its_messages_and_then_its_end() -> None:
+async def a_stream_yields_its_messages_and_then_ends() -> None:
     may_fail = asyncio.Event()
     async with served(may_fail) as (client, _):
         with pytest.raises(CallError) as late:

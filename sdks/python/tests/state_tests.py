@@ -146,7 +146,7 @@ class Keeper(JsonActor[Everything]):
 
 
 @pytest.mark.parametrize("name", [one.name for one in dataclasses.fields(Everything)])
-async def every_usual_type_comes_back_as_it_was(name: str) -> None:
+async def every_common_type_round_trips(name: str) -> None:
     kit = TestKit(Keeper)
     await kit.call("keep", name)
     await kit.restart()
@@ -196,7 +196,7 @@ def _loop(state: Any) -> None:
 
 
 @pytest.mark.parametrize("how", range(len(_BROKEN)))
-async def what_would_come_back_as_something_else_is_refused_with_its_place(how: int) -> None:
+async def a_value_that_does_not_round_trip_is_rejected_with_its_path(how: int) -> None:
     kit = TestKit(Keeper)
     await kit.call("keep", "votes")
     with pytest.raises(CallError, match=_BROKEN[how][0]):
@@ -246,7 +246,7 @@ class Money:
 json_type(Money, write=str, read=Money)
 
 
-async def what_a_program_registered_is_kept_in_its_own_form() -> None:
+async def a_registered_type_uses_its_custom_encoding() -> None:
     class Shop(JsonActor[dict[Money, list[Money]]]):
         @action
         async def sell(self, ctx: Context[dict[Money, list[Money]]], price: Money) -> Money:
@@ -259,7 +259,7 @@ async def what_a_program_registered_is_kept_in_its_own_form() -> None:
     assert kit.state == {Money("5 EUR"): [Money("5 EUR"), Money("5 EUR")]}
 
 
-async def an_initial_state_that_an_action_answered_from_is_the_state_from_then_on() -> None:
+async def an_initial_state_is_stored_once_an_action_has_read_it() -> None:
     @dataclass
     class Named:
         id: str = field(default_factory=lambda: str(uuid4()))
@@ -325,7 +325,7 @@ _NEWER = {
 }
 
 
-async def what_an_old_version_does_not_know_survives_its_turns() -> None:
+async def a_turn_on_an_old_version_preserves_unknown_fields() -> None:
     kit = TestKit(Order, stored=_NEWER)
     await kit.call("pay", 4)
     assert kit.stored == {**_NEWER, "paid": 5}
@@ -373,7 +373,7 @@ class Cart(JsonActor[OldCart]):
         ctx.state.lines = [dataclasses.replace(one, size=one.size + "!") for one in ctx.state.lines]
 
 
-async def a_new_line_gets_nothing_of_another_with_the_same_sku() -> None:
+async def a_new_line_does_not_inherit_unknown_fields_by_sku() -> None:
     small = {"sku": "shirt", "size": "S"}
     noted = {"sku": "shirt", "size": "M", "note": "for anna"}
     for lines in ([small, noted], [{**small, "note": "for ben"}, noted]):
@@ -442,7 +442,7 @@ class Meter(JsonActor[Int64Value], state_version=1):
         return ctx.state.value
 
 
-async def a_state_that_was_json_becomes_a_message() -> None:
+async def a_json_state_is_migrated_to_protobuf() -> None:
     kit = TestKit(Meter, stored={"total": 41})
     assert await kit.call("add", 0) == 41
     assert kit.stored == {"total": 41}
@@ -455,7 +455,7 @@ async def a_state_that_was_json_becomes_a_message() -> None:
 _LOOKS = {"Order": "look", "Person": "city"}
 
 
-async def a_state_that_cannot_be_read_stops_every_action_and_is_told_in_the_log(
+async def an_unreadable_state_fails_every_action_and_is_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.ERROR)
@@ -474,7 +474,7 @@ async def a_state_that_cannot_be_read_stops_every_action_and_is_told_in_the_log(
     assert await TestKit(Order, stored={"paid": 1}).call("$check") is None
 
 
-async def an_action_that_is_missing_or_gets_a_strange_argument_is_told_in_the_log(
+async def an_unknown_action_or_invalid_argument_is_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     kit = TestKit(Order, "o1")

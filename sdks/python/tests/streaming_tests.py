@@ -56,7 +56,7 @@ async def a_stream_commits_at_its_end() -> None:
         await anext(aiter(kit.ref.stream("count", 3, idempotency_key="once")))
 
 
-async def an_endless_stream_that_is_left_cleans_up_and_changes_nothing() -> None:
+async def an_abandoned_endless_stream_cleans_up_and_commits_nothing() -> None:
     kit = TestKit(Ticker, "endless")
     async for n in kit.ref.stream("count", -1):
         if n == 5:
@@ -73,7 +73,7 @@ async def an_error_has_its_reply_metadata_unless_that_is_too_large() -> None:
         await TestKit(Ticker).call("refuse", "7" * 9000)
 
 
-async def a_stream_can_be_told_and_is_neither_awaited_nor_read_in_a_turn() -> None:
+async def a_turn_can_tell_a_streaming_action_but_not_await_or_read_it() -> None:
     kit = TestKit(Ticker)
     with pytest.raises(CallError, match="count is a streaming action"):
         await kit.call("count", 1)

@@ -78,7 +78,7 @@ def span(name: str) -> Any:
 
 
 @pytest.mark.parametrize("name", ["serve", "plain"])
-async def a_trace_goes_from_the_caller_through_an_action_to_what_it_calls_tells_and_says(
+async def a_trace_covers_the_caller_the_action_its_calls_tells_and_broadcasts(
     server: str, registered: None, name: str
 ) -> None:
     async with served(server, Desk, Clerk) as client:
@@ -146,7 +146,9 @@ async def only_the_users_own_spans_are_made_without_a_global_provider() -> None:
 
 
 @pytest.mark.parametrize("when", ["on_start", "on_end"])
-async def a_processor_that_raises_costs_no_turn(monkeypatch: pytest.MonkeyPatch, when: str) -> None:
+async def a_span_processor_that_raises_does_not_fail_the_turn(
+    monkeypatch: pytest.MonkeyPatch, when: str
+) -> None:
     provider, processor = TracerProvider(), SpanProcessor()
     setattr(processor, when, lambda *_, **__: 1 / 0)
     provider.add_span_processor(processor)

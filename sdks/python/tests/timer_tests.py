@@ -112,7 +112,7 @@ async def a_timer_that_is_due_does_not_run_after_an_earlier_call_cancelled_it() 
     assert (kit.state, kit.failed) == ([], [])
 
 
-async def a_timer_whose_action_crashes_is_retried_and_given_up() -> None:
+async def a_timer_whose_action_crashes_is_retried_until_it_runs_out_of_attempts() -> None:
     kit = TestKit(Alarm)
     await kit.call("change", [["a", 1, "crash"]])
     await kit.clock.advance(1)

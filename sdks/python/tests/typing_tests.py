@@ -32,7 +32,7 @@ def _mypy(name: str, tmp_path: Path) -> subprocess.CompletedProcess[str]:
     )
 
 
-def what_users_write_passes_mypy_strict(tmp_path: Path) -> None:
+def all_valid_user_code_passes_mypy_strict(tmp_path: Path) -> None:
     done = _mypy("good.py", tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -45,7 +45,7 @@ def every_mistake_is_found_by_mypy(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("name", "errors"), [("good.py", False), ("bad.py", True)])
-def what_mypy_says_pyright_says_too(name: str, errors: bool, tmp_path: Path) -> None:
+def the_results_of_pyright_match_mypy(name: str, errors: bool, tmp_path: Path) -> None:
     shutil.copy(TYPING / name, tmp_path)  # pyright takes only files below its configuration
     config = tmp_path / "pyrightconfig.json"
     config.write_text(

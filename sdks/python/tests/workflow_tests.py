@@ -140,14 +140,14 @@ async def an_effect_is_recorded_with_its_turn_and_delivered_in_order() -> None:
     assert kit.calls == []
 
 
-async def a_turn_that_fails_sets_nothing_going() -> None:
+async def a_failed_turn_has_no_side_effects() -> None:
     kit = _kit()
     with pytest.raises(ActorError):
         await kit.call("tell_and_fail")
     assert (kit.effects, kit.broadcasts) == ([], [])
 
 
-async def a_repeated_call_tells_nothing_twice() -> None:
+async def a_repeated_call_does_not_duplicate_its_tells() -> None:
     kit = _kit()
     kit.next_call(fault="before-commit")
     await kit.call("tell", ["one"], idempotency_key="k")
@@ -157,7 +157,7 @@ async def a_repeated_call_tells_nothing_twice() -> None:
     assert kit.state_of(AUDIT) == Log(["one"])
 
 
-async def a_delayed_effect_waits_for_its_time_over_a_restart() -> None:
+async def a_delayed_effect_survives_a_restart() -> None:
     kit = _kit()
     await kit.call("tell_later", 90)
     await kit.call("tell_later", 30)
@@ -168,7 +168,7 @@ async def a_delayed_effect_waits_for_its_time_over_a_restart() -> None:
     assert kit.state_of(AUDIT).lines == ["after 30.0", "after 90.0"]
 
 
-async def a_message_reaches_active_listeners_and_with_every_all_that_have_state() -> None:
+async def a_message_reaches_active_subscribers_or_with_every_all_stored_actors() -> None:
     kit = _kit()
     await kit.call("receive", "first", metadata={"callboard-channel": "news"})
     await kit.restart()
@@ -185,7 +185,7 @@ async def a_message_reaches_active_listeners_and_with_every_all_that_have_state(
     assert kit.state.lines[-1] == "all: from outside"
 
 
-async def the_actor_of_a_named_type_hears_before_it_was_ever_called() -> None:
+async def a_named_actor_receives_messages_before_its_first_call() -> None:
     class Journal(JsonActor[Log], channels=[Channel("news", "hear")]):
         state_type = Log
         settings = Settings(kind=Kind.NAMED)
@@ -218,7 +218,7 @@ async def a_pipe_and_a_forward_let_the_next_actor_answer() -> None:
         await kit.call("forward", "bad")
 
 
-async def a_circle_of_forwards_is_an_error_and_changes_nothing() -> None:
+async def a_forwarding_cycle_is_an_error_and_changes_nothing() -> None:
     kit = _kit()
     with pytest.raises(CallError) as refused:
         await kit.call("circle")
@@ -226,7 +226,7 @@ async def a_circle_of_forwards_is_an_error_and_changes_nothing() -> None:
     assert kit.state == Log()
 
 
-async def an_actor_leaves_memory_when_it_asks_to() -> None:
+async def an_actor_can_request_its_deactivation() -> None:
     kit = _kit()
     await kit.call("leave")
     assert not kit.active and kit.activations == 1
@@ -275,7 +275,7 @@ async def timers_fire_in_order_while_the_actor_is_in_memory() -> None:
     assert len(kit.state.lines) == ticks + 1
 
 
-def what_a_type_listens_to_and_keeps_is_registered() -> None:
+def the_subscriptions_and_settings_of_a_type_are_registered() -> None:
     class Room(JsonActor[Log], channels=["a", "b"], history=History(5, timedelta(minutes=1))):
         state_type = Log
 
@@ -332,7 +332,7 @@ def a_channel_may_name_the_method_of_an_action_with_another_name() -> None:
         ),
     ],
 )
-def what_a_definition_contradicts_is_said_at_once(settings: Settings, words: str) -> None:
+def a_contradictory_definition_is_rejected_immediately(settings: Settings, words: str) -> None:
     ticks = Ticker.definition.actions[0]
     with pytest.raises(ValueError, match=words):
         ActorDef("T", JsonCodec(), (_renamed(ticks),), settings)

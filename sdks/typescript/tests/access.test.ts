@@ -196,7 +196,7 @@ test("certificates that were renewed on disk are used from the next connection o
   assert.deepEqual(await Promise.all(all.map((from) => say(from))), ["hello", "hello"]);
 });
 
-test("files and tokens work as people paste them", async () => {
+test("files and tokens tolerate copy-and-paste artifacts", async () => {
   const { server, visitors } = await start();
   const pasted = join(folder, "pasted.pem");
   const [first, second] = [ca, certify("other-authority").cert].map((path) => readFileSync(path, "utf8").replaceAll("\n", "\r\n"));
@@ -248,7 +248,7 @@ test("a token is sent unencrypted only to loopback or to an explicit http:// add
   new ChannelFactory({ server: "callboard.example:7070", token: "t", ca });
 });
 
-test("where only one side encrypts, or one does not trust the other, the error says what to change", async () => {
+test("a TLS mismatch or an untrusted certificate is reported with advice", async () => {
   const [{ node, server }, asking] = [await start(), await start({ credentials: shows(ofNode, authority) })];
   const plain = await FakeNode.start(answer);
   nodes.push(plain);
@@ -266,7 +266,7 @@ test("where only one side encrypts, or one does not trust the other, the error s
   }
 });
 
-test("addresses of one client are all encrypted or none", () => {
+test("a mix of TLS and plaintext addresses is rejected", () => {
   assert.throws(() => new ChannelFactory({ server: "https://a:1,http://b:1" }), /https:\/\/a:1, http:\/\/b:1/);
   assert.throws(() => new ChannelFactory({ server: ["https://a:1", "b:1"] }), /Some of these addresses are encrypted/);
   assert.deepEqual(new ChannelFactory({ server: "HTTPS://a:1/,b:1", ca }).addresses, ["a:1", "b:1"]);

@@ -89,7 +89,7 @@ test("OUT_OF_ORDER waits for the predecessor's answer, and cannot spin without o
   assert.equal(sent(), "");
 });
 
-test("calls that are given up together are not sent, and their successors go on", () => {
+test("calls cancelled together are not sent and their successors proceed", () => {
   const { queue, calls: [a], add, pass, sent, hasTimer } = queueOf("a");
   queue.refused(a, 5_000);
   const [b, c] = [add("b"), add("c")];

@@ -83,7 +83,7 @@ test("an asynchronous call is accepted without a reply", async () => {
   assert.equal(seen[0]?.calls[0]?.call?.requestId, accepted.requestId);
 });
 
-test("calls of one moment share a message, in order, with the client's metadata", async () => {
+test("calls of one tick share a message, in order, with the client's metadata", async () => {
   const seen: InvokeStreamRequest[] = [];
   const client = await start(seen);
   const ref = client.ref(echo, "k");
@@ -93,7 +93,7 @@ test("calls of one moment share a message, in order, with the client's metadata"
   assert.equal(seen[0]?.calls[7]?.call?.metadata["tenant"], "t");
 });
 
-test("one signal ends any number of calls, and nothing warns of a leak", async () => {
+test("one signal aborts any number of calls without a listener leak warning", async () => {
   const warnings: Error[] = [];
   const listener = (warning: Error): void => void warnings.push(warning);
   process.on("warning", listener);
@@ -109,7 +109,7 @@ test("one signal ends any number of calls, and nothing warns of a leak", async (
   assert.deepEqual(warnings, []);
 });
 
-test("a call too large for the stream is refused alone", async () => {
+test("a call too large for the stream fails without affecting others", async () => {
   const client = await start();
   const ref = client.ref(echo, "k");
   const small = ref.say("small");
@@ -123,7 +123,7 @@ test("a call too large for the stream is refused alone", async () => {
   unary.close();
 });
 
-test("a proxy of the environment is not asked for a server on this machine", async () => {
+test("a loopback connection bypasses the proxy", async () => {
   const node = await FakeNode.start(answer);
   nodes.push(node);
   const port = node.address.split(":")[1] ?? "";
@@ -158,7 +158,7 @@ test("a timed-out call fails with the node's own error", async (t) => {
   await assert.rejects(call, { reason: "NO_HOST" });
 });
 
-test("a closed client refuses calls, those under way included", async () => {
+test("a closed client rejects new and pending calls", async () => {
   const node = await FakeNode.start();
   nodes.push(node);
   const client = connect(node.address);
@@ -168,7 +168,7 @@ test("a closed client refuses calls, those under way included", async () => {
   await assert.rejects(client.ref(echo, "k").say("x"), { reason: "CLIENT_CLOSED" });
 });
 
-test("a client stays with a node until that one cannot answer, and then goes on to the next", () => {
+test("a client fails over only when its node is unavailable", () => {
   const opened: string[] = [];
   const pool = new Nodes(["a:1", "b:1", "c:1"], (address) => {
     opened.push(address);
@@ -192,7 +192,7 @@ test("a client stays with a node until that one cannot answer, and then goes on 
 
 const serverAddresses = (options: ServerOptions): readonly string[] => new ChannelFactory(options).addresses;
 
-test("addresses come from a list, from a text with commas, and from the environment", () => {
+test("addresses come from a list, a comma-separated string or the environment", () => {
   assert.deepEqual(serverAddresses({ server: ["a:1", " http://b:2/ ", "a:1"] }), ["a:1", "b:2"]);
   assert.deepEqual(serverAddresses({ server: "a:1,, b:2" }), ["a:1", "b:2"]);
   const before = process.env["CALLBOARD_SERVER"];

@@ -45,7 +45,7 @@ const event: Event = {
   days: [new Date(1)],
 };
 
-test("the ready-made codecs keep the usual values in the form that all SDKs share", () => {
+test("the built-in codecs use the encoding that all SDKs share", () => {
   const text = exactJson.stringify(eventCodec.encode(event));
   assert.equal(
     text,
@@ -113,7 +113,7 @@ const gig = defineActor({
   },
 });
 
-test("schemas of zod are codecs as they are, and what they do not know is kept", async () => {
+test("Zod schemas work as codecs and preserve unknown fields", async () => {
   const stored = { state: { at: "2026-01-01T00:00:00.000Z", seats: { a1: "held" }, venue: { id: 3 } } };
   const kit = TestKit.of(gig, "g", { stored });
   assert.equal(await kit.hold("a2"), 2);
@@ -137,7 +137,7 @@ test("an error has the full path and the expected type", async () => {
   await assert.rejects(TestKit.of(diary, "d").add("today"), /state\.days\[1\]: "today" is not a Date/);
 });
 
-test("keys of a map come back as they were, or are refused", () => {
+test("map keys round-trip or are rejected", () => {
   assert.throws(() => codecs.map().encode(new Map([[7, "seven"]]) as never), /^TypeError: 7 is not a string, and other map keys need a codec/);
   assert.throws(() => codecs.map().encode(new Map([["a", undefined]])), /^TypeError: \.a: undefined is not a JSON value: use null/);
   const days = codecs.map({ keys: codecs.date });

@@ -47,7 +47,7 @@ const subject = defineActor({
 const start = (options: Partial<ServeOptions> = {}) => startHost({ actors: [subject], ...options });
 const run = (key: string, turns: readonly TurnAsked[]) => runOf("Subject", key, turns);
 
-test("two actors of one name are refused before anything is opened", async () => {
+test("duplicate actor types are rejected before connecting", async () => {
   const options = { server: (await startFront()).address, handleSignals: false };
   await assert.rejects(serve({ ...options, actors: [subject, subject] }), TypeError);
   await assert.rejects(serve({ ...options, actors: [] }), /^TypeError: A host needs at least one actor type/);
@@ -104,7 +104,7 @@ test("a turn that ignores its time limit counts as not run, and the actor's next
   assert.equal(reply(await session.next("result")), 1);
 });
 
-test("results of one moment share a message", async (t) => {
+test("results of one tick share a message", async (t) => {
   const { session } = await start();
   // Freeze the clock, so that the result does not depend on machine load.
   const now = Date.now();
@@ -117,7 +117,7 @@ test("results of one moment share a message", async (t) => {
   assert.equal(session.messages - before, 1);
 });
 
-test("a host that is stopped answers what it runs, and only then ends", async () => {
+test("a stopping host finishes its running turns first", async () => {
   const { host, session } = await start({ drainTimeout: "10m" });
   session.send(run("k", [[1n, "slow"]]));
   await once(events, "begun");
@@ -143,7 +143,7 @@ test("turns still running after the drain timeout are left to the server", async
   assert.equal(signal.aborted, true);
 });
 
-test("a lost session is followed by another one", async () => {
+test("a host reconnects after losing its session", async () => {
   const { session, node } = await start();
   session.end();
   const next = await node.session();
@@ -152,7 +152,7 @@ test("a lost session is followed by another one", async () => {
   assert.equal(reply(await next.next("result")), 3);
 });
 
-test("every node of the cluster is served, with a share of the turns, and lost alone", async () => {
+test("a host splits its credits among all nodes, and losing one does not affect the others", async () => {
   const [one, two] = [await FakeNode.start(), await FakeNode.start()];
   nodes.push(one, two);
   const serving = serve({
@@ -181,13 +181,13 @@ test("every node of the cluster is served, with a share of the turns, and lost a
   await host.stop();
 });
 
-test("a sidecar host is given one node", async () => {
+test("a sidecar host accepts only one address", async () => {
   const options = { actors: [subject], handleSignals: false, mode: "sidecar" } as const;
   const [one, two] = [await startFront(), await startFront()];
   await assert.rejects(serve({ ...options, server: `${one.address},${two.address}` }), TypeError);
 });
 
-test("a node that refuses the types does not end a host that others serve", async () => {
+test("a host keeps running if only one node rejects its types", async () => {
   const [one, two] = [await FakeNode.start(), await FakeNode.start()];
   nodes.push(one, two);
   const serving = serve({ actors: [subject], server: one.address, logger: silentLogger, handleSignals: false });

@@ -114,7 +114,7 @@ test("operators see the stack of a crash with its cause, however long its messag
   assert.ok(boundsMs.length > 0 && (crash?.host.totalMs ?? 0) > 0);
 });
 
-test("a trace has the turns that were asked for with their values, and ends at its count", async () => {
+test("a trace returns matching turns with their values, up to its count", async () => {
   const options = { key: "traced", action: "put", values: true, valueBytes: 20, count: 2, lasts: "10m" } as const;
   const trace = await client.trace(shelf, options);
   await client.ref(shelf, "untraced").put("a");

@@ -22,7 +22,7 @@ const converting = (input: () => unknown): Schema => {
   return { "~standard": standard };
 };
 
-test("schemas describe the JSON that travels", () => {
+test("schemas describe the JSON on the wire", () => {
   const { actions, stateJsonSchema } = definitionOf(wallet);
   const argument = JSON.parse(actions[0]?.inputJsonSchema ?? "");
   assert.deepEqual([argument.required, argument.properties.note.type, argument.additionalProperties], [["cents"], "string", undefined]);

@@ -7,7 +7,7 @@ import { TestKit } from "@callboard/sdk/testing";
 
 const again = (value: unknown): unknown => exactJson.parse(exactJson.stringify(value) ?? "");
 
-test("ordinary values and numbers of every size come back as they were", () => {
+test("ordinary values and numbers of every size round-trip", () => {
   for (const value of [
     { text: "\u{1f600}\ud800", list: [1, null, [], {}], flag: false, ["__proto__x"]: "a\\\"1234567890123456789" },
     [0, -0, 0.1 + 0.2, 1e20, 2 ** 53, -(2 ** 60), Number.MAX_VALUE, 5e-324, Number.MAX_SAFE_INTEGER],

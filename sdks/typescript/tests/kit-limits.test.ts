@@ -95,7 +95,7 @@ test("a turn over its timeout runs three times, by the real clock or the kit's",
   }
 });
 
-test("a caller that gives up first may try again", async () => {
+test("a caller that times out first may retry", async () => {
   let hangs = true;
   const kit = kitOf((ctx) => hangs && once(ctx.signal, "abort"));
   await assert.rejects(kit.go("", { idempotencyKey: "k", timeout: 20 }), { reason: "DEADLINE_EXCEEDED", retry: "same-id" });

@@ -36,13 +36,13 @@ async function logOf(run: () => Promise<unknown>): Promise<string[]> {
   return written;
 }
 
-test("the log tells why an action failed, with the causes of its error", async () => {
+test("a failed action is logged with the causes of its error", async () => {
   const kit = TestKit.of(till, "t", { logger: stderrLogger() });
   const [line = ""] = await logOf(() => assert.rejects(kit.pay()));
   assert.match(line, /fetch failed.*caused by AggregateError.*ECONNREFUSED ::1:80.*ECONNREFUSED 127\.0\.0\.1:80/);
 });
 
-test("actors write maps, sets and errors as they are", async () => {
+test("the actor log shows the contents of maps, sets and errors", async () => {
   const kit = TestKit.of(till, "t", { logger: stderrLogger() });
   const [open = "", warned = "", failed = ""] = await logOf(() => kit.tell());
   assert.match(open, / info callboard: open .* seats=\{"a1":\["ann"\]\}/);

@@ -30,7 +30,7 @@ test("the health of a host follows its session", async () => {
   assert.equal(host.health().reason, "the host is shutting down");
 });
 
-test("only a node that refuses calls gets long pauses", async (t) => {
+test("only a node that rejects calls causes a long backoff", async (t) => {
   const delays: number[] = [];
   const draw = Backoff.prototype.next;
   t.mock.method(Math, "random", () => 1);
@@ -74,7 +74,7 @@ test("a turn over a size limit is logged with a remedy", async () => {
   session.end();
 });
 
-test("a variable from an env file is read without its wrapping", (t) => {
+test("an environment variable is stripped of quotes and padding", (t) => {
   const before = process.env;
   t.after(() => void (process.env = before));
   for (const form of ["#\r", '"#"\r\n', " '#' ", '" # "']) {

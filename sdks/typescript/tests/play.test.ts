@@ -70,7 +70,7 @@ function edited(text: string | Buffer): string {
   return path;
 }
 
-test("the code that was recorded does the same again, and the kit's own actor stays as it is", async () => {
+test("a replay of unchanged code matches and does not affect the kit", async () => {
   const kit = TestKit.of(till, "mine");
   await kit.sell(9);
   assert.deepEqual(await kit.playRecording(file), { played: 4, skipped: 1, differences: [], cutLine: undefined });

@@ -161,7 +161,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
   });
 
   STEPS.forEach((step, place) => {
-    test(`a refusal of ${step} takes back what came before it, ${crash}`, async () => {
+    test(`a rejection of ${step} compensates the earlier steps, ${crash}`, async () => {
       const { kit, counters } = staged();
       counters.fault = (action, key, when) => {
         if (action === "add" && key === step && when === "before") {
@@ -192,7 +192,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
       assert.deepEqual(counters.totals, { flight: 3, hotel: 3, car: 3 });
     });
 
-    test(`a bug in ${step} is taken back with the step itself, ${crash}`, async () => {
+    test(`a bug in ${step} also compensates that step, ${crash}`, async () => {
       const { kit, counters } = staged();
       trouble = (name, undo) => {
         if (name === step && !undo) {
@@ -210,7 +210,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
     });
   });
 
-  test(`a called actor that crashed, or asked for patience, is called again, ${crash}`, async () => {
+  test(`a call that crashed or returned a retryable error is retried, ${crash}`, async () => {
     for (const [error, id] of [[crashed, "ID/hotel/0/2"], [busy, "ID/hotel/0"]] as const) {
       const { kit, counters } = staged();
       const twice = times(2, error);
@@ -226,7 +226,7 @@ for (const fault of [undefined, "before-commit", "after-commit"] as const) {
     }
   });
 
-  test(`a called actor that always crashes has its own step taken back too, ${crash}`, async () => {
+  test(`a step whose called actor always crashes is also compensated, ${crash}`, async () => {
     const { kit, counters } = staged();
     counters.fault = (action, key, when) => {
       if (action === "add" && key === "hotel" && when === "before") {
@@ -353,7 +353,7 @@ test("the watchdog reschedules a lost turn", async () => {
   assert.equal(await kit.deliver(), 0, "no watch is left");
 });
 
-test("a saga is started once at a time", async () => {
+test("a saga cannot be started while it is running", async () => {
   const { kit } = staged();
   await kit.book(1);
   await assert.rejects(kit.book(1), { reason: "SAGA_RUNNING" });
@@ -419,7 +419,7 @@ test("a saga waits at an unknown step, and continues on a host that defines it, 
   assert.deepEqual(ids, ["ID/insure/0"], "its calls keep their names");
 });
 
-test("data that cannot be stored is a mistake of its step, and amounts of every size are kept", async () => {
+test("unstorable data fails its step, and amounts of every size stay exact", async () => {
   const amounts: unknown[] = [];
   const saga = defineSaga<{ saga?: SagaProgress<{ amount: bigint; bad?: unknown }> }, { amount: bigint; bad?: unknown }>({
     load: (state) => state.saga,

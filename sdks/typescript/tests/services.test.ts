@@ -51,7 +51,7 @@ test("a call of an actor service carries key, system, token and metadata", async
   await assert.rejects(client.stub(Gauge).set({ name }), { code: Code.UNIMPLEMENTED });
 });
 
-test("a stream gives its messages and then its end", async (t) => {
+test("a stream yields its messages and then ends", async (t) => {
   const search = (await served(t)).client.stub(Search);
   const heard: string[] = [];
   const hear = async (name: string): Promise<void> => {

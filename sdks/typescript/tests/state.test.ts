@@ -15,7 +15,7 @@ import { EverythingSchema, PartSchema } from "../typetests/gen/acme/v1/matrix_pb
 
 const json = (text: string, contentType = "application/json") => payload(contentType, "", Buffer.from(text));
 
-test("a turn that changed nothing writes nothing, whoever wrote the state", () => {
+test("a turn that changed nothing writes nothing, however the state was encoded", () => {
   const format = stateFormat({ settings: {} });
   for (const text of ['{"total":1}', '{ "total": 1.0, "caf\\u00e9": [1, 2] }', '{"b":1,"1":12345678901234567890}']) {
     const read = format.read(json(text));
@@ -116,7 +116,7 @@ test("fields that a codec drops survive a turn on a version that does not know t
   assert.deepEqual(kept, { ...stored, seats: { a1: { held: true, price: 5 } } });
 });
 
-test("elements of lists keep what a codec drops, wherever they move", () => {
+test("list elements keep their unknown fields when they move", () => {
   interface Item {
     sku: string;
     count: number;
@@ -208,7 +208,7 @@ test("unknown fields never move to another object, or to an element that only sh
   assert.deepEqual(after(old, exchange), [{ card: old, lines: [lines[0], { sku: "shirt", size: "XL" }] }, ["state.lines"]]);
 });
 
-test("elements with an id keep what a codec drops, through any change", () => {
+test("elements with an id keep their unknown fields through any change", () => {
   const byId: ValueCodec<{ id: number; n: number }[]> = {
     encode: (list) => list,
     decode: (list) => (list as { id: number; n: number }[]).map(({ id, n }) => ({ id, n })),
@@ -223,7 +223,7 @@ test("elements with an id keep what a codec drops, through any change", () => {
   assert.equal(written?.lost, undefined);
 });
 
-test("a Map that is stored as its entries keeps what a codec drops at its keys", () => {
+test("a Map stored as entries keeps unknown fields by key", () => {
   type Seats = Map<string | number, { n: number }>;
   const entries: ValueCodec<Seats> = {
     encode: (seats) => [...seats],
@@ -245,7 +245,7 @@ test("a Map that is stored as its entries keeps what a codec drops at its keys",
   assert.equal(after(numbered, (seats) => seats.delete(1) && seats.set(2, { n: 1 })), '[[2,{"n":1}]]');
 });
 
-test("lists in lists keep what a codec drops", () => {
+test("nested lists keep unknown fields", () => {
   const rows: ValueCodec<{ n: number }[][]> = {
     encode: (all) => all,
     decode: (all) => (all as { n: number }[][]).map((row) => row.map(({ n }) => ({ n }))),
@@ -276,7 +276,7 @@ test("the log has the path at which unknown fields were lost", async () => {
   assert.deepEqual(lines, [["warn", "state"]]);
 });
 
-test("actors whose initial state is one constant share nothing, and a failed turn leaves nothing in it", async () => {
+test("a constant initial state is not shared between actors or modified by a failed turn", async () => {
   const EMPTY = { seats: {} as Record<string, boolean>, total: 0 };
   const hall = defineActor({
     type: "Hall",
@@ -390,7 +390,7 @@ test("a migrated state is written with the next change, under its version", () =
   assert.deepEqual(format.read(written as never).value, { title: "Faust", pages: 7 });
 });
 
-test("a state of a newer version, or one that cannot be read, runs nothing and stays", async () => {
+test("a newer or unreadable state is preserved, and no action runs", async () => {
   const ran: string[] = [];
   const lines: Record<string, unknown>[] = [];
   const plain = defineActor({
@@ -442,7 +442,7 @@ test("unknown protobuf fields survive a turn, even in messages that the action r
   }
 });
 
-test("JSON becomes a message by migrate, and an older message is given as one", () => {
+test("migrate converts JSON to protobuf, and receives an older protobuf state as a message", () => {
   const migrate = (old: { count: number } | Everything): object => ({ maybe: "count" in old ? String(old.count) : old.maybe });
   const format = stateFormat({ state: EverythingSchema, settings: { stateVersion: 1, migrate } });
   assert.equal((format.read(json('{"count":3}')).value as Everything).maybe, "3");

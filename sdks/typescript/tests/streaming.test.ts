@@ -82,7 +82,7 @@ test("leaving an endless stream cleans up, and the next call finds the state as 
   assert.deepEqual((await all(ticker.count({ n: 2 }))).map(({ n }) => n), [1, 2]);
 });
 
-test("errors carry reply metadata, and mistakes with streams say what to write", async () => {
+test("errors carry reply metadata, and misuse of a stream is reported with advice", async () => {
   const actor = defineActor({
     type: "Mistaken",
     actions: {
@@ -100,7 +100,7 @@ test("errors carry reply metadata, and mistakes with streams say what to write",
   await assert.rejects(kit.nested(), /a turn cannot read a stream/);
 });
 
-test("a host registers what streams, the comments and the options of fields", () => {
+test("a host registers streaming actions, comments and field options", () => {
   const { actions, comments } = definitionOf(TickerDef);
   assert.equal(actions[0]?.streaming, true);
   assert.deepEqual(comments, { "acme.v1.Ticker": "An actor that streams.", "acme.v1.Tick.key": "Whose it is." });

@@ -64,7 +64,7 @@ test("a loop that ends early closes its stream, and a client that is closed ends
   stop();
 });
 
-test("a subscription outlives the end of its token if that was renewed, and ends if it was not", async () => {
+test("a subscription survives token expiry only if the token was renewed", async () => {
   let streams = 0;
   const { client, stop } = await gateway((stream) => {
     streams += 1;

@@ -103,7 +103,7 @@ test("one trace covers the caller, the action, its spans, calls, tells and broad
   assert.equal(kit.broadcasts[0]?.metadata?.["traceparent"]?.split("-")[2], idOf("inner"));
 });
 
-test("a call carries the active trace state, and a traceparent that it was given wins", async () => {
+test("a call carries the active trace state, and an explicit traceparent wins", async () => {
   register();
   const remote = { traceId: "3".repeat(32), spanId: "4".repeat(16), traceFlags: 1, traceState: createTraceState("shop=7") };
   await context.with(trace.setSpanContext(ROOT_CONTEXT, remote), async () => {
@@ -113,7 +113,7 @@ test("a call carries the active trace state, and a traceparent that it was given
   });
 });
 
-test("a provider without a propagator and a context manager is joined too", async () => {
+test("tracing works with a provider that has no propagator or context manager", async () => {
   trace.setGlobalTracerProvider(new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
   await ref.ask(undefined, { metadata: { traceparent: TRACEPARENT } });
   assert.equal(span("Clerk/ask").parentSpanContext?.spanId, GIVEN.spanId);

@@ -121,7 +121,7 @@ test("a repeated idempotency key is applied once, and not taken for another call
   await assert.rejects(kit.add(6, { idempotencyKey: "k" }), { reason: "REQUEST_ID_REUSED" });
 });
 
-test("a stored error is the answer to a repeated key as well", async () => {
+test("a repeated key also returns a stored error", async () => {
   const kit = TestKit.of(account, "a");
   await assert.rejects(kit.add(-1, { idempotencyKey: "k" }), { reason: "OVERDRAWN" });
   await kit.add(5);
@@ -187,7 +187,7 @@ test("a volatile actor loses its state when it is deactivated", async () => {
   assert.equal(await kit.hit(), 1);
 });
 
-test("a turn that takes too long is over, whatever its code does later", async () => {
+test("a timed-out turn is discarded, even if its code continues", async () => {
   const kit = TestKit.of(account, "a");
   await kit.add(1);
   let release: () => void = () => undefined;
@@ -227,7 +227,7 @@ test("an actor that deletes itself answers, and the next call finds a new one", 
   assert.equal(await kit.visit(), 1);
 });
 
-test("a turn that gives heartbeats may take longer than its limit", async () => {
+test("a turn that sends heartbeats may exceed its timeout", async () => {
   let beat: () => void = () => undefined;
   let finish: () => void = () => undefined;
   const job = defineActor({
@@ -255,7 +255,7 @@ test("a turn that gives heartbeats may take longer than its limit", async () => 
   assert.equal(await working, "done");
 });
 
-test("a second argument is refused, and not lost", async () => {
+test("a second argument is rejected instead of ignored", async () => {
   const kit = TestKit.of(account, "a");
   const add = kit.add as (...args: unknown[]) => Promise<number>;
   await assert.rejects(add(1, 2), { reason: "INVALID_ARGUMENT", message: /"add" was called with two arguments/ });
@@ -308,7 +308,7 @@ test("a read-only action's state changes are dropped, with one warning", async (
   assert.match(lines[0] ?? "", /^warn: a read-only action changed state\.all\[0\]\.points, and the change is dropped/);
 });
 
-test("an empty idempotency key is refused, and does not pass for none", async () => {
+test("an empty idempotency key is rejected", async () => {
   const kit = TestKit.of(account, "a");
   await assert.rejects(kit.add(1, { idempotencyKey: "" }), { reason: "INVALID_ARGUMENT", message: /is empty/ });
   assert.equal(await kit.balance(), 0);
@@ -365,7 +365,7 @@ test("an action whose name the kit uses itself is reached through actions", asyn
   assert.equal(kit.state, 7);
 });
 
-test("an action may call another one of its own literal", async () => {
+test("an action may call another action of the same object literal", async () => {
   const counter = defineActor({
     type: "Counter",
     initial: () => ({ total: 0 }),

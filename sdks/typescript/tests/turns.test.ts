@@ -106,7 +106,7 @@ test("a turn that the host cannot run is rejected before any code runs, and logg
   );
 });
 
-test("a logger that fails, at once or later, costs no turn", async () => {
+test("a logger that throws or rejects does not fail the turn", async () => {
   for (const log of [() => assert.fail("disk full"), () => Promise.reject(new Error("network away"))]) {
     const { session } = await startHost({ actors: [worker], logger: { log } });
     session.send(runOf("Worker", "w", [[1n, "gone"], [2n, "add", 1]]));
@@ -124,7 +124,7 @@ test("a turn that takes too long is logged with its actor, action and attempt", 
   assert.deepEqual([line?.["actor"], line?.["action"], line?.["attempt"], line?.["timeoutMs"]], ["Worker/w", "hang", 1, 20]);
 });
 
-test("a turn that both the node and the host end for its time is logged once", async () => {
+test("a turn that times out on both the node and the host is logged once", async () => {
   const { logger, lines } = listening();
   const kit = TestKit.of(worker, "w", { logger });
   const abort = new AbortController();
@@ -150,7 +150,7 @@ test("a turn's timeout starts with the turn, and waiting turns get heartbeats", 
   assert.deepEqual([reply(await session.next("result")), reply(await session.next("result"))], [3_000, 3_000]);
 });
 
-test("the result of an action that kept the thread leaves before the next one takes it, and is logged if it took too long", async (t) => {
+test("a blocking action's result is sent before the next action runs, and a timeout is logged", async (t) => {
   const node = await FakeNode.start();
   nodes.push(node);
   const program = fileURLToPath(new URL("support/spinning.js", import.meta.url));

@@ -29,7 +29,7 @@ class Sink {
 const tick = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
-test("durations have units, and nonsense is refused", () => {
+test("durations have units, and invalid ones are rejected", () => {
   assert.deepEqual([toMillis(250), toMillis("1.5s"), toMillis("2m"), toMillis("1h"), toMillis("7ms")], [
     250, 1_500, 120_000, 3_600_000, 7,
   ]);
@@ -57,7 +57,7 @@ test("backoff grows to its limit and starts again after a success", () => {
   assert.ok(backoff.next() <= 50);
 });
 
-test("messages of one moment leave together, split at the size limit", async () => {
+test("messages of one tick are batched, and split at the size limit", async () => {
   const sink = new Sink();
   const writer = new BatchWriter(sink);
   writer.maxBytes = 4;
@@ -67,7 +67,7 @@ test("messages of one moment leave together, split at the size limit", async () 
   assert.deepEqual(sink.written, ["abcd", "ef", "ghijkl", "m"]);
 });
 
-test("a congested connection is waited for, and what came meanwhile leaves as one message", async () => {
+test("messages queued during backpressure are sent as one batch", async () => {
   const sink = new Sink();
   const writer = new BatchWriter(sink);
   sink.congested = true;

@@ -60,7 +60,7 @@ const shelf = defineActor({
 
 const actor = (type: string, key: string) => ({ system: "default", type, key });
 
-test("what a turn told and broadcast is recorded when it commits", async () => {
+test("a turn's tells and broadcasts are recorded when it commits", async () => {
   const kit = TestKit.of(shelf, "s");
   await kit.add(1);
   assert.deepEqual(kit.effects, [
@@ -95,7 +95,7 @@ test("a pipe and a forward are recorded, and a stub replies", async () => {
   assert.equal(kit.next, undefined);
 });
 
-test("an action that forgets to return its pipe fails, and says so", async () => {
+test("an action that does not return its pipe fails with an explanation", async () => {
   const kit = TestKit.of(shelf, "s");
   await assert.rejects(kit.forgotten(1), /"forgotten" made a pipe to Next\/n.grow and did not return it/);
   assert.equal(kit.state.total, 0);
@@ -153,7 +153,7 @@ test("an actor's delayed call to itself runs when it is due", async () => {
   assert.equal(kit.state.total, 7);
 });
 
-test("an actor that asks for it leaves memory", async () => {
+test("an actor can request its deactivation", async () => {
   const kit = TestKit.of(shelf, "s");
   await kit.add(1);
   assert.equal(kit.active, true);

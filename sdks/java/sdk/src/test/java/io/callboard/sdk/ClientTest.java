@@ -124,7 +124,7 @@ class ClientTest {
   }
 
   @Test
-  void theDeadlineEndsTheCallAndTellsTheServer() throws Exception {
+  void anExpiredDeadlineCancelsTheCallAtTheServer() throws Exception {
     // Connect first, because a call that times out while the client is connecting may never be sent.
     client.callAsync(U1, ADD, new Add(0));
     streamed().answer(total(0));
@@ -138,7 +138,7 @@ class ClientTest {
   }
 
   @Test
-  void cancellingTheFutureTellsTheServer() throws Exception {
+  void cancellingTheFutureNotifiesTheServer() throws Exception {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     StreamedCall call = streamed();
     reply.cancel(true);
@@ -200,7 +200,7 @@ class ClientTest {
   }
 
   @Test
-  void aServerThatIsNotThereIsTheDeadlineWithTheCause() throws IOException {
+  void anUnreachableServerCausesADeadlineErrorWithTheCause() throws IOException {
     // A bound socket that does not listen refuses connections.
     try (Socket taken = new Socket()) {
       taken.bind(new InetSocketAddress(InetAddress.getLoopbackAddress(), 0));
@@ -217,7 +217,7 @@ class ClientTest {
   }
 
   @Test
-  void anErrorBeginsWithTheLineThatMadeTheCall() {
+  void aStackTraceStartsAtTheCallSite() {
     CallException error =
         assertThrows(CallException.class, () -> client.call(U1, ADD, new Add(1), CallOptions.DEFAULT.withTimeout(Duration.ofMillis(50))));
     List<String> trace = Arrays.stream(error.getStackTrace()).map(StackTraceElement::getClassName).toList();
@@ -278,7 +278,7 @@ class ClientTest {
   }
 
   @Test
-  void anArgumentThatNoNodeTakesIsRefusedAtOnceByItsSize() {
+  void anOversizedArgumentIsRejectedImmediately() {
     Action<String, Void> note = Action.json("note", String.class, Void.class);
     String large = "x".repeat(5_000_000);
     CallException refused = assertThrows(CallException.class, () -> client.call(U1, note, large));
@@ -289,7 +289,7 @@ class ClientTest {
   }
 
   @Test
-  void aNodeOnThisMachineIsNotLookedForBehindAProxy() throws Exception {
+  void loopbackConnectionsBypassTheProxy() throws Exception {
     // The proxy's port refuses connections, so any call through the proxy would fail.
     Socket deaf = new Socket();
     deaf.bind(new InetSocketAddress("127.0.0.1", 0));
@@ -306,7 +306,7 @@ class ClientTest {
   }
 
   @Test
-  void anErrorThatSaysTryAgainIsTriedAgain() throws Exception {
+  void aRetryableErrorIsRetried() throws Exception {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     StreamReply.Builder busy = error(14, "BUSY", Retry.RETRY_SAFE, 1);
     busy.getErrorBuilder().setFromActor(true);

@@ -79,7 +79,7 @@ class ClusterTest {
   }
 
   @Test
-  void everyNodeIsServedWithAShareOfTheTurnsAndLeftWhenItIsRemoved() throws Exception {
+  void aHostSplitsItsCreditsAmongNodesAndDisconnectsFromRemovedOnes() throws Exception {
     host(90);
     FakeSession first = one.welcome(welcome(1)).accept();
     assertEquals(90, first.hello().getCredits());
@@ -98,7 +98,7 @@ class ClusterTest {
   }
 
   @Test
-  void aNodeThatRefusesTheTypesDoesNotEndAHostThatOthersServe() throws Exception {
+  void aHostKeepsRunningIfOnlyOneNodeRejectsItsTypes() throws Exception {
     Host host = host(90);
     FakeSession first = one.welcome(welcome(1)).accept();
     host.awaitReady(FakeNode.TIMEOUT);
@@ -114,7 +114,7 @@ class ClusterTest {
   }
 
   @Test
-  void aSidecarIsGivenOneNode() {
+  void aSidecarHostAcceptsOnlyOneAddress() {
     Host.Builder sidecar =
         Host.builder().server("a:1,b:1").mode(HostMode.SIDECAR).actor(JsonActor.define("T", State.class)
             .initial(() -> new State(0)).build());
@@ -155,7 +155,7 @@ class ClusterTest {
   }
 
   @Test
-  void aClientStaysWithANodeUntilThatOneCannotAnswer() {
+  void aClientFailsOverOnlyWhenItsNodeIsUnavailable() {
     List<String> opened = new ArrayList<>();
     NodeSelector<String> nodes =
         new NodeSelector<>(

@@ -47,7 +47,7 @@ class GeneratedCodeTest {
   }
 
   @Test
-  void aWholeActorCompiles() throws IOException {
+  void aCompleteActorCompiles() throws IOException {
     assertEquals(
         List.of(), compileWith(actor("context.reply(reply(context.state().getItemsCount()))"), "-Xlint:all", "-Werror"));
   }

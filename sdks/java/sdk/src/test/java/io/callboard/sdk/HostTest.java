@@ -122,7 +122,7 @@ class HostTest {
   }
 
   @Test
-  void aRunIsExecutedInOrderOnTheStateOfTheTurnBefore() throws Exception {
+  void eachTurnOfARunSeesTheStateOfThePreviousTurn() throws Exception {
     FakeSession session = node.session();
     session.send(
         run("T", "a", 1, "add", "{\"amount\":1}", "crash", "{}", "later", "{\"amount\":2}", "add", "{\"amount\":4}"));
@@ -136,7 +136,7 @@ class HostTest {
   }
 
   @Test
-  void aBusyActorKeepsNeitherPingsNorOtherActorsWaiting() throws Exception {
+  void aBusyActorDoesNotBlockPingsOrOtherActors() throws Exception {
     FakeSession session = node.session();
     session.send(run("T", "busy", 1, "block", "{}"));
     session.send(NodeFrame.newBuilder().setPing(Ping.newBuilder().setNonce(7)), run("T", "idle", 2, "add", "{}"));
@@ -266,7 +266,7 @@ class HostTest {
   }
 
   @Test
-  void aLeavingNodeGetsItsAnswersBeforeTheHostReconnects() throws Exception {
+  void aDrainingNodeGetsItsResultsBeforeTheHostReconnects() throws Exception {
     FakeSession first = node.session();
     first.send(run("T", "a", 1, "block", "{}"));
     first.send(NodeFrame.newBuilder().setDraining(Draining.newBuilder().setGraceMs(5000)));
@@ -277,7 +277,7 @@ class HostTest {
   }
 
   @Test
-  void aLeavingNodeGetsTheAnswerThatIsBeingWritten() throws Exception {
+  void aDrainingNodeGetsTheResultThatIsBeingWritten() throws Exception {
     FakeSession session = node.session();
     session.send(run("T", "a", 1, "fail_slowly", "{}"));
     printing.get();
@@ -306,13 +306,13 @@ class HostTest {
   }
 
   @Test
-  void aHostThatIsNotReadyInTimeSaysWhatItWaitsFor() {
+  void aReadinessTimeoutReportsItsCause() {
     TimeoutException late = assertThrows(TimeoutException.class, () -> host.awaitReady(Duration.ofMillis(20)));
     assertTrue(late.getMessage().startsWith("no node accepted the host's registration within 20 ms"), late.getMessage());
   }
 
   @Test
-  void aRefusedHostSaysWhy() throws Exception {
+  void aRejectedHostReportsTheReason() throws Exception {
     FakeSession session = node.welcome(Welcome.newBuilder().setProtocolMajor(1));
     assertEquals("T", session.register().getTypes(0).getName());
     session.refuse(CallError.newBuilder().setCode(9).setReason("INCOMPATIBLE_TYPE").setMessage("other actions"));

@@ -112,7 +112,7 @@ class InsightTest {
   }
 
   @Test
-  void aBusyActorTellsWhichCallRunsOnWhichHostAndWhatWaits() throws Exception {
+  void aBusyActorReportsItsRunningCallHostAndWaitingCalls() throws Exception {
     node.client.callAsync(shelf("busy"), HOLD, null, CallOptions.DEFAULT.withIdempotencyKey("first"));
     HELD.await();
     CompletableFuture<Integer> later = node.client.callAsync(shelf("busy"), PUT, "later");
@@ -157,7 +157,7 @@ class InsightTest {
   }
 
   @Test
-  void aTraceHasTheTurnsThatWereAskedForAndEndsAtItsCount() {
+  void aTraceReturnsMatchingTurnsUpToItsCount() {
     TraceQuery query = TraceQuery.of("Shelf").withKey("traced").withAction("put").lasts(Duration.ofMinutes(10));
     List<EndedTurn> turns = new ArrayList<>();
     try (Trace trace = node.client.trace(query.withValues().withValueBytes(20).withCount(2))) {
@@ -178,7 +178,7 @@ class InsightTest {
   }
 
   @Test
-  void listsGoOnBehindEmptyPagesAndTheLargestStatesAreThoseOfAllPages() throws IOException {
+  void aListingSkipsEmptyPagesAndSortsBySizeAcrossPages() throws IOException {
     List<List<Integer>> pages = List.of(List.of(5, 3), List.of(), List.of(9, 1));
     scripted(
         ActorsServiceMethods.LIST_ACTORS,

@@ -37,7 +37,7 @@ class InternalActionsTest {
   }
 
   @Test
-  void theOptionInAProtoCounts() {
+  void theProtoOptionMakesAnActionInternal() {
     TestKit<Void> kit = TestKit.of(Wallet::new, "w");
     kit.call(PAY, Empty.getDefaultInstance());
     CallException refused = assertThrows(CallException.class, () -> kit.call(REFUND, Empty.getDefaultInstance()));
@@ -67,7 +67,7 @@ class InternalActionsTest {
   }
 
   @Test
-  void aHostDoesNotRegisterThemWithANodeOfProtocol10() throws Exception {
+  void internalActionsAreNotRegisteredWithANodeOfProtocol10() throws Exception {
     try (FakeNode node = new FakeNode();
         Host host = Host.builder().server(node.address()).drainOnSignal(false).actor(Wallet::new).start()) {
       assertFalse(node.registersAfter(Welcome.newBuilder().setProtocolMajor(1)));

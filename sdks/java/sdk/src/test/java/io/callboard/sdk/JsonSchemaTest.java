@@ -184,7 +184,7 @@ class JsonSchemaTest {
   }
 
   @Test
-  void thereIsNoSchemaWhereNothingIsKnown() {
+  void anUnknownTypeHasNoSchema() {
     assertEquals("", text(Codecs.json(Void.class), Use.ARGUMENT));
     assertEquals("", text(Codecs.json(JSON, Circle.class), Use.ARGUMENT));
     assertEquals("", text(Codecs.json(Conflicting.class), Use.REPLY));

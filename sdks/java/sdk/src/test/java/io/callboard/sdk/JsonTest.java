@@ -122,7 +122,7 @@ class JsonTest {
   }
 
   @Test
-  void timesAreTextAndComeBackWithTheirZones() {
+  void timesRoundTripAsTextWithTheirZones() {
     Codec<Times> codec = Codecs.json(Times.class);
     Times times =
         new Times(
@@ -163,7 +163,7 @@ class JsonTest {
   }
 
   @Test
-  void aDateOfJdbcIsTheSameDayInEachZone() {
+  void aJdbcDateIsTheSameDayInEveryZone() {
     record Invoice(java.sql.Date due) {}
     Codec<Invoice> codec = Codecs.json(Invoice.class);
     TimeZone own = TimeZone.getDefault();
@@ -179,7 +179,7 @@ class JsonTest {
   }
 
   @Test
-  void whatIsOnlyNearlyTheArgumentIsRefusedAndReadInStates() {
+  void typeCoercionIsRejectedInArgumentsButAllowedInStates() {
     record Plan(LocalDate due, Colour colour) {}
     Action<Object, Void> loose = Action.json("plan", Object.class, Void.class);
     Action<Plan, Void> plan = Action.json("plan", Plan.class, Void.class);
@@ -229,7 +229,7 @@ class JsonTest {
   }
 
   @Test
-  void aWholeNumberMayHaveAFractionOfZeroAndNoOther() {
+  void anIntegerAcceptsOnlyAZeroFraction() {
     record Count(int n, double real) {}
     assertEquals(new Count(2, 2.5), read(Count.class, "{\"n\": 2.0, \"real\": 2.5}"));
     for (String wrong : List.of("2.7", "\"\"", "1e999999999", "3000000000", "true")) {
@@ -238,7 +238,7 @@ class JsonTest {
   }
 
   @Test
-  void usualTypesComeBack() {
+  void commonTypesRoundTrip() {
     Codec<Others> codec = Codecs.json(Others.class);
     Others others =
         new Others(
@@ -276,7 +276,7 @@ class JsonTest {
   }
 
   @Test
-  void mapsKeepTheOrderThatTheyHaveAndOthersAreSorted() {
+  void orderedMapsKeepTheirOrderAndOthersAreSorted() {
     Codec<Map<String, Integer>> codec = Codecs.json(new TypeReference<Map<String, Integer>>() {});
     Map<String, Integer> ordered = new LinkedHashMap<>();
     ordered.put("milk", 1);
@@ -287,7 +287,7 @@ class JsonTest {
   }
 
   @Test
-  void sealedTypesSayWhichOneAValueIs() {
+  void sealedTypesAreWrittenWithADiscriminator() {
     Codec<Book> codec = Codecs.json(Book.class);
     Entry debit = new Debit(new BigDecimal("1.50"), Optional.of(new Credit(1, "x")));
     Book book = new Book(List.of(debit, new Nothing(), new Credit(3, "y")), Map.of("a", debit), new Credit(2, "z"));
@@ -301,7 +301,7 @@ class JsonTest {
   }
 
   @Test
-  void sealedTypesOfTheJdkAreWrittenAlikeOnEachVersionOfIt() {
+  void sealedJdkTypesAreWrittenTheSameOnEveryJdkVersion() {
     record Constant(ConstantDesc any) {}
     record Settings(ZoneId zone, EnumSet<DayOfWeek> days) {}
     assertEquals("{\"any\":5}", text(Codecs.json(Constant.class), new Constant(5L)));
@@ -314,7 +314,7 @@ class JsonTest {
   }
 
   @Test
-  void annotationsOfATypeCount() {
+  void jacksonAnnotationsAreHonoured() {
     Codec<List<Shape>> codec = Codecs.json(new TypeReference<List<Shape>>() {});
     assertEquals("[{\"kind\":\"circle\",\"radius\":2}]", text(codec, List.of(new Circle(2))));
     assertEquals(List.of(new Circle(2)), back(codec, List.of(new Circle(2))));
@@ -346,7 +346,7 @@ class JsonTest {
   }
 
   @Test
-  void whatWouldBeLostIsRefusedWithItsPath() {
+  void aValueThatDoesNotRoundTripIsRejectedWithItsPath() {
     Codec<Holder> codec = Codecs.json(Holder.class);
     Hidden hidden = new Hidden();
     assertEquals("{\"name\":\"n\"}", text(Codecs.json(Hidden.class), hidden));
@@ -379,7 +379,7 @@ class JsonTest {
   }
 
   @Test
-  void numbersThatJsonDoesNotHaveAreRefused() {
+  void nonFiniteNumbersAreRejected() {
     record Price(double price) {}
     record Prices(List<Price> list, double[] all) {}
     String nan = refusal(Codecs.json(Prices.class), new Prices(List.of(new Price(1), new Price(Double.NaN)), null));
@@ -389,7 +389,7 @@ class JsonTest {
   }
 
   @Test
-  void aReplyThatOnlyLeavesJavaNeedsNoConstructor() {
+  void aWriteOnlyReplyNeedsNoConstructor() {
     class View {
       public int getTotal() {
         return 3;
@@ -399,7 +399,7 @@ class JsonTest {
   }
 
   @Test
-  void usersBringTheirOwnMapper() {
+  void aCustomMapperCanBeUsed() {
     record Money(long minorUnits) {}
     ObjectMapper snakes = new ObjectMapper().setPropertyNamingStrategy(PropertyNamingStrategies.SNAKE_CASE);
     Codec<Money> codec = Codecs.json(snakes, Money.class);
@@ -408,7 +408,7 @@ class JsonTest {
   }
 
   @Test
-  void aMapperThatLeavesOutEmptyMembersIsNamedAsTheCause() {
+  void aMapperThatOmitsEmptyFieldsIsNamedAsTheCause() {
     record Order(Map<String, Integer> extraLines, long total) {}
     ObjectMapper sparse =
         new ObjectMapper()
@@ -421,7 +421,7 @@ class JsonTest {
   }
 
   @Test
-  void aReplyMayHoldAnythingInAPlaceWithoutAType() {
+  void anUntypedReplyFieldAcceptsAnyValue() {
     record Caller(String type, String key) {}
     Map<String, Object> reply = Map.of("caller", new Caller("Shop", "a"));
     Payload written = Codecs.json(new TypeReference<Map<String, Object>>() {}).encode(reply);

@@ -134,7 +134,7 @@ class KitLimitsTest {
   }
 
   @Test
-  void aCallerThatGivesUpFirstGetsNoOutcome() {
+  void aCallerThatTimesOutFirstGetsNoOutcome() {
     TestKit<String> kit = kit(doing(context -> context.cancellation().sleep(Duration.ofHours(1))), "k");
     CallOptions options = CallOptions.DEFAULT.withTimeout(Duration.ofMillis(20));
     CallException error = assertThrows(CallException.class, () -> kit.call(ActorId.of("Subject", "k"), GO, "", options));

@@ -76,7 +76,7 @@ class KitOrderTest {
   }
 
   @Test
-  void aCallThatIsGivenUpFreesItsQueue() {
+  void aCallThatExhaustsItsAttemptsUnblocksItsQueue() {
     assertEquals(List.of(), after(Duration.ofSeconds(10), new Step("tell", "broken", 0), new Step("timer", "b", 0)));
     assertEquals(List.of("b@1"), after(Duration.ofHours(1)));
   }

@@ -65,7 +65,7 @@ class OperationTest {
   }
 
   @Test
-  void onlyANodeThatRefusesGetsLongPauses() {
+  void onlyANodeThatRejectsCallsCausesALongBackoff() {
     assertTrue(IntStream.range(1, 200).allMatch(failures -> IoLoop.backoffMs(failures, false) < 500));
     assertTrue(IntStream.range(1, 200).anyMatch(failures -> IoLoop.backoffMs(failures, true) > 500));
   }
@@ -89,7 +89,7 @@ class OperationTest {
   }
 
   @Test
-  void aVariableFromAnEnvFileIsReadWithoutItsWrapping() {
+  void anEnvironmentVariableIsStrippedOfQuotesAndPadding() {
     for (String form : List.of("%s\r", "\"%s\"\r\n", " '%s' ", "\" %s \"", "\uFEFF%s", "\uFEFF \"\uFEFF%s\"")) {
       assertEquals("node:1", Environment.variable("CALLBOARD_SERVER", name -> form.formatted("node:1")));
       assertEquals(null, Environment.variable("CALLBOARD_CA", name -> form.formatted("")));

@@ -102,7 +102,7 @@ class PlayTest {
   }
 
   @Test
-  void theCodeThatWasRecordedDoesTheSameAgainAndTheKitsOwnActorStaysAsItIs() {
+  void aReplayOfUnchangedCodeMatchesAndDoesNotAffectTheKit() {
     TestKit<State> kit = TestKit.of(till(false), "t/1");
     kit.call(SELL, 9);
     Instant now = kit.clock().instant();
@@ -159,7 +159,7 @@ class PlayTest {
   }
 
   @Test
-  void whatIsNoRecordingOfTheTypeIsRefused() {
+  void aFileThatIsNotARecordingOfTheTypeIsRejected() {
     Map.of(
             lines.get(0) + "\n{\n" + lines.get(1), "line 2 of",
             lines.get(0) + "\n{\"kind\":\"Actor\"}", "not a \"Turn\"",

@@ -48,14 +48,14 @@ class ReplacedValueTest {
   }
 
   @Test
-  void aPaymentThatReplacesAnotherIsNotAuthorizedByIt() {
+  void aReplacementPaymentDoesNotInheritTheAuthorization() {
     String before = json(null, "visa", 5, NEW);
     assertEquals(state(json(null, "amex", 7, ""), "", ""), last(before, new Payment(null, "amex", 7, false)));
     assertEquals(state(json(null, "visa", 7, NEW), "", ""), last(before, new Payment(null, "visa", 7, false)));
   }
 
   @Test
-  void twoPaymentsThatAreGiftsAreNotTheSame() {
+  void aSharedFlagDoesNotMakeTwoPaymentsTheSameObject() {
     String before = json(null, "visa", 5, NEW).replace("\"gift\":false", "\"gift\":true");
     String after = json(null, "amex", 7, "").replace("\"gift\":false", "\"gift\":true");
     assertEquals(state(after, "", ""), last(before, new Payment(null, "amex", 7, true)));
@@ -69,7 +69,7 @@ class ReplacedValueTest {
   }
 
   @Test
-  void valuesOfMapsAndListsAreToldApartToo() {
+  void replacedValuesAreAlsoDetectedInMapsAndLists() {
     String open = "\"a\":" + json(null, "visa", 5, NEW) + ",\"b\":" + json(null, "visa", 6, NEW);
     Till next =
         new Till(

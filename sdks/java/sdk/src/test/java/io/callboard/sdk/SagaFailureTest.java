@@ -82,7 +82,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void anActorThatSaysTryAgainIsCalledAgainUnderTheSameId() {
+  void aRetryableErrorIsRetriedWithTheSameId() {
     TestKit<State> kit = TestKit.of(coordinator(saga().step("pay", SagaFailureTest::charge).build()), "s");
     Supplier<ActorError> busy =
         () -> new ActorError(ErrorCode.UNAVAILABLE, "BUSY", "later, please").tryAgain(Duration.ofSeconds(3));
@@ -100,7 +100,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void anErrorOfTheVirtualMachineIsTriedAgainLikeAnyOther() {
+  void aJvmErrorIsRetriedLikeAnyOther() {
     int[] runs = {0};
     Saga<State, Order> saga =
         saga()
@@ -120,7 +120,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void stepsGetTheAmountThatWasOrderedAndDataThatCannotBeStoredIsTheirMistake() {
+  void amountsStayExactAndUnstorableDataFailsItsStep() {
     List<BigDecimal> seen = new ArrayList<>();
     Saga<State, Order> saga =
         saga()

@@ -189,7 +189,7 @@ class SagaTest {
 
   @ParameterizedTest
   @MethodSource("scenarios")
-  void aCrashAtAnyTurnChangesNoTargetTwice(Scenario scenario) {
+  void aCrashAtAnyTurnAppliesNoStepTwice(Scenario scenario) {
     play(scenario.wrong());
     List<List<String>> undisturbed = changes();
     int turns = progress().turn();
@@ -215,7 +215,7 @@ class SagaTest {
 
   @ParameterizedTest
   @ValueSource(strings = {"one", "two", "three"})
-  void anUnknownOutcomeIsFoundAppliedByTheRetry(String step) {
+  void aRetryAfterAnUnknownOutcomeIsDeduplicated(String step) {
     AtomicBoolean left = new AtomicBoolean(true);
     kit.inject(
         effect ->
@@ -227,7 +227,7 @@ class SagaTest {
   }
 
   @Test
-  void whatAFailedTryDidToStateTagsAndDataIsUndone() {
+  void aFailedAttemptRollsBackStateTagsAndData() {
     play(Map.of("two", 2));
     assertEquals(3, kit.state().spoiled());
     assertEquals(3, progress().data().get("seen").size());
@@ -296,7 +296,7 @@ class SagaTest {
   }
 
   @Test
-  void aTurnThatVanishedIsNoticedByTheWatch() {
+  void theWatchdogDetectsALostTurn() {
     kit.inject(atTurn(2, Fault.CRASHED_HOST));
     kit.call(START, new Work(2, Map.of(), new ArrayList<>()));
     // The first watchdog call checks only the first turn, and schedules another check a minute later.

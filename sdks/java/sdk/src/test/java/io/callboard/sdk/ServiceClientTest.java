@@ -83,7 +83,7 @@ class ServiceClientTest {
   }
 
   @Test
-  void aStreamGivesItsMessagesAndThenItsEnd() {
+  void aStreamYieldsItsMessagesAndThenEnds() {
     assertEquals(List.of(item("a"), item("b")), client.stream(PlainMethods.DOWN, item("a b")).toList());
     Iterator<PutRequest> broken = client.stream(PlainMethods.DOWN, item("fail")).iterator();
     assertEquals(item("fail"), broken.next());

@@ -16,7 +16,7 @@ class SessionPlannerTest {
       List.of(new Member(1, "a:1"), new Member(2, "b:1"), new Member(3, "c:1"));
 
   @Test
-  void aHostWantsConfiguredAndDiscoveredNodes() {
+  void aHostConnectsToConfiguredAndDiscoveredNodes() {
     SessionPlanner planner = new SessionPlanner(List.of("a:1", "x:1"), true);
     assertEquals(Set.of("a:1", "x:1"), planner.wanted());
     assertTrue(planner.welcomed("a:1", 1, CLUSTER));
@@ -24,7 +24,7 @@ class SessionPlannerTest {
   }
 
   @Test
-  void aSidecarWantsWhatItWasGivenAndNothingElse() {
+  void aSidecarHostConnectsOnlyToTheConfiguredNode() {
     SessionPlanner planner = new SessionPlanner(List.of("a:1"), false);
     planner.welcomed("a:1", 1, CLUSTER);
     planner.topology(9, CLUSTER);
@@ -32,7 +32,7 @@ class SessionPlannerTest {
   }
 
   @Test
-  void aNodeIsServedOnceAndItsOtherNamesGetTheirTurnWhenThatSessionIsLost() {
+  void aNodeHasOneSessionAndItsOtherAddressesAreFallbacks() {
     SessionPlanner planner = new SessionPlanner(List.of("public:1"), true);
     planner.welcomed("public:1", 1, CLUSTER);
     assertEquals(Set.of("b:1", "c:1", "public:1"), planner.wanted());
@@ -46,7 +46,7 @@ class SessionPlannerTest {
   }
 
   @Test
-  void anAddressBehindWhichAnotherNodeAnswersLeavesTheOldOneToItsOwn() {
+  void aNodeWhoseAddressIsTakenOverIsReachedAtItsOwnAddress() {
     SessionPlanner planner = new SessionPlanner(List.of("balancer:1"), true);
     planner.welcomed("balancer:1", 2, CLUSTER);
     planner.welcomed("a:1", 1, CLUSTER);
@@ -57,7 +57,7 @@ class SessionPlannerTest {
   }
 
   @Test
-  void aTopologyReplacesWhatWasKnownAndAnOlderOneOrAnOldWelcomeDoesNot() {
+  void aTopologyReplacesTheMembershipAndStaleUpdatesAreIgnored() {
     SessionPlanner planner = new SessionPlanner(List.of("a:1"), true);
     planner.welcomed("a:1", 1, CLUSTER);
     planner.topology(7, List.of(new Member(1, "a:1"), new Member(3, "c:2")));
@@ -70,7 +70,7 @@ class SessionPlannerTest {
   }
 
   @Test
-  void aHostThatLostEveryNodeBelievesTheFirstThatAnswers() {
+  void aHostThatLostEveryNodeUsesTheFirstMembershipItReceives() {
     SessionPlanner planner = new SessionPlanner(List.of("a:1"), true);
     planner.welcomed("a:1", 1, CLUSTER);
     planner.topology(40, CLUSTER);

@@ -87,7 +87,7 @@ class SignalTest {
   }
 
   @Test
-  void aMainThatGoesOnAfterItsHostDelaysNoExit() throws IOException, InterruptedException {
+  void aMainThatOutlivesItsHostDoesNotDelayExit() throws IOException, InterruptedException {
     Process program = program("goes on").redirectErrorStream(true).start();
     try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
       assertTrue(output.lines().anyMatch("going on"::equals));
@@ -115,7 +115,7 @@ class SignalTest {
   }
 
   @Test
-  void whatMainDoesAfterItsHostIsFinishedBeforeTheProcessExits() throws IOException, InterruptedException {
+  void cleanupInMainFinishesBeforeTheProcessExits() throws IOException, InterruptedException {
     Process program = program().redirectError(ProcessBuilder.Redirect.INHERIT).start();
     try (var output = new BufferedReader(new InputStreamReader(program.getInputStream(), StandardCharsets.UTF_8))) {
       assertEquals("waiting", output.readLine());

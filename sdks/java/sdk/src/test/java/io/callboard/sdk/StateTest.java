@@ -58,7 +58,7 @@ class StateTest {
   }
 
   @Test
-  void aCheckOfStoredStatesNamesWhatTheCodeDoesNotRead() {
+  void aStateCheckReportsUnknownFields() {
     Action<Void, Void> check = Action.json("$check", Void.class, Void.class);
     TestKit<Cart> kit = TestKit.of(cart().build(), "c").withStored("{\"sum\":5,\"items\":[{\"sku\":\"a\",\"pieces\":2}]}", 0);
     CallException error = assertThrows(CallException.class, () -> kit.call(check, null));
@@ -68,7 +68,7 @@ class StateTest {
   }
 
   @Test
-  void aTurnOnAnOldHostKeepsWhatANewOneAdded() {
+  void aTurnOnAnOldVersionPreservesUnknownFields() {
     TestKit<Cart> kit = TestKit.of(cart().build(), "c");
     String newer =
         "{\"total\":5,\"currency\":\"EUR\",\"home\":{\"city\":\"Kiel\",\"zip\":\"24103\"},"
@@ -90,7 +90,7 @@ class StateTest {
   record Purse(long cents) {}
 
   @Test
-  void aTypeThatIgnoresWhatItDoesNotKnowLosesNothingEither() {
+  void aTypeThatIgnoresUnknownFieldsStillPreservesThem() {
     Action<Void, Void> spend = Action.json("spend", Void.class, Void.class);
     for (Codec<Purse> codec : List.of(Codecs.json(Purse.class), Codecs.<Purse>json(new ObjectMapper(), Purse.class))) {
       JsonActor<Purse> purse =
@@ -148,7 +148,7 @@ class StateTest {
   }
 
   @Test
-  void aStateThatWasJsonBecomesAMessage() throws Exception {
+  void aJsonStateIsMigratedToProtobuf() throws Exception {
     JsonActor<Int64Value> first =
         counter().messageVersion(1, (state, from) -> Int64Value.of(state.required("total").asLong())).build();
     TestKit<Int64Value> kit = TestKit.of(first, "c").withStored("{\"total\":41}", 0);
@@ -239,7 +239,7 @@ class StateTest {
   }
 
   @Test
-  void anInitialStateThatAnActionAnsweredFromStays() {
+  void anInitialStateIsStoredOnceAnActionHasReadIt() {
     record Token(String text) {}
     Action<Void, String> get = Action.json("get", Void.class, String.class);
     JsonActor<Token> actor =

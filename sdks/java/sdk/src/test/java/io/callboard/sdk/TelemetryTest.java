@@ -125,7 +125,7 @@ class TelemetryTest {
   }
 
   @Test
-  void oneTraceGoesFromTheCallerThroughAnActionAndItsThreadsToWhatItCallsAndTells() throws Exception {
+  void oneTraceCoversTheCallerTheActionItsThreadsCallsAndTells() throws Exception {
     // A turn that runs before OpenTelemetry is configured must not prevent the configuration.
     assertEquals("[]", node.client.call(C, ASK, null));
     GlobalOpenTelemetry.set(SDK);
@@ -160,7 +160,7 @@ class TelemetryTest {
   }
 
   @Test
-  void aCallCarriesTheCurrentTraceStateAndATraceparentThatItWasGivenWins() {
+  void aCallCarriesTheCurrentTraceStateAndAnExplicitTraceparentWins() {
     TraceState state = TraceState.builder().put("shop", "7").build();
     Span remote = Span.wrap(SpanContext.create("3".repeat(32), "4".repeat(16), TraceFlags.getSampled(), state));
     Runnable calls =
@@ -173,7 +173,7 @@ class TelemetryTest {
   }
 
   @Test
-  void withoutAGlobalInstanceTheUsersSpansHangUnderThatOfTheNode() {
+  void withoutAGlobalInstanceUserSpansAreChildrenOfTheNodeSpan() {
     TestKit<String> kit = TestKit.of(DESK, "d").stub("Clerk", ASK, (key, none) -> "");
     kit.call(SERVE, null, TestCall.plain().withMetadata(Map.of("traceparent", TRACEPARENT)));
     assertEquals("2".repeat(16), span("inner").getParentSpanId());
@@ -182,7 +182,7 @@ class TelemetryTest {
   }
 
   @Test
-  void aProcessorThatThrowsCostsNoTurn() {
+  void aSpanProcessorThatThrowsDoesNotFailTheTurn() {
     for (String failing : List.of("onStart", "onEnd")) {
       InvocationHandler handler =
           (self, method, arguments) -> {

@@ -97,7 +97,7 @@ class TestKitTest {
   }
 
   @Test
-  void aRepeatedRequestIdAnswersTheStoredOutcomeErrorsIncluded() {
+  void aRepeatedRequestIdReturnsTheStoredReplyOrError() {
     TestCall once = TestCall.plain().withRequestId("r1");
     assertEquals(1, kit.call(PUT, new Put("a"), once));
     assertEquals(1, kit.call(PUT, new Put("a"), once));
@@ -134,7 +134,7 @@ class TestKitTest {
   }
 
   @Test
-  void theContextTellsTheFactsOfTheCall() {
+  void theContextExposesThePropertiesOfTheCall() {
     Instant now = kit.clock().instant();
     TestCall call =
         TestCall.plain()

@@ -164,7 +164,7 @@ class TlsTest {
   }
 
   @Test
-  void nodesThatOthersNameAreReachedByTlsToo() throws Exception {
+  void discoveredNodesAlsoUseTls() throws Exception {
     FakeNode one = tlsNode();
     FakeNode two = tlsNode();
     host(Host.builder().server("https://localhost:" + one.port()).ca(files.path("ca.pem")));
@@ -207,7 +207,7 @@ class TlsTest {
   }
 
   @Test
-  void aCallGoesOnWhenItsTokenEndsAndIsRenewed() throws Exception {
+  void aPendingCallSurvivesTheExpiryOfARenewedToken() throws Exception {
     FakeNode node = plainNode();
     AtomicInteger asked = new AtomicInteger();
     Client client =
@@ -222,7 +222,7 @@ class TlsTest {
   }
 
   @Test
-  void aSubscriptionGoesOnWhenItsTokenEndsAndNotWhenItIsForbidden() throws Exception {
+  void aSubscriptionSurvivesTokenExpiryButNotAPermissionError() throws Exception {
     FakeNode node = plainNode();
     Client client = opened(FakeNode.clientBuilder().server(node.address()).token("t").build());
     Subscription news = client.subscribe("news");
@@ -232,7 +232,7 @@ class TlsTest {
   }
 
   @Test
-  void aTokenThatCannotBeHadForAMomentCostsNoCall() throws Exception {
+  void aTemporaryTokenFailureDoesNotFailTheCall() throws Exception {
     FakeNode node = plainNode();
     AtomicInteger asked = new AtomicInteger();
     Client client =
@@ -270,7 +270,7 @@ class TlsTest {
   }
 
   @Test
-  void aHostThatIsRefusedWhenItStartsEndsWithTheNodesMessage() {
+  void aHostRejectedAtStartupFailsWithTheErrorFromTheNode() {
     auth.refuse("Bearer old", Status.UNAUTHENTICATED.withDescription("the key has ended"));
     Host host = host(Host.builder().server(plainNode().address()).token("old"));
     CallException error = assertThrows(CallException.class, host::awaitShutdown);
@@ -279,7 +279,7 @@ class TlsTest {
   }
 
   @Test
-  void aHostWhoseKeyIsChangedWhileItRunsSaysSoAndComesBack() throws Exception {
+  void aHostWhoseKeyIsChangedLogsTheErrorAndReconnects() throws Exception {
     FakeNode node = plainNode();
     try (HostLog log = new HostLog()) {
       Host host = host(Host.builder().server(node.address()).token("k1"));

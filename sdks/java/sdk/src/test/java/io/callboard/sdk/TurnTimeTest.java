@@ -123,7 +123,7 @@ class TurnTimeTest {
   }
 
   @Test
-  void whatThisHostCannotRunIsInItsLog() throws Exception {
+  void aTurnThatTheHostCannotRunIsLogged() throws Exception {
     FakeSession session = node.session();
     session.send(run("T", "a", 1, "gone", ""));
     assertEquals("UNKNOWN_ACTION", session.result().getError().getReason());
@@ -136,7 +136,7 @@ class TurnTimeTest {
   }
 
   @Test
-  void blockedTurnsKeepNoOtherFromRunningThoughOneComputes() throws Exception {
+  void blockedTurnsDoNotStarveOthersWhileOneIsCpuBound() throws Exception {
     int turns = 60;
     ExecutorService threads = TurnExecutors.create(2, turns);
     CountDownLatch allRun = new CountDownLatch(turns);

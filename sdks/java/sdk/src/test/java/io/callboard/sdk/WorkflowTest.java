@@ -144,7 +144,7 @@ class WorkflowTest {
   }
 
   @Test
-  void checkpointAndDeactivationAreAskedFor() {
+  void checkpointAndDeactivationRequestsAreRecorded() {
     kit.call(LEAVE, null);
     assertEquals(1, kit.checkpoints());
     assertFalse(kit.isActive());

@@ -123,7 +123,7 @@ class CallQueueTest {
   }
 
   @Test
-  void successorsGoOnWhenACallEndsDuringItsBackoff() {
+  void successorsProceedWhenACallEndsDuringItsBackoff() {
     start("a");
     calls.get(0).refused(5_000);
     start("b");

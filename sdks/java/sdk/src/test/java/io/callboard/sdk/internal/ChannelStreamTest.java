@@ -114,7 +114,7 @@ class ChannelStreamTest {
   }
 
   @Test
-  void aSlowSubscriberAsksForNoMoreThanItKeeps() throws Exception {
+  void aSlowSubscriberRequestsNoMoreThanItCanBuffer() throws Exception {
     Stream stream = open();
     onLoop(
         () -> {

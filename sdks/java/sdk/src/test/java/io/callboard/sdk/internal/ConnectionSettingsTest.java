@@ -40,7 +40,7 @@ class ConnectionSettingsTest {
   }
 
   @Test
-  void addressesComeFromTheProgramOrTheEnvironmentInAListOrATextWithCommas() {
+  void theAddressesComeFromAListACommaSeparatedStringOrTheEnvironment() {
     assertEquals(List.of("a:1", "b:2"), access("a:1,b:2, a:1,,", null, Map.of()).addresses());
     assertEquals(List.of("a:1", "dns:///b:2"), access("http://a:1/, dns:///b:2", null, Map.of()).addresses());
     assertEquals(List.of("a:1"), access("", null, Map.of("CALLBOARD_SERVER", "HTTPS://a:1/")).addresses());
@@ -48,7 +48,7 @@ class ConnectionSettingsTest {
   }
 
   @Test
-  void serversThatAreReachedInDifferentWaysAreRefused() {
+  void aMixOfTlsAndPlaintextAddressesIsRejected() {
     String mixture = refusal("https://a:1,b:1", null, Map.of());
     assertEquals(
         "the server addresses mix schemes: TLS for https://a:1, but plain text for b:1; write https:// before each of them",
@@ -79,7 +79,7 @@ class ConnectionSettingsTest {
   }
 
   @Test
-  void aTokenThatNoHeaderHoldsIsRefusedWithoutBeingShown() {
+  void aTokenThatIsAnInvalidHeaderValueIsRejectedAndNotShown() {
     assertEquals(
         "token provided an invalid token: character 7 of 10 is a control character or not ASCII",
         refusal("", SECRET + "\nabc", Map.of()));
@@ -90,7 +90,7 @@ class ConnectionSettingsTest {
   }
 
   @Test
-  void aFileThatDoesNotHoldWhatItShouldIsNamed() throws IOException {
+  void anInvalidPemFileIsNamedInTheError() throws IOException {
     Map<String, String> wrong =
         Map.of(
             files.path("nowhere.pem"), "does not exist",
@@ -111,7 +111,7 @@ class ConnectionSettingsTest {
   }
 
   @Test
-  void aCertificateWithoutItsKeyIsRefusedWithWhatToDo() throws IOException {
+  void aCertificateWithoutItsKeyIsRejectedWithAdvice() throws IOException {
     assertTrue(refusal("", null, Map.of("CALLBOARD_CERT", files.path("server.pem"))).contains("set certKey"));
     assertTrue(refusal("", null, Map.of("CALLBOARD_CERT_KEY", files.path("server.key"))).contains("set cert or"));
     assertTrue(keyRefusal("server.pem", "ca.key").contains("is not the key of the first certificate in"));
