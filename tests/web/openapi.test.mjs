@@ -28,7 +28,7 @@ test("the document is valid OpenAPI 3.1, with the comments of the proto", async 
   assert.deepEqual([await validator.validate(document), validator.version], [{ valid: true }, "3.1"]);
   assert.equal(document.paths["/v1/shelves/{shelf}/books"].post.description, "Puts a book on the shelf.");
   const book = document.components.schemas["library.v1.Book"];
-  assert.deepEqual([book.description, book.properties.title.description], ["Something to read.", "What stands on its back."]);
+  assert.deepEqual([book.description, book.properties.title.description], ["Something to read.", "The title of the book."]);
 });
 
 test("a client that is generated from it has the types, and calls", async () => {
