@@ -109,7 +109,7 @@ impl Table {
 
     /// Formats the table as text.
     pub(crate) fn to_text(&self, quick: bool) -> String {
-        let head = ["row", "asked", "measured", "x echo", "p50 us", "p99 us", "CPU us/call", ""];
+        let head = ["row", "target", "measured", "x echo", "p50 us", "p99 us", "CPU us/call", ""];
         let mut cells = vec![head.map(String::from)];
         cells.extend(self.rows.iter().map(cells_of));
         let mut widths = [0; 8];
