@@ -24,7 +24,7 @@ async function signIn(page: Page, key: string): Promise<void> {
   await button(page, "Sign in").click();
 }
 
-story("a viewer signs in, sees, is refused in place, and is out when the key is revoked", async (page) => {
+story("a viewer signs in, sees denials inline, and is signed out when the key is revoked", async (page) => {
   const key = await keyOf("vera --role viewer");
   await page.goto(`${site}/`);
   await signIn(page, "cb_wrong");
@@ -52,7 +52,7 @@ story("a viewer signs in, sees, is refused in place, and is out when the key is 
   assert.doesNotMatch(await page.locator("body").innerText(), /nightly/);
 });
 
-story("what a key may not view is not reported as absent or healthy", async (page) => {
+story("data that a key may not view is not reported as absent or healthy", async (page) => {
   await open(page, site, "overview");
   await signIn(page, await keyOf("cora --role caller --on Cart"));
   for (const name of ["Nodes", "Types", "Failures", "Dead letters"]) await sees(panel(page, "Alerts"), `${name} were not checked`);
@@ -91,7 +91,7 @@ declare global {
   var requests: AbortSignal[];
 }
 
-story("a hidden tab asks nothing for a day and holds no trace open, and goes on when it is seen again", async (page) => {
+story("a hidden tab stops polling and tracing, and resumes when it becomes visible", async (page) => {
   await page.clock.install();
   await page.addInitScript(() => {
     const real = fetch;
@@ -121,7 +121,7 @@ story("a hidden tab asks nothing for a day and holds no trace open, and goes on 
   await rows(panel(page, "Live trace"), "back").waitFor();
 });
 
-story("the console outlives its node", async (page) => {
+story("the console recovers after its node restarts", async (page) => {
   await open(page, site, "traces", { type: "Cart" });
   await signIn(page, ADMIN);
   const live = panel(page, "Live trace").getByText("live", { exact: true });

@@ -24,7 +24,7 @@ async function staysText(page: Page, ...panels: string[]): Promise<void> {
   assert.doesNotMatch(`${await page.title()}${await page.locator("body").textContent()}`, /[\u001b\u202e]/);
 }
 
-story("HTML, ANSI codes, formulas and marks of direction stay text on every page", async (page) => {
+story("HTML, ANSI codes, formulas and bidi marks are shown as text on every page", async (page) => {
   const note = client.ref(Note, NASTY);
   await open(page, site, "channels", { channel: "notes" });
   await panel(page, "Messages").getByText("live", { exact: true }).waitFor();
@@ -107,7 +107,7 @@ story("the playground's call is the same in curl, grpcurl, TypeScript, Python an
   assert.match(readJson, /9007199254740993/);
 });
 
-story("the playground reads a stream, and makes no call of what is no JSON", async (page) => {
+story("the playground reads a stream, and does not send invalid JSON", async (page) => {
   for (const item of ["tea", "jam"]) await client.ref(Cart, "c").add({ item, count: 1 });
   await open(page, site, "playground", { type: "Cart", key: "c", action: "each" });
   await page.getByLabel("Reply mode").selectOption("A stream");
@@ -175,7 +175,7 @@ story("very many dead letters are read a page at a time", async (page) => {
   assert.equal(seen.size, 75);
 });
 
-story("of a channel that never rests, the newest 200 messages are kept", async (page) => {
+story("the newest 200 messages of a busy channel are kept", async (page) => {
   await open(page, site, "channels", { channel: "flood" });
   const messages = panel(page, "Messages");
   await messages.getByText("live", { exact: true }).waitFor();

@@ -11,7 +11,7 @@ const FILES = ["app.css", "app.js", "index.html"];
 const GZIP_BYTES_MAX = 100_000;
 const committed = (name: string): Buffer => readFileSync(join("dist", name));
 
-test("dist/ is what the source builds", async () => {
+test("dist/ matches a fresh build of the source", async () => {
   const built = folder();
   await run("node_modules/.bin/vite", "build", "--logLevel", "warn", "--outDir", built, "--emptyOutDir");
   assert.deepEqual([readdirSync(built).sort(), readdirSync("dist").sort()], [FILES, FILES]);
@@ -20,13 +20,13 @@ test("dist/ is what the source builds", async () => {
   }
 });
 
-test("all of it has at most 100 kB in gzip", (context) => {
+test("the bundle is at most 100 kB after gzip", (context) => {
   const bytes = FILES.reduce((sum, name) => sum + gzipSync(committed(name), { level: 9 }).length, 0);
   context.diagnostic(`${bytes} bytes`);
   assert.ok(bytes <= GZIP_BYTES_MAX, `${bytes} bytes`);
 });
 
-test("the node serves these very files", async () => {
+test("the node serves the files in dist/", async () => {
   const site = await siteOf(await Node.start());
   for (const name of FILES) {
     const response = await fetch(`${site}/console/${name.replace("index.html", "")}`);

@@ -122,7 +122,7 @@ story("every page shows the cluster, in light and dark and on a phone", async (p
 
 const README_PICTURE = process.env.CALLBOARD_CONSOLE_README_PICTURE;
 if (README_PICTURE) {
-  story("the overview is pictured for the README", async (page) => {
+  story("a screenshot of the overview is taken for the README", async (page) => {
     await open(page, site, "overview");
     // Generate load for about a minute, so that the charts have data for the screenshot.
     const rush = (round: number) => {
@@ -154,7 +154,7 @@ test("the same error is found in three steps on the command line", async () => {
   assert.match(await first.cli("actors", "get", "Payment/order-17"), /order-17/);
 });
 
-story("a stuck actor says what runs and what waits, and goes on when the call is cancelled", async (page) => {
+story("a stuck actor shows its running and queued calls, and resumes after a cancellation", async (page) => {
   await open(page, site, "overview");
   await choose(page.getByRole("link", { name: /Payment is stuck/ }));
   await rows(panel(page, "Actors"), /order-9.*stuck.*settle/).getByRole("link").click();
@@ -215,7 +215,7 @@ story("a schedule is paused, triggered and resumed", async (page) => {
   await sees(row, /\d{4}-\d\d-\d\d|\d\d:\d\d/);
 });
 
-story("dead letters are tried again and dropped", async (page) => {
+story("dead letters are retried and dropped", async (page) => {
   await open(page, site, "dead-letters");
   const letters = panel(page, "Dead letters");
   world.mailWorks = true;
@@ -247,7 +247,7 @@ story("the keyboard reaches pages, their search and the other theme", async (pag
   assert.notEqual(await background(), light);
 });
 
-story("nothing on the overview moves when its figures come", async (page) => {
+story("the overview's layout does not shift when its data loads", async (page) => {
   let answer = (): void => {};
   const held = new Promise<void>((resolve) => (answer = resolve));
   await page.route(/InsightService|ClusterService|DeadLettersService/, (request) => held.then(() => request.continue()).catch(() => {}));

@@ -107,7 +107,7 @@ story("dead letters raise an alert, and are retried and dropped by filter", asyn
   assert.equal(await deadLetters(), 0);
 });
 
-story("letters that cannot be retried are counted, explained and kept", async (page) => {
+story("dead letters that cannot be retried are counted, explained and kept", async (page) => {
   const stop = await node.host([Note], { system: "gone" });
   const gone = node.client("gone");
   await gone.ref(Note, "n").crashLater("torn");

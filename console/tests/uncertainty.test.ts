@@ -52,7 +52,7 @@ story("data that could not be refreshed is marked, even while other requests suc
   await stale.waitFor({ state: "detached" });
 });
 
-story("a check that never got an answer is named in place of the all-clear", async (page) => {
+story("an unanswered check is shown instead of a healthy status", async (page) => {
   await page.route(/ListDeadLetters/, (request) => request.abort());
   await open(page, site, "overview", { system: "quiet" });
   await sees(panel(page, "Alerts"), "Dead letters were not checked. NO_ANSWER");
@@ -60,7 +60,7 @@ story("a check that never got an answer is named in place of the all-clear", asy
   assert.doesNotMatch(await panel(page, "Alerts").innerText(), /No alerts/);
 });
 
-story("a failure that a restart erased is not denied", async (page) => {
+story("an empty failure list explains that a restart clears it", async (page) => {
   await assert.rejects(lot("b").crash());
   await stopHost();
   await node.kill();

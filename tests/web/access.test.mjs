@@ -44,7 +44,7 @@ const CALLS = [
   ["POST /v1/channels/news"],
 ];
 
-test("strangers and callers of another system get nothing, and do not learn what exists", async () => {
+test("unauthenticated callers and callers of another system are denied, and cannot tell what exists", async () => {
   const other = await key("other --role caller --system other");
   for (const [line, body] of [...CALLS, ["GET /openapi.json"], ["GET /v1/default/None/s"], ["POST /no.Such/Method", {}]]) {
     await answered(401, line, body);
@@ -65,7 +65,7 @@ test("a key rule applies wherever the request has the key, and reading state nee
   await ok("GET /v1/default/Shelf/ann-1", undefined, await key("support --role viewer"));
 });
 
-test("a subscription to several channels needs the right to each of them", async () => {
+test("a subscription to several channels needs permission for each of them", async () => {
   const bidder = await key("bidder --role caller --on #lot-*");
   await refused(403, /secret/, "GET /v1/channels?channel=lot-1&channel=secret", undefined, bidder);
   const received = events(await send("GET /v1/channels?channel=lot-1&channel=lot-2", undefined, bidder));
@@ -106,7 +106,7 @@ test("allowed origins can send a preflight without a key, and can read authentic
   }
 });
 
-test("both versions of HTTP are spoken over TLS", async () => {
+test("HTTP/1.1 and HTTP/2 both work over TLS", async () => {
   for (const version of ["1.1", "2"]) {
     const flags = ["-sS", "--noproxy", "*", "--cacert", "build/certs/ca.pem", `--http${version}`, "-w", "%{http_version}"];
     assert.equal(await run("curl", ...flags, `${secure.url}/v1/shelves/s/books`), `[]\n${version}`);

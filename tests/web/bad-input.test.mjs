@@ -14,7 +14,7 @@ const FORM = { "content-type": "application/x-www-form-urlencoded" };
 const GZIP = { ...JSON_TYPE, "content-encoding": "gzip" };
 const [PLAIN, CONNECT] = ["POST /v1/default/Shelf/s/Echo", "POST /library.v1.Shelf/Echo"];
 
-test("JSON is read however it was saved, packed or labelled", async () => {
+test("JSON is accepted with a BOM, with gzip and under several content types", async () => {
   const text = '{"shelf": "s", "path": "ä"}';
   for (const path of [PLAIN, CONNECT]) {
     for (const request of [
@@ -51,7 +51,7 @@ test("invalid JSON is rejected with the location of the error", async () => {
   await refused(400, /recursion limit/, "POST /v1/default/Counter/a/add", "[".repeat(100_000), JSON_TYPE);
 });
 
-test("other encodings and forms are named", async () => {
+test("the error for an unsupported encoding or format names it", async () => {
   const wide = (text) => Buffer.from(text, "utf16le");
   for (const body of [wide("\ufeff{}"), wide("{}"), wide("\ufeff{}").swap16()]) {
     await refused(415, /UTF-16/, PLAIN, body, JSON_TYPE);
@@ -75,7 +75,7 @@ test("an oversized body is rejected, even if it is small when compressed", async
   await refused(431, /metadata/, PLAIN, {}, { "x-long": "x".repeat(9_000) });
 });
 
-test("a query that does not fit is refused", async () => {
+test("an invalid query string is rejected", async () => {
   const echo = "GET /v1/default/Shelf/s/Echo";
   await refused(400, /no field "pth"/, `${echo}?pth=1`);
   await refused(400, /path more than once/, `${echo}?path=1&path=2`);
@@ -135,7 +135,7 @@ test("HTTP/1.0 is answered", async () => {
   assert.match(answer, /^HTTP\/1\.0 200 OK\r\n.*\r\n\r\n\{"total":1\}\n$/s);
 });
 
-test("a connection goes on after a request that was refused before its body was read", async () => {
+test("a connection stays usable after a request is rejected before its body is read", async () => {
   const post = (path, body, connection) =>
     `${path} HTTP/1.1\r\nHost: localhost\r\nConnection: ${connection}\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
   const large = " ".repeat(8_000_000);

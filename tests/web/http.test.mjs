@@ -84,7 +84,7 @@ test("an error is a google.rpc.Status with its details, and has Retry-After", as
   assert.deepEqual([busy.status, busy.headers.get("retry-after")], [503, "3"]);
 });
 
-test("headers are metadata both ways, but for credentials and those of the protocol", async () => {
+test("headers map to metadata in both directions, except credentials and protocol headers", async () => {
   for (const status of [200, 409]) {
     const added = await send("POST /v1/shelves/meta/books", { title: "A" }, { "x-reader": "ann" });
     assert.deepEqual([added.status, added.headers.get("x-librarian"), added.headers.get("x-stamp")], [status, "ann", "red"]);
@@ -168,7 +168,7 @@ test("one connection carries several channels, names the channel of each message
   await refused(400, /64/, `GET /v1/channels?${Array.from({ length: 65 }, (_, at) => `channel=${at}`).join("&")}`);
 });
 
-test("another system has its own services and channels, as soon as its host is there", async () => {
+test("another system has its own services and channels as soon as its host connects", async () => {
   const branch = { "callboard-system": "branch" };
   await answered(404, "GET /v1/shelves/far/books", undefined, branch);
   await host({ actors, system: "branch" });

@@ -30,7 +30,7 @@ test("brackets in the query address a map or the next item of a list, and nothin
   }
 });
 
-test("a field that is given twice is refused, under whichever names", async () => {
+test("a duplicate field is rejected under any of its names", async () => {
   for (const query of ["page_size=1&page[size]=2", "flags[1]=true&flags[01]=false", "wait=1s&wait.nanos=5", "wait.nanos=5&wait=1s"]) {
     await refused(400, /more than once/, `${ORDERS}?${query}`);
   }

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn outcomes_leave_the_row_in_packs_and_none_is_lost() {
+    fn outcomes_move_out_of_the_row_in_batches_and_none_is_lost() {
         let mut producers = Producers::new(1).expect("the key is valid");
         let mut spilled = 0;
         let mut inline = 0;

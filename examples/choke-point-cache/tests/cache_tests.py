@@ -68,7 +68,7 @@ def an_evicted_value_is_computed_again() -> None:
     asyncio.run(scenario())
 
 
-def a_failing_source_keeps_nothing_and_the_next_request_tries_again() -> None:
+def a_source_failure_is_not_cached_and_the_next_request_retries() -> None:
     async def scenario() -> None:
         source = Source()
         source.fails = True

@@ -109,7 +109,7 @@ def every_node_that_joins_is_greeted_by_every_host(tmp_path: Path) -> None:
         until(lambda: book(server) == greeted, lambda: book(server))
 
 
-def the_commands_of_the_readme_print_what_it_says() -> None:
+def the_readme_commands_print_the_documented_output() -> None:
     readme = (HERE / "README.md").read_text()
     ((command, says),) = re.findall(r"^(callboard invoke .*?) +# (.*)$", readme, re.MULTILINE)
     dev = ["callboard", "-q", "-o", "jsonl", "dev", "--ephemeral", "--port", "0", "--admin-port", "0"]

@@ -48,7 +48,7 @@ test("a retried write is applied once, and everything survives a restart", async
   assert.deepEqual(await key.get(), { found: true, value: "red", version: 1 });
 });
 
-test("nothing is put if no value is given", async () => {
+test("a put without a value stores nothing", async () => {
   const key = TestKit.of(entry, "colour");
   await assert.rejects(key.put({} as { value: unknown }), { reason: "VALUE_MISSING" });
 });

@@ -80,7 +80,7 @@ test("a subscriber that reconnects prints the messages it missed", { timeout: 3 
   }
 });
 
-test("the commands of the README print what it says", { timeout: 3 * DEADLINE_MS }, async () => {
+test("the README's commands print the documented output", { timeout: 3 * DEADLINE_MS }, async () => {
   const readme = await readFile(new URL("../../README.md", import.meta.url), "utf8");
   const commands = [...readme.matchAll(/^npm run --silent chat -- (.*?)(?: +# (.*))?$/gm)].filter(
     ([, command]) => !command?.startsWith("listen"),

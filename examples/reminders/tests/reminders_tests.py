@@ -15,7 +15,7 @@ from reminders import FIRINGS_KEPT, Reminder, Reminders, firing
 TEA = Reminder("tea", "Drink tea", "0 16 * * *", "Europe/Berlin")
 
 
-def a_firing_is_recorded_with_its_time_and_said_on_the_channel_of_the_user() -> None:
+def a_firing_is_recorded_with_its_time_and_published_to_the_users_channel() -> None:
     async def scenario() -> None:
         kit = TestKit(Reminders, "ada")
         await kit.call("add", TEA)
@@ -41,7 +41,7 @@ def a_firing_that_is_delivered_twice_is_recorded_once() -> None:
     asyncio.run(scenario())
 
 
-def a_reminder_that_was_dropped_meanwhile_does_not_come() -> None:
+def a_firing_of_a_dropped_reminder_is_ignored() -> None:
     async def scenario() -> None:
         kit = TestKit(Reminders, "ada")
         await kit.call("add", TEA)
@@ -74,7 +74,7 @@ def an_empty_reminder_is_refused() -> None:
     asyncio.run(scenario())
 
 
-def what_came_long_ago_is_forgotten() -> None:
+def the_oldest_firings_are_discarded() -> None:
     async def scenario() -> None:
         kit = TestKit(Reminders, "ada")
         await kit.call("add", TEA)

@@ -59,7 +59,7 @@ async function dropped(node: Node, signal: string): Promise<number> {
   return Number(RegExp(`^callboard_otlp_dropped_total{signal="${signal}"} (\\d+)`, "m").exec(await node.metrics())?.[1] ?? 0);
 }
 
-test("with otlp.sample=1 a call begins a trace, unless its caller has decided against one", async (t) => {
+test("with otlp.sample=1 a call starts a trace, unless its caller disabled sampling", async (t) => {
   const { node, collector } = await setUp(t, { CALLBOARD__OTLP__SAMPLE: "1" });
   const unsampled = caller("00");
   await node.call("Counter/a/add", 1, { traceparent: unsampled.traceparent });

@@ -17,7 +17,7 @@ def repository(root: Path, files: dict[str, str]) -> Sources:
     return Sources(root, root / "no-binary")
 
 
-def test_a_check_names_the_way_out_and_writes_nothing(tmp_path: Path) -> None:
+def test_a_check_suggests_the_fix_and_writes_nothing(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     settle(page, "old\n", check=False)
     settle(page, "old\n", check=True)
@@ -26,7 +26,7 @@ def test_a_check_names_the_way_out_and_writes_nothing(tmp_path: Path) -> None:
     assert page.read_text() == "old\n"
 
 
-def test_limits_are_worked_out_and_need_a_comment_of_their_own(tmp_path: Path) -> None:
+def test_limits_are_evaluated_and_each_needs_a_comment(tmp_path: Path) -> None:
     code = "/// One\n/// thing.\npub const A_BYTES: usize = 2 * 1_024;\n"
     page = limits.page(repository(tmp_path, {limits.PATH: code}))
     assert "| `A_BYTES` | 2,048 (2 KiB) | One thing. |" in page
@@ -60,7 +60,7 @@ def test_comments_stay_text_in_a_table() -> None:
     assert row == r"| \<b> or \* in `a\|<b>` |"
 
 
-def test_only_links_that_lead_nowhere_are_reported(tmp_path: Path) -> None:
+def test_only_broken_links_are_reported(tmp_path: Path) -> None:
     files = {
         "docs/a.md": "# One, `two`\n## Same\n## Same\n```sh\n# comment [x](in-a-block)\n```\n",
         "README.md": (

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_comes_before_any_comes_a_third_time() {
+    fn every_fault_kind_occurs_before_any_occurs_a_third_time() {
         let mut seen: BTreeMap<Kind, usize> = BTreeMap::new();
         let mut plan = Plan::new(1, 3, Kind::ALL);
         while seen.len() < Kind::ALL.len() {

@@ -16,9 +16,9 @@ use super::{
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["alive":
     "heartbeats reach the node, at most one a second" => heartbeat,
-    "a turn that waits for a place in the host is not over its time" alone => waiting,
-    "a turn that took too long is named in the host's log" => too_long,
-    "an actor can have itself deleted, and still replies" => deleted,
+    "time in the host's queue does not count towards the turn timeout" alone => waiting,
+    "the host logs a turn that timed out" => too_long,
+    "an actor can delete itself and still reply" => deleted,
 ];
 
 /// Waits for the next TurnsAlive frame or result. Returns its turn ids, and true if it is a result.

@@ -19,9 +19,9 @@ const TURNS_OF_ACTOR: u64 = 10;
 const MESSAGES_MAX: usize = (ACTORS * TURNS_OF_ACTOR / 5) as usize;
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["batches":
-    "1,000 turns of 100 actors come back in few messages, each actor in order" => thousand,
-    "many messages with one turn each are answered as well" => single,
-    "runs of the largest size are taken" => largest,
+    "results of 1,000 turns of 100 actors are batched and ordered per actor" => thousand,
+    "many single-turn messages are all answered" => single,
+    "runs of the maximum size are accepted" => largest,
 ];
 
 fn runs() -> Vec<TurnRun> {

@@ -13,8 +13,8 @@ use super::{
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["blame":
     "only an error that the action does not declare is a crash" => crashed,
-    "an action can say that it wants to be tried again, and when" => again,
-    "a turn that the host cannot run is not the actor's error, and the host says whose it was" => not_run,
+    "an action can request a retry and set its delay" => again,
+    "a turn that the host cannot run is not an actor error, and the host logs the actor" => not_run,
 ];
 
 fn facts(error: &CallError) -> (bool, bool, Retry) {

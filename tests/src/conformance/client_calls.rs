@@ -21,15 +21,15 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client":
-    "a call carries its facts and its reply comes back" => call,
+    "a call sends all its fields and returns the reply" => call,
     "a call without argument and reply is null both ways" => no_value,
-    "each call has a UUIDv7 of its own, or the id that the user gave" => request_ids,
+    "each call has a unique UUIDv7, or the request id that the user set" => request_ids,
     "errors keep reason, code, retry, origin and metadata" => errors,
     "replies may come in any order" => any_order,
     "a call ends at its deadline" alone => deadline,
-    "a cancelled call tells the server and its caller" => cancellation,
-    "calls of one moment share messages and keep their order" => batching,
-    "the program ends by itself when nothing is left" => ends,
+    "a cancellation reaches the server and the caller" => cancellation,
+    "concurrent calls are batched in order" => batching,
+    "the program exits when no work is pending" => ends,
 ];
 
 const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];

@@ -21,16 +21,16 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["channels":
-    "a publication carries its facts" => publication,
-    "a publication is sent again under the same id" => publish_retry,
-    "a publication that cannot be said is an error" => refused,
-    "a call for later carries its delay or its date, and tells its schedule" => later,
-    "a call that nobody waits for has no time" => send,
-    "a subscription hears messages and what it missed, in order" => received,
-    "whole numbers of a message are heard with all their digits" => digits,
-    "a subscription goes on after its newest token" => resumed,
-    "a subscription goes on at another node" => moved,
-    "a subscription ends with an error only where no retry helps" => ended,
+    "a publish request has all its fields" => publication,
+    "a publish is retried with the same id" => publish_retry,
+    "a rejected publish returns an error" => refused,
+    "a delayed call sends its delay or due time, and returns its schedule" => later,
+    "a one-way call has no delay or due time" => send,
+    "a subscription receives messages and missed-message notices in order" => received,
+    "integers in a channel message keep their precision" => digits,
+    "a subscription resumes from its latest token" => resumed,
+    "a subscription resumes on another node" => moved,
+    "a subscription fails only on a non-retryable error" => ended,
     "a cancelled subscription closes its stream" => cancelled,
 ];
 

@@ -18,13 +18,13 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover":
-    "a call on a broken connection goes to another node under the same id" => broken,
-    "a node that cannot answer is left for another under the same id" => refused,
-    "calls under way on a node that crashes are all sent again elsewhere" => crashed,
-    "a node that stops still answers what it took" => stops,
-    "a node that is not there costs no call" => absent,
-    "a node that falls silent is left in time for the default timeout" => silent,
-    "calls stay with the node that answers" => stays,
+    "a call on a broken connection fails over with the same id" => broken,
+    "a call to an unavailable node fails over with the same id" => refused,
+    "all calls in flight on a crashed node are retried on another node" => crashed,
+    "calls that a stopping node accepted still get their replies" => stops,
+    "an unreachable node fails no call" => absent,
+    "a call to an unresponsive node fails over within the default timeout" => silent,
+    "later calls keep using the node that responded" => stays,
 ];
 
 /// How long a client may wait for an unresponsive node. This leaves a third of the default timeout for the retry.

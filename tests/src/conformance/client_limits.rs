@@ -15,9 +15,9 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client limits":
-    "an argument that is too large is refused at once, by its size" => too_large,
-    "the node's last word is what the caller hears, though the time is over" alone => error_after_deadline,
-    "whole numbers pass with all their digits, there and back" => digits,
+    "an oversized argument is rejected immediately, and the error gives its size" => too_large,
+    "the caller receives the node's error even just after the deadline" alone => error_after_deadline,
+    "integers keep their precision in arguments and replies" => digits,
 ];
 
 const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];

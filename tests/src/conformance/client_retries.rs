@@ -16,16 +16,16 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client retries":
-    "RETRY_SAFE and RETRY_SAME_ID are sent again under the same id" => retried,
-    "RETRY_NEVER is not sent again" => never,
-    "retry_after_ms is waited for, and the next attempt tells its age" alone => retry_after,
+    "RETRY_SAFE and RETRY_SAME_ID are retried with the same id" => retried,
+    "RETRY_NEVER is not retried" => never,
+    "a retry waits for retry_after_ms and reports the call's age" alone => retry_after,
     "retries back off" alone => backs_off,
     "the deadline bounds the retries" alone => deadline,
     "a retry_after_ms beyond the deadline ends the call early" => beyond_deadline,
-    "a broken connection is a retry under the same id" => broken,
-    "a crashed server is a retry under the same id" => crashed,
-    "a server that is not there ends at the deadline" alone => unreachable,
-    "a cancelled call is not sent again" => cancelled,
+    "a call is retried with the same id after the connection breaks" => broken,
+    "a call is retried with the same id after the server crashes" => crashed,
+    "a call to an unreachable server fails at the deadline" alone => unreachable,
+    "a cancelled call is not retried" => cancelled,
 ];
 
 const BOTH: [Transport; 2] = [Transport::Stream, Transport::Unary];

@@ -17,10 +17,10 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client streaming":
-    "messages are handed out as they come, with their metadata" => incremental_delivery,
-    "a reader that leaves early cancels its call" => early_cancel,
-    "a stream is tried again before its first message, and never after it" => retries,
-    "callers read reply metadata, of errors too" => metadata,
+    "messages are delivered as they arrive, with their metadata" => incremental_delivery,
+    "a reader that stops early cancels its call" => early_cancel,
+    "a stream is retried only before its first message" => retries,
+    "callers can read the metadata of replies and errors" => metadata,
 ];
 
 async fn open(client: &mut Client, mut more: Value) -> Result<(u64, IncomingStream), Failure> {

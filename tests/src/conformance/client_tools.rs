@@ -27,14 +27,14 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["tools":
-    "a schedule carries everything that its spec says" => spec,
+    "a schedule request has every field of its spec" => spec,
     "a schedule fires at a date, after a delay, at intervals, every few months or by cron" => when,
-    "a schedule without a name gets the same one at each attempt" => nameless,
-    "a schedule is updated, looked at, paused, resumed and deleted" => managed,
+    "the generated name of a schedule is the same in each attempt" => nameless,
+    "a schedule is updated, read, paused, resumed and deleted" => managed,
     "a trigger has the same request id at each attempt" => trigger,
     "schedules are listed page by page" => listed,
-    "a preview tells times" => preview,
-    "a refusal keeps its reason" => refused,
+    "a preview returns the firing times" => preview,
+    "a rejected request keeps its error reason" => refused,
     "an actor is checkpointed, deactivated and deleted" => actors,
     "a history is read page by page" => history,
     "a past state is read and restored" => past,

@@ -23,7 +23,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["control":
     "CancelTurn of an unknown turn is ignored" => cancel_unknown,
     "different actors run at the same time" => concurrent,
     "a second run of an actor waits for the first" => sequential,
-    "a turn that comes twice is answered once" => duplicate,
+    "a duplicate turn is answered once" => duplicate,
 ];
 
 async fn ping(fixture: Fixture) -> Check {

@@ -50,13 +50,13 @@ pub(super) const ACTIONS: [(&str, bool); 18] = [
 ];
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["handshake":
-    "Hello comes first and says who the host is" => hello,
+    "Hello is the first frame and identifies the host" => hello,
     "two programs have two instance ids" => instance_ids,
-    "Register names the types, their actions and the reading ones" => register,
-    "a refused protocol version is readable and ends the program" => protocol_refused,
-    "refused types are readable and end the program" => types_refused,
+    "Register lists the types and their actions, and marks read-only actions" => register,
+    "the program exits with a clear error if its protocol version is rejected" => protocol_refused,
+    "the program exits with a clear error if its types are rejected" => types_refused,
     "frames of later minor versions are ignored" => unknown_frames,
-    "a large Hello-to-Welcome delay is waited for" => slow_welcome,
+    "the host waits for a slow Welcome" => slow_welcome,
 ];
 
 async fn hello(fixture: Fixture) -> Check {

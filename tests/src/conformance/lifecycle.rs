@@ -24,18 +24,18 @@ use super::{
 pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["lifecycle":
-    "a broken stream is opened again with the same instance id" => broken_stream,
-    "a crashed server is found again" => crashed_server,
+    "a broken stream is reopened with the same instance id" => broken_stream,
+    "the host reconnects after a server crash" => crashed_server,
     "turns of a broken session do not disturb the next one" => turns_of_broken_session,
-    "a server that is not there yet is waited for" => late_server,
-    "Draining lets turns finish and then connects anew" => draining,
+    "the host waits for a server that starts late" => late_server,
+    "after Draining, the host finishes its turns and reconnects" => draining,
     "SIGTERM drains: Drain, the last turns, Drained, exit 0" => drain,
-    "SIGTERM without any turn ends at once after Drained" => drain_idle,
+    "after SIGTERM, an idle host exits as soon as it receives Drained" => drain_idle,
     "a second SIGTERM ends the program at once" => second_signal,
-    "SIGTERM while no server is there ends the program" => signal_without_server,
-    "nonsense in frames does not end the program" => nonsense,
+    "SIGTERM ends the program while the server is unreachable" => signal_without_server,
+    "invalid frames do not end the program" => nonsense,
     "an undecodable state fails the turn and not the program" => bad_state,
-    "bytes that are no message break the session and not the program" => garbage,
+    "undecodable bytes end the session but not the program" => garbage,
 ];
 
 fn call_argument() -> Value {

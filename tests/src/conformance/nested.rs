@@ -16,12 +16,12 @@ use super::{
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["calls inside turns":
     "a call names its target and gets the reply" => call,
-    "calls of a turn count from 0, and each turn counts anew" => indexes,
-    "a refusal reaches the action, and the caller if it is not caught" => refused,
+    "call indexes start at 0 in each turn" => indexes,
+    "a rejection reaches the action, and the caller if it is not caught" => refused,
     "an error of the called actor keeps its reason and details" => actor_error,
-    "no value is answered as null" => no_value,
+    "an empty reply is returned as null" => no_value,
     "a cancelled turn stops waiting for its call" => cancelled,
-    "answers to calls that nobody made are ignored" => stray,
+    "results of unknown calls are ignored" => stray,
 ];
 
 fn argument(action: &str) -> Value {

@@ -16,11 +16,11 @@ use super::{
 const POOL: &str = "ConformancePool";
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["settings":
-    "Register tells timers, channels and history" => registered_settings,
-    "Register tells the pool" => pool,
-    "a timer's turn is a turn like any other" => timer,
-    "a message of a channel is an argument like any other" => channel,
-    "instances of a pool work without state, many at once" => instances,
+    "Register includes the timer, channel and history settings" => registered_settings,
+    "Register includes the pool settings" => pool,
+    "a timer runs as an ordinary turn" => timer,
+    "a channel message is passed as an ordinary argument" => channel,
+    "pool instances are stateless and run concurrently" => instances,
 ];
 
 /// Returns the registered definition of the named type.

@@ -17,12 +17,12 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["streaming":
-    "messages come in order, and the state with the result" => in_order,
-    "no message leaves while the window is used up" => window,
-    "a cancelled stream cleans up and changes nothing, held back or not" => cancelled,
-    "an error or a message that is too large ends a stream and leaves the state" => failing,
-    "being held back does not count against a turn's time" alone => held_back,
-    "reply metadata goes with replies and with errors" => metadata,
+    "messages arrive in order, and the state arrives with the result" => in_order,
+    "no message is sent while the flow-control window is exhausted" => window,
+    "a cancelled stream cleans up and changes nothing, even under backpressure" => cancelled,
+    "an error or an oversized message ends a stream without changing the state" => failing,
+    "time under backpressure does not count towards the turn timeout" alone => held_back,
+    "reply metadata is sent with replies and errors" => metadata,
 ];
 
 const TYPE: &str = "ConformanceStream";

@@ -16,20 +16,20 @@ use super::{
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["turns":
     "the first turn of an actor starts from the initial state" => initial,
-    "turns of a run go in order, each on the state of the one before" => order,
+    "turns of a run execute in order, each on the previous turn's state" => order,
     "an unchanged state is left out of the result" => unchanged,
-    "an actor error travels as it is and leaves the state" => actor_error,
-    "an unexpected exception is INTERNAL without its stack and leaves the state" => crash,
-    "an unknown action or type is refused turn by turn" => unknown,
+    "an actor error is returned unmodified and does not change the state" => actor_error,
+    "an unexpected exception is INTERNAL, omits its stack and does not change the state" => crash,
+    "each turn with an unknown action or type is rejected" => unknown,
     "an undecodable argument is refused and the action does not run" => bad_argument,
-    "a reading turn leaves the state whatever it does" => read_only,
-    "what a reading action does to its state is dropped, and the log says so" => dropped,
-    "no value is a payload without content type" => no_value,
-    "a missing argument is taken as no value" => missing_argument,
-    "tags travel only when they change" => tags,
-    "an error leaves the tags" => tags_after_error,
-    "the context tells the facts of the call" => context,
-    "keys are text of any kind" => keys,
+    "a read-only turn never changes the state" => read_only,
+    "a state change in a read-only action is discarded and logged" => dropped,
+    "an absent value is a payload without a content type" => no_value,
+    "a missing argument is treated as an absent value" => missing_argument,
+    "tags are sent only when they change" => tags,
+    "an error does not change the tags" => tags_after_error,
+    "the context exposes the fields of the call" => context,
+    "a key can contain any text" => keys,
 ];
 
 async fn initial(fixture: Fixture) -> Check {

@@ -19,10 +19,10 @@ pub(super) const TYPED: &str = "ConformanceTyped";
 const CONTENT_TYPE: &str = "application/json; version=2";
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["state":
-    "the first turn that may write stores the initial state, though it changes nothing" => initial,
-    "a turn that changes nothing writes nothing, in whatever form the state came" => unchanged,
-    "members that a program does not know are carried, at any depth" => unknown_fields,
-    "what a program does not know stays with its element when a list grows shorter" => shorter_list,
+    "the first writable turn stores the initial state, even if it changes nothing" => initial,
+    "an unchanged state is not written, regardless of how it was encoded" => unchanged,
+    "unknown fields are preserved at any depth" => unknown_fields,
+    "unknown fields stay with their element when a list shrinks" => shorter_list,
 ];
 
 /// Builds a JSON state payload with the given version. Version 0 omits the version parameter.

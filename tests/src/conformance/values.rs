@@ -17,9 +17,9 @@ use super::{
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["values":
     "the usual types of the language are written in the documented form" => written,
     "the usual types of the language are read from the documented form" => read,
-    "large whole numbers and long decimals pass with all their digits" => digits,
-    "calls inside turns carry all digits, there and back" => digits_of_calls,
-    "what JSON cannot hold is refused with its path" => refused,
+    "large integers and long decimals keep their precision" => digits,
+    "numbers keep their precision in nested calls and their replies" => digits_of_calls,
+    "a value that JSON cannot represent is rejected with its path" => refused,
 ];
 
 /// A decimal that a double cannot represent.

@@ -20,13 +20,13 @@ use super::{
 const MOVED: &str = "ConformanceMoved";
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["versions":
-    "Register tells the state's version, retries, time limits and how long outcomes are kept" => registration,
+    "Register includes the state version, retries, timeouts and outcome retention" => registration,
     "a state of an older version is migrated before the action sees it" => migrated,
     "a migrated state is written only by a turn that changes something" => migrated_unchanged,
     "a state that was JSON becomes a protobuf message" => moved,
-    "a state that cannot be read is refused, and the host says whose it is" => unreadable,
+    "an unreadable state is rejected, and the host logs the actor" => unreadable,
     "`$check` reads the state and does nothing else" => check,
-    "parameters of a content type change nothing" => parameters,
+    "parameters of a content type are ignored" => parameters,
 ];
 
 async fn registration(fixture: Fixture) -> Check {

@@ -14,17 +14,17 @@ use super::{
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["workflow":
-    "effects and broadcasts are in the result as they were made" => order,
-    "a delay and a due time are told apart" => times,
+    "the result lists effects and broadcasts in creation order" => order,
+    "a delay is distinguished from a due time" => times,
     "effects and broadcasts may have no value" => no_value,
-    "nothing set going is no workflow" => nothing,
-    "a failed turn sets nothing going, and its neighbours their own" => failed,
-    "a reading turn sets nothing going" => read_only,
-    "a pipe hands its value to the next actor" => pipe,
+    "a turn without side effects has no workflow" => nothing,
+    "a failed turn has no side effects, and adjacent turns keep theirs" => failed,
+    "a read-only turn has no side effects" => read_only,
+    "a pipe passes its value to the next actor" => pipe,
     "a forward names the next actor and has no value" => forward,
-    "effects and broadcasts go beside a pipe and a forward" => effects_with_next_call,
-    "checkpoint and deactivation are asked for" => checkpoint_and_deactivate,
-    "the trace goes on with what a turn sets going, other metadata does not" => trace,
+    "effects and broadcasts can accompany a pipe or a forward" => effects_with_next_call,
+    "a turn can request a checkpoint and deactivation" => checkpoint_and_deactivate,
+    "side effects inherit the trace context but no other metadata" => trace,
     "a thousand effects of one turn keep their order" => thousand,
 ];
 

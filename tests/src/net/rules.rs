@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn faults_come_and_go_without_touching_each_other() {
+    fn faults_start_and_end_independently() {
         let mut rules = Rules::default();
         let (one, two) = (Ports::of([1]), Ports::of([2, 3]));
         rules.set(1, between(one, two, Effect::Cut));

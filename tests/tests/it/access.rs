@@ -306,7 +306,7 @@ impl Drop for Issuer {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_of_an_openid_provider_opens_what_a_rule_gives_to_its_group() {
+async fn a_token_of_an_openid_provider_gets_the_permissions_of_its_group() {
     let issuer = tokio::task::spawn_blocking(Issuer::start).await.expect("an issuer");
     let node = LocalNode::start_with(|config| {
         config.access.required = true;

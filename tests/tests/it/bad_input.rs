@@ -160,7 +160,7 @@ async fn calls_from_too_long_ago_or_the_future_are_refused() {
 }
 
 #[tokio::test]
-async fn json_that_does_not_fit_the_request_message_is_refused_with_the_place() {
+async fn json_that_does_not_match_the_request_message_is_rejected_with_the_location() {
     let node = LocalNode::start().await;
     let (definition, descriptors) = super::sessions::incrementor();
     let mut host = callboard_tests::local::ScriptedHost::connect(node.channel().await, 100).await;
@@ -200,7 +200,7 @@ async fn json_that_does_not_fit_the_request_message_is_refused_with_the_place() 
 }
 
 #[tokio::test]
-async fn a_stream_with_more_calls_in_flight_than_allowed_gets_refusals_and_goes_on() {
+async fn a_stream_rejects_calls_over_its_in_flight_limit_and_stays_open() {
     let node = LocalNode::start().await;
     let mut wide = definition("Slow", Durability::Volatile, &["wait"]);
     wide.mailbox_limit = 100_000;

@@ -150,7 +150,7 @@ fn a_node_that_serves_is_healthy_and_an_unknown_service_is_not_found() {
 }
 
 #[test]
-fn the_grpcurl_twin_does_the_same() {
+fn the_equivalent_grpcurl_command_gives_the_same_result() {
     let fixture = Fixture::new();
     let add = ["invoke", "Counter/u1", "add", "-d", r#"{"amount": 2}"#, "--print-grpcurl"];
     let twin = text(&fixture.run(&add));

@@ -15,7 +15,7 @@ use crate::{node, node::Node, shell::Shell};
 const EXPLAIN: [&str; 6] = ["access", "explain", "key:web", "invoke", "Bank/1", "withdraw"];
 
 #[test]
-fn a_key_is_shown_once_and_holds_over_restarts_until_it_is_revoked() {
+fn a_key_is_shown_once_and_stays_valid_across_restarts_until_it_is_revoked() {
     let mut shell = Shell::start();
     let create = ["keys", "create", "web", "--role", "caller", "--on", "Bank", "--expires", "90d"];
     let (exit, secret, stderr) = shell.run(&[&create[..], &["-o", "name"]].concat());

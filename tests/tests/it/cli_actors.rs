@@ -27,7 +27,7 @@ fn revisions(list: &Value) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_past_of_an_actor_is_listed_printed_and_restored() {
+async fn the_history_of_an_actor_is_listed_printed_and_restored() {
     let shell = Shell::start();
     counters(&shell).await;
     for total in 1..=5 {

@@ -56,7 +56,7 @@ async fn any_node_takes_a_call_to_any_actor_and_each_owns_a_share() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_killed_under_load_costs_no_acknowledged_add_and_no_call() {
+async fn a_node_killed_under_load_loses_no_acknowledged_add_and_fails_no_call() {
     let mut fleet = Fleet::start(3).await;
     let _hosts = Hosts::start(&fleet.gateways()).await;
     let traffic = Traffic::start(&fleet.gateways(), 24, 6).await;

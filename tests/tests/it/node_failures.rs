@@ -71,7 +71,7 @@ async fn a_full_store_rejects_calls_loses_nothing_and_recovers_with_more_space()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_wait_for_a_database_that_is_away_and_run_in_order_when_it_is_back() {
+async fn calls_wait_for_a_database_outage_to_end_and_then_run_in_order() {
     let database = Postgres::start();
     let node = LocalNode::start_with(|config| config.store.url = database.url().to_owned()).await;
     node.host(definition("Counter", Durability::Durable, &["add"])).await.answer_all(counter);

@@ -52,7 +52,7 @@ async fn answer(host: &ScriptedHost, run: &TurnRun) {
 }
 
 #[tokio::test]
-async fn as_many_turns_run_at_a_time_as_the_pool_has_instances_on_all_nodes_together() {
+async fn concurrency_equals_the_pool_size_across_all_nodes() {
     let mesh = Mesh::start(2).await;
     let mut hosts = [mesh.host(1, pool(0, 4)).await, mesh.host(2, pool(0, 4)).await];
     let caller = mesh.caller(1).await;
@@ -85,7 +85,7 @@ async fn as_many_turns_run_at_a_time_as_the_pool_has_instances_on_all_nodes_toge
 }
 
 #[tokio::test]
-async fn calls_one_after_the_other_need_one_instance_and_the_node_that_has_it() {
+async fn sequential_calls_use_one_instance_on_one_node() {
     let mesh = Mesh::start(2).await;
     let mut host = mesh.host(2, pool(0, 6)).await;
     let _elsewhere = mesh.host(1, pool(0, 6)).await;
@@ -166,7 +166,7 @@ async fn until_depth(mesh: &Mesh, instance: u64, depth: u32) {
 }
 
 #[tokio::test]
-async fn the_minimum_is_kept_in_memory_and_goes_along_when_its_shard_moves() {
+async fn the_minimum_instances_stay_in_memory_and_move_with_their_shards() {
     let mesh = Mesh::start(2).await;
     let mut idle = pool(2, 4);
     idle.idle_timeout_ms = 50;

@@ -75,7 +75,7 @@ async fn a_run_of_a_hot_actor_is_one_frame_and_its_replies_come_in_order() {
 }
 
 #[tokio::test]
-async fn a_host_that_dies_in_a_turn_costs_no_call() {
+async fn a_host_crash_during_a_turn_fails_no_call() {
     let node = LocalNode::start().await;
     let mut doomed = node.host(counter_type()).await;
     let caller = node.caller().await;

@@ -195,7 +195,7 @@ async fn a_unary_call_to_a_streaming_action_is_rejected_and_an_async_call_gets_n
 }
 
 #[tokio::test]
-async fn a_stream_has_a_place_in_the_quota_until_it_ends() {
+async fn a_stream_counts_against_the_quota_until_it_ends() {
     let node = LocalNode::start().await;
     crate::quotas::limit(&node, Amounts { streams: Some(1), ..Amounts::default() }).await;
     let (mut host, caller) = (node.host(report()).await, node.caller().await);

@@ -128,7 +128,7 @@ async fn effects_wait_for_a_target_whose_node_died_or_whose_shard_moves() {
 }
 
 #[tokio::test]
-async fn poison_becomes_a_dead_letter_and_the_source_goes_on() {
+async fn a_poison_message_becomes_a_dead_letter_and_does_not_block_its_source() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     let (source, target) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));

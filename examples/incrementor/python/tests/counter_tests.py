@@ -13,7 +13,7 @@ from counter import Incrementor
 from gen.incrementor_pb2 import AddRequest, CastRequest, IncrementorState
 
 
-def a_counter_adds_and_answers_the_new_total() -> None:
+def a_counter_adds_and_returns_the_new_total() -> None:
     async def scenario() -> None:
         kit = TestKit(Incrementor, "u1")
         await kit.ref.add(AddRequest(amount=2))
@@ -49,7 +49,7 @@ def a_stopped_counter_refuses_additions_and_keeps_its_total() -> None:
     asyncio.run(scenario())
 
 
-def a_total_that_does_not_fit_is_refused_and_changes_nothing() -> None:
+def a_total_that_overflows_is_rejected_and_changes_nothing() -> None:
     async def scenario() -> None:
         kit = TestKit(Incrementor, state=IncrementorState(total=2**63 - 1))
         with pytest.raises(ActorError) as refused:
@@ -60,7 +60,7 @@ def a_total_that_does_not_fit_is_refused_and_changes_nothing() -> None:
     asyncio.run(scenario())
 
 
-def a_counter_counts_its_lives_across_restarts_and_idle_times() -> None:
+def a_counter_counts_activations_across_restarts_and_idle_timeouts() -> None:
     async def scenario() -> None:
         kit = TestKit(Incrementor)
         await kit.ref.add(AddRequest(amount=5))

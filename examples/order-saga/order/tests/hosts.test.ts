@@ -61,7 +61,7 @@ after(async () => {
   await Promise.all([...hosts.keys()].map(kill));
 });
 
-test("an order that can be carried out is reserved, paid and sent", { timeout: DEADLINE_MS }, async () => {
+test("a valid order is reserved, paid and sent", { timeout: DEADLINE_MS }, async () => {
   const shop = await aShop("coffee");
   await shop.order("o1", {});
   assert.deepEqual(await shop.end("o1"), { status: "done", did: ["reserve", "charge", "send"], why: null });
@@ -124,7 +124,7 @@ test("all orders complete while every host is killed once", { timeout: 3 * DEADL
   assert.deepEqual(Object.keys(books.shelf.sent).sort(), Object.keys(books.purse.paid).sort());
 });
 
-test("the commands of the README print what it says", { timeout: 3 * DEADLINE_MS }, async () => {
+test("the README's commands print the documented output", { timeout: 3 * DEADLINE_MS }, async () => {
   const readme = await readFile(`${ROOT}examples/order-saga/README.md`, "utf8");
   const commands = [...readme.matchAll(/^(callboard invoke .*?)(?: +# (.*))?$/gm)];
   assert.ok(commands.length >= 5);

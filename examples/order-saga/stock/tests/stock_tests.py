@@ -23,7 +23,7 @@ def on_a_shelf_with_five(scenario: Callable[[ShelfKit], Awaitable[None]]) -> Non
     asyncio.run(run())
 
 
-def an_order_is_reserved_and_sent_once_however_often_it_is_asked_for() -> None:
+def an_order_is_reserved_and_sent_once_despite_repeated_requests() -> None:
     async def scenario(kit: ShelfKit) -> None:
         for _ in range(2):
             await kit.call("reserve", Reserve("o1", 2))
@@ -35,7 +35,7 @@ def an_order_is_reserved_and_sent_once_however_often_it_is_asked_for() -> None:
     on_a_shelf_with_five(scenario)
 
 
-def what_was_never_reserved_is_released_without_complaint() -> None:
+def a_release_of_an_unknown_reservation_succeeds() -> None:
     async def scenario(kit: ShelfKit) -> None:
         await kit.call("reserve", Reserve("o1", 2))
         for order in ("o1", "o1", "o2"):
@@ -45,7 +45,7 @@ def what_was_never_reserved_is_released_without_complaint() -> None:
     on_a_shelf_with_five(scenario)
 
 
-def what_cannot_be_done_changes_nothing() -> None:
+def a_rejected_request_changes_nothing() -> None:
     async def scenario(kit: ShelfKit) -> None:
         await kit.call("reserve", Reserve("o1", 5))
         for refused, argument, reason in (

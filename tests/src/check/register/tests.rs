@@ -72,7 +72,7 @@ fn always_found(break_it: impl Fn(&mut Vec<Operation>, &mut StdRng) -> bool) {
 }
 
 #[test]
-fn a_value_from_nowhere_is_found() {
+fn a_read_of_a_value_that_was_never_written_is_found() {
     always_found(|operations, random| {
         let at = random.random_range(0..operations.len());
         let operation = &mut operations[at];
@@ -150,7 +150,7 @@ fn two_swaps_of_the_same_value_are_found() {
 }
 
 #[test]
-fn a_search_that_takes_too_long_is_no_pass() {
+fn a_search_that_exceeds_its_limit_does_not_pass() {
     let (operations, _) = good(1, 100);
     assert_eq!(check(&operations, 10), Err(Finding::Undecided));
 }

@@ -32,7 +32,7 @@ async fn shrinks(node: &LocalNode, folder: &Path, actors: usize, state_bytes: us
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn space_comes_back_also_of_states_that_are_smaller_than_a_page() {
+async fn space_is_reclaimed_even_for_states_smaller_than_a_page() {
     let node = LocalNode::start().await;
     shrinks(&node, node.data(), 2_000, 3_500).await;
 }

@@ -39,7 +39,7 @@ async fn load(channel: Channel, rounds: watch::Sender<Rounds>, stop: Cancellatio
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_rollout_goes_forth_and_back_under_load_without_a_failed_call_or_a_lost_field() {
+async fn a_rollout_and_rollback_under_load_fail_no_call_and_lose_no_field() {
     let shell = Shell::start();
     // Two hosts give enough credit for all calls. Otherwise a call that waits on a slow machine could overflow to the
     // other version.

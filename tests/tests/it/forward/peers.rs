@@ -92,7 +92,7 @@ async fn a_node_redirects_calls_to_shards_that_it_does_not_own() {
 }
 
 #[tokio::test]
-async fn a_call_by_a_view_from_the_future_is_not_run() {
+async fn a_call_routed_by_a_newer_view_is_not_run() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Durable).await;
     let mut peer = ScriptedPeer::open(&mesh, 1, 2).await;
@@ -130,7 +130,7 @@ async fn a_protocol_violation_ends_only_the_offending_peers_stream() {
 }
 
 #[tokio::test]
-async fn a_bad_call_of_a_peer_is_refused_by_itself() {
+async fn an_invalid_call_from_a_peer_is_rejected_without_affecting_others() {
     let mesh = Mesh::start(2).await;
     counters(&mesh, 2, Durability::Durable).await;
     let key = mesh.key_on("Counter", 2, 0);

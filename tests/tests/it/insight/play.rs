@@ -13,7 +13,7 @@ use super::counters;
 use crate::shell::Shell;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_recording_shows_where_new_code_differs_and_spares_the_cluster_that_it_came_from() {
+async fn a_replay_shows_where_new_code_differs_and_protects_existing_actors() {
     let (folder, live) = (tempfile::tempdir().expect("a folder"), Shell::start());
     let path = folder.path().join("turns.jsonl");
     let file = path.to_str().expect("text");

@@ -91,7 +91,7 @@ async fn every_method_survives_malformed_bytes_and_keeps_the_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn json_that_nests_without_end_is_refused_wherever_it_comes_from() {
+async fn deeply_nested_json_is_rejected_from_any_source() {
     let node = LocalNode::start().await;
     let document = definition("Document", Durability::Durable, &["put"]);
     node.host(document).await.answer_all(|_, _| (deep_json(), Some(deep_json())));

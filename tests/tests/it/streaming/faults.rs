@@ -61,7 +61,7 @@ async fn the_death_of_a_host_before_the_first_message_goes_unnoticed() {
 }
 
 #[tokio::test]
-async fn a_host_that_oversteps_its_window_loses_its_session_and_its_result() {
+async fn a_host_that_exceeds_its_window_loses_its_session_and_its_result() {
     let (fixture, mut host) = Fixture::at(OWNER).await;
     let (_, mut reading, turn) = fixture.begin(&mut host).await;
     let all = message(&turn, &"1".repeat(turn.window_bytes as usize));
@@ -104,7 +104,7 @@ async fn a_broken_connection_between_nodes_ends_the_stream_and_its_turn() {
 }
 
 #[tokio::test]
-async fn a_shard_moves_although_a_stream_goes_on() {
+async fn a_shard_moves_despite_an_open_stream() {
     let moves = GATEWAYS.map(async |gateway| {
         let (fixture, mut host) = Fixture::at(gateway).await;
         let (request, reading, _) = fixture.begin(&mut host).await;
@@ -116,7 +116,7 @@ async fn a_shard_moves_although_a_stream_goes_on() {
 }
 
 #[tokio::test]
-async fn a_node_stops_in_order_although_a_stream_goes_on() {
+async fn a_node_stops_gracefully_despite_an_open_stream() {
     let stops = [(OWNER, OWNER), (1, OWNER), (1, 1)].map(async |(gateway, stops)| {
         let (fixture, mut host) = Fixture::at(gateway).await;
         let (_, reading, turn) = fixture.begin(&mut host).await;

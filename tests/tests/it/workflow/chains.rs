@@ -72,7 +72,7 @@ async fn a_chain_whose_middle_and_end_move_answers_its_caller() {
 }
 
 #[tokio::test]
-async fn a_chain_goes_to_its_end_though_its_caller_has_gone() {
+async fn a_chain_completes_after_its_caller_has_gone() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     let (first, last) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
@@ -108,7 +108,7 @@ async fn an_asynchronous_caller_of_a_chain_gets_only_the_acceptance() {
 }
 
 #[tokio::test]
-async fn a_chain_that_comes_back_fails_and_changes_nothing() {
+async fn a_cyclic_chain_fails_and_changes_nothing() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     let (first, second) = (mesh.key_on("Log", 1, 0), mesh.key_on("Log", 2, 0));
@@ -126,7 +126,7 @@ async fn a_chain_that_comes_back_fails_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn actors_that_keep_no_outcomes_answer_chains_while_they_remember() {
+async fn actors_without_stored_outcomes_answer_chains_from_memory() {
     let mesh = Mesh::start(2).await;
     start_hosts(&mesh, 2, "Log", Durability::Durable).await;
     start_hosts(&mesh, 2, "Memory", Durability::Volatile).await;

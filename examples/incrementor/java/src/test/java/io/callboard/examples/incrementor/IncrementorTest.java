@@ -48,7 +48,7 @@ class IncrementorTest {
   }
 
   @Test
-  void aCounterSurvivesItsLives() {
+  void aCounterSurvivesReactivation() {
     counter.add(add(1));
     kit.restart();
     kit.clock().advance(Duration.ofHours(1));

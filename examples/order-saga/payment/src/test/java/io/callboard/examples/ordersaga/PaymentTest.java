@@ -24,7 +24,7 @@ final class PaymentTest {
   }
 
   @Test
-  void whatWasNeverPaidIsRefundedWithoutComplaint() {
+  void refundingAnUnpaidOrderSucceeds() {
     kit.call(Payment.DEPOSIT, 10L);
     kit.call(Payment.CHARGE, new Charge("o1", 6));
     kit.call(Payment.REFUND, new Refund("o1"));
@@ -34,7 +34,7 @@ final class PaymentTest {
   }
 
   @Test
-  void whatCannotBePaidIsRefused() {
+  void anUnpayableChargeIsRejected() {
     kit.call(Payment.DEPOSIT, 5L);
     ActorError refused =
         assertThrows(ActorError.class, () -> kit.call(Payment.CHARGE, new Charge("o1", 6)));
