@@ -18,7 +18,7 @@ SECONDS_MAX = 300
 
 
 @pytest.fixture(autouse=True)
-def patient_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_handshake_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Relaxes the handshake timeout, because a scripted node responds only when the test does."""
     monkeypatch.setattr(session, "HANDSHAKE_SECONDS", SECONDS_MAX)
 

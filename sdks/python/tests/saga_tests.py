@@ -161,7 +161,7 @@ def _progress(kit: TestKit[Order, Any]) -> Progress:
 
 
 #: Each case has the injected failures, the final status and the compensated steps.
-STORIES: dict[str, tuple[dict[str, Any], str, int]] = {
+SCENARIOS: dict[str, tuple[dict[str, Any], str, int]] = {
     "all goes well": ({}, "done", 0),
     "a refusal at the first step": ({"one": "refuse"}, "compensated", 0),
     "a refusal at the second step": ({"two": "refuse"}, "compensated", 1),
@@ -179,9 +179,9 @@ STORIES: dict[str, tuple[dict[str, Any], str, int]] = {
 }
 
 
-@pytest.mark.parametrize("story", STORIES)
-async def every_scenario_ends_in_its_expected_status(story: str) -> None:
-    wrong, status, undone = STORIES[story]
+@pytest.mark.parametrize("scenario", SCENARIOS)
+async def every_scenario_ends_in_its_expected_status(scenario: str) -> None:
+    wrong, status, undone = SCENARIOS[scenario]
     kit = _kit()
     await _play(kit, wrong)
     assert _progress(kit).status == status
@@ -197,10 +197,10 @@ async def every_scenario_ends_in_its_expected_status(story: str) -> None:
     assert kit.failed == []
 
 
-@pytest.mark.parametrize("story", STORIES)
+@pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.parametrize("fault", ["before-commit", "after-commit"])
-async def a_crash_at_any_turn_applies_no_step_twice(story: str, fault: Fault) -> None:
-    wrong, status, _ = STORIES[story]
+async def a_crash_at_any_turn_applies_no_step_twice(scenario: str, fault: Fault) -> None:
+    wrong, status, _ = SCENARIOS[scenario]
     kit = _kit()
     await _play(kit, wrong)
     undisturbed = (_totals(kit), _changes(kit))

@@ -131,7 +131,7 @@ _FULL = Everything(
 )
 
 
-class Keeper(JsonActor[Everything]):
+class ValueStore(JsonActor[Everything]):
     """Stores its argument."""
 
     @action
@@ -147,7 +147,7 @@ class Keeper(JsonActor[Everything]):
 
 @pytest.mark.parametrize("name", [one.name for one in dataclasses.fields(Everything)])
 async def every_common_type_round_trips(name: str) -> None:
-    kit = TestKit(Keeper)
+    kit = TestKit(ValueStore)
     await kit.call("keep", name)
     await kit.restart()
     kept, wanted = getattr(kit.state, name), getattr(_FULL, name)
@@ -197,7 +197,7 @@ def _loop(state: Any) -> None:
 
 @pytest.mark.parametrize("how", range(len(_BROKEN)))
 async def a_value_that_does_not_round_trip_is_rejected_with_its_path(how: int) -> None:
-    kit = TestKit(Keeper)
+    kit = TestKit(ValueStore)
     await kit.call("keep", "votes")
     with pytest.raises(CallError, match=_BROKEN[how][0]):
         await kit.call("break_", how)

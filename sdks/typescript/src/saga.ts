@@ -214,7 +214,7 @@ export class Saga<State, Data> {
       prefix: `${id}/${progress.step}${undo}`,
       again: { ...again },
       needsNewId: (error) => isCrashOf(error) || (backwards && error.fromActor && error.retry === "never"),
-      useless: new Set(),
+      callsNeedingNewId: new Set(),
       next: 0,
     };
     try {
@@ -228,7 +228,7 @@ export class Saga<State, Data> {
         throw error;
       }
       turnContext(ctx).undo();
-      const next = Object.fromEntries([...naming.useless].map((call) => [call, (again[call] ?? 0) + 1]));
+      const next = Object.fromEntries([...naming.callsNeedingNewId].map((call) => [call, (again[call] ?? 0) + 1]));
       // Reload the progress, because the step may have modified it before the rollback.
       this.#failed(ctx, { ...(this.#load(ctx) ?? progress), again: { ...naming.again, ...next } }, error);
     }

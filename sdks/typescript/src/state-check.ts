@@ -6,9 +6,9 @@ import type { Binding } from "./binding.js";
 import { isNoValue, jsonText } from "./codec.js";
 import { isJsonObject } from "./json/match-elements.js";
 import { readJson } from "./json/read.js";
-import { ProtoFit } from "./proto-fit.js";
+import { ProtoCompatibility } from "./proto-compatibility.js";
 import type { ReadState } from "./state.js";
-import { requireFit } from "./state.js";
+import { requireCompatible } from "./state.js";
 
 /**
  * Checks a state after its migration.
@@ -21,8 +21,8 @@ export function checkState(read: ReadState, binding: Binding): void {
   if (schema === undefined) {
     names = unreadInJson(read, binding);
   } else {
-    requireFit(schema, read.form as Uint8Array, "it was written with another schema");
-    names = new ProtoFit(schema, read.form as Uint8Array).unknown;
+    requireCompatible(schema, read.form as Uint8Array, "it was written with another schema");
+    names = new ProtoCompatibility(schema, read.form as Uint8Array).unknown;
   }
   if (names.length > 0) {
     throw new Error(

@@ -25,7 +25,7 @@ import { partsOf } from "./json/identity-tree.js";
 import { copyPlain } from "./json/plain.js";
 import { readJson } from "./json/read.js";
 import { writeJson } from "./json/write.js";
-import { ProtoFit } from "./proto-fit.js";
+import { ProtoCompatibility } from "./proto-compatibility.js";
 import { stateCodec } from "./schema.js";
 import { carryUnknownFields } from "./unknown-fields.js";
 
@@ -152,8 +152,8 @@ export function storedPayload(state: unknown, version: number, schema: DescMessa
  *
  * @param what The origin of the bytes, for the error message.
  */
-export function requireFit(schema: DescMessage, bytes: Uint8Array, what: string): void {
-  const { problem } = new ProtoFit(schema, bytes);
+export function requireCompatible(schema: DescMessage, bytes: Uint8Array, what: string): void {
+  const { problem } = new ProtoCompatibility(schema, bytes);
   if (problem !== undefined) {
     throw new Error(
       `${what}, and the current ${schema.typeName} would misread it: ${problem}; increase stateVersion and define ` +
@@ -228,7 +228,11 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     if (migrateBytes !== undefined && (migrate === undefined || mediaType(stored.contentType) !== JSON_TYPE)) {
       const made = this.#resultOf("migrateBytes", version, () => migrateBytes(stored.data, version));
       if (schema !== undefined) {
-        requireFit(schema, this.#form.bytes(made), `migrateBytes returned a state of version ${version} unconverted`);
+        requireCompatible(
+          schema,
+          this.#form.bytes(made),
+          `migrateBytes returned a state of version ${version} unconverted`,
+        );
       }
       return made;
     }
@@ -236,7 +240,7 @@ class VersionedFormat<Written extends string | Uint8Array> implements StateForma
     // versions, and newer states may have fields that its schema lacks.
     const isOlder = Number.isFinite(this.#version);
     if (schema !== undefined && isOlder && (migrate === undefined || stored.typeUrl === schema.typeName)) {
-      requireFit(schema, messageBytes(schema, stored), `it has version ${version}`);
+      requireCompatible(schema, messageBytes(schema, stored), `it has version ${version}`);
     }
     if (migrate === undefined) {
       return this.#form.open(stored);

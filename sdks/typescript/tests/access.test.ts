@@ -12,11 +12,11 @@ import { Code, connect, defineActor, jsonAction, serve, silentLogger } from "@ca
 import type { InvokeStreamRequest, InvokeStreamResponse } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { InvokeStreamResponseSchema } from "#sdk/gen/callboard/gateway/v1/gateway_pb";
 import { ChannelFactory } from "#sdk/wire/channel-factory";
-import { certify, folder, shows } from "./support/certificates.js";
-import type { Door, Visitor } from "./support/fake-node.js";
+import { certify, folder, serverTls } from "./support/certificates.js";
+import type { AuthOptions, Peer } from "./support/fake-node.js";
 import { FakeNode } from "./support/fake-node.js";
 import { reply, runOf } from "./support/frames.js";
-import { startFront } from "./support/front.js";
+import { startProxy } from "./support/proxy.js";
 import { hosts, nodes } from "./support/hosted.js";
 
 const echo = { type: "Echo", actions: { say: jsonAction<string, string>("say") } };
@@ -42,15 +42,15 @@ function answer(batch: InvokeStreamRequest): InvokeStreamResponse {
 }
 
 /** Starts a node that uses TLS and records its callers. Also returns its address. */
-async function start(door: Door = {}): Promise<{ node: FakeNode; server: string; visitors: Visitor[] }> {
-  const visitors: Visitor[] = [];
-  const refuses = (visitor: Visitor): number | undefined => {
-    visitors.push(visitor);
-    return door.refuses?.(visitor);
+async function start(auth: AuthOptions = {}): Promise<{ node: FakeNode; server: string; peers: Peer[] }> {
+  const peers: Peer[] = [];
+  const refuses = (peer: Peer): number | undefined => {
+    peers.push(peer);
+    return auth.refuses?.(peer);
   };
-  const node = await FakeNode.start(answer, { credentials: shows(ofNode), ...door, refuses });
+  const node = await FakeNode.start(answer, { credentials: serverTls(ofNode), ...auth, refuses });
   nodes.push(node);
-  return { node, server: `https://${node.address}`, visitors };
+  return { node, server: `https://${node.address}`, peers };
 }
 
 function client(options: Parameters<typeof connect>[0]): Client {
@@ -70,7 +70,7 @@ test("a host serves all nodes of a cluster with TLS and authentication, and acto
   hosts.push(await serving);
   const second = await two.node.session();
   await second.accept(2n, one.node, two.node);
-  assert.equal(two.visitors[0]?.authorization, "Bearer of-the-host");
+  assert.equal(two.peers[0]?.authorization, "Bearer of-the-host");
   const run = (principal: string) => {
     const asked = runOf("Who", "w", [[1n, "asks"]]);
     assert.ok(asked.case === "run" && asked.value.turns[0] !== undefined);
@@ -84,7 +84,7 @@ test("a host serves all nodes of a cluster with TLS and authentication, and acto
 });
 
 test("stream and unary calls authenticate by token or certificate", async () => {
-  const { server, visitors } = await start({ credentials: shows(ofNode, authority) });
+  const { server, peers } = await start({ credentials: serverTls(ofNode, authority) });
   const identity = certify("cart", authority);
   let tokens = 0;
   const token = async (): Promise<string> => `token-${(tokens += 1)}`;
@@ -94,14 +94,14 @@ test("stream and unary calls authenticate by token or certificate", async () => 
     assert.equal(await say(from), "hello");
   }
   assert.deepEqual(
-    visitors,
+    peers,
     ["token-1", "token-2", "token-3"].map((name) => ({ authorization: `Bearer ${name}`, certificate: "cart" })),
     "a function is asked for each stream and each call without one",
   );
 });
 
 test("all connection options can come from the environment", async () => {
-  const { node, visitors } = await start();
+  const { node, peers } = await start();
   const given = { SERVER: node.address, CA: ca, TOKEN: "Bearer of-the-environment\r\n" };
   const names = Object.entries(given).map(([name, value]) => [`CALLBOARD_${name}`, value] as const);
   const before = names.map(([name]) => [name, process.env[name]] as const);
@@ -114,18 +114,18 @@ test("all connection options can come from the environment", async () => {
   } finally {
     before.forEach(([name, value]) => (value === undefined ? delete process.env[name] : (process.env[name] = value)));
   }
-  assert.equal(visitors[0]?.authorization, "Bearer of-the-environment");
+  assert.equal(peers[0]?.authorization, "Bearer of-the-environment");
 });
 
 test("a rejected call returns the auth error and is not retried", async () => {
   for (const reason of ["UNAUTHENTICATED", "PERMISSION_DENIED"] as const) {
     const code = Code[reason];
-    const { server, visitors } = await start({ refuses: () => code });
+    const { server, peers } = await start({ refuses: () => code });
     for (const transport of ["stream", "unary"] as const) {
       const refused = say(client({ server, ca, token: "wrong", transport }));
       await assert.rejects(refused, { code, reason, message: "The key is not known; nothing was run.", retry: "never" });
     }
-    assert.equal(visitors.length, 2);
+    assert.equal(peers.length, 2);
   }
 });
 
@@ -184,27 +184,27 @@ test("certificates that were renewed on disk are used from the next connection o
   const mine = join(folder, "mine.pem");
   copyFileSync(ca, mine);
   const { node } = await start();
-  const front = await startFront(node.address);
-  const all = (["stream", "unary"] as const).map((transport) => client({ server: `https://${front.address}`, ca: mine, transport }));
+  const proxy = await startProxy(node.address);
+  const all = (["stream", "unary"] as const).map((transport) => client({ server: `https://${proxy.address}`, ca: mine, transport }));
   assert.deepEqual(await Promise.all(all.map((from) => say(from))), ["hello", "hello"]);
-  front.behind = undefined;
+  proxy.backend = undefined;
   node.sendAway();
   await node.leave();
   const next = certify("next-authority");
   copyFileSync(next.cert, mine);
-  front.behind = (await start({ credentials: shows(certify("next-node", next)) })).node.address;
+  proxy.backend = (await start({ credentials: serverTls(certify("next-node", next)) })).node.address;
   assert.deepEqual(await Promise.all(all.map((from) => say(from))), ["hello", "hello"]);
 });
 
 test("files and tokens tolerate copy-and-paste artifacts", async () => {
-  const { server, visitors } = await start();
+  const { server, peers } = await start();
   const pasted = join(folder, "pasted.pem");
   const [first, second] = [ca, certify("other-authority").cert].map((path) => readFileSync(path, "utf8").replaceAll("\n", "\r\n"));
   writeFileSync(pasted, `\uFEFFother:\r\n${second}\r\n  ours, until May:\r\n${first}`);
   for (const token of [" abc.def\n", "Bearer abc.def", "bearer  abc.def\r\n"]) {
     assert.equal(await say(client({ server, ca: pasted, token })), "hello");
   }
-  assert.deepEqual(new Set(visitors.map(({ authorization }) => authorization)), new Set(["Bearer abc.def"]));
+  assert.deepEqual(new Set(peers.map(({ authorization }) => authorization)), new Set(["Bearer abc.def"]));
 });
 
 test("invalid certificate files are rejected by name, without revealing the key", () => {
@@ -249,7 +249,7 @@ test("a token is sent unencrypted only to loopback or to an explicit http:// add
 });
 
 test("a TLS mismatch or an untrusted certificate is reported with advice", async () => {
-  const [{ node, server }, asking] = [await start(), await start({ credentials: shows(ofNode, authority) })];
+  const [{ node, server }, asking] = [await start(), await start({ credentials: serverTls(ofNode, authority) })];
   const plain = await FakeNode.start(answer);
   nodes.push(plain);
   const cases = [

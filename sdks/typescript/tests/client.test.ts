@@ -13,7 +13,7 @@ import { InvokeMode, InvokeStreamResponseSchema } from "#sdk/gen/callboard/gatew
 import type { ServerOptions } from "#sdk/wire/channel-factory";
 import { ChannelFactory } from "#sdk/wire/channel-factory";
 import { FakeNode } from "./support/fake-node.js";
-import { startFront } from "./support/front.js";
+import { startProxy } from "./support/proxy.js";
 
 const echo = { type: "Echo", actions: { say: jsonAction<string, string>("say") } };
 const nodes: FakeNode[] = [];
@@ -117,7 +117,7 @@ test("a call too large for the stream fails without affecting others", async () 
   await assert.rejects(ref.say("x".repeat(5 << 20)), large);
   assert.equal(await small, "small");
   // No node is needed, because the call is rejected before it is sent.
-  const unary = connect({ server: (await startFront()).address, transport: "unary" });
+  const unary = connect({ server: (await startProxy()).address, transport: "unary" });
   await assert.rejects(unary.ref(echo, "k").say("x".repeat(5 << 20)), large);
   await assert.rejects(unary.publish("news", "x".repeat(5 << 20)), large);
   unary.close();
@@ -127,7 +127,7 @@ test("a loopback connection bypasses the proxy", async () => {
   const node = await FakeNode.start(answer);
   nodes.push(node);
   const port = node.address.split(":")[1] ?? "";
-  const proxy = await startFront();
+  const proxy = await startProxy();
   process.env["http_proxy"] = `http://${proxy.address}`;
   try {
     for (const host of ["127.0.0.1", "localhost", "LocalHost", "0.0.0.0", "dns:127.0.0.1", "dns:///localhost", "ipv4:127.0.0.1"]) {

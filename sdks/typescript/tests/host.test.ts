@@ -8,9 +8,9 @@ import type { ServeOptions } from "@callboard/sdk";
 import { ActorError, Code, defineActor, jsonAction, serve, silentLogger } from "@callboard/sdk";
 import { RegisteredSchema } from "#sdk/gen/callboard/host/v1/host_pb";
 import { FakeNode, welcome } from "./support/fake-node.js";
-import type { TurnAsked } from "./support/frames.js";
+import type { TurnRequest } from "./support/frames.js";
 import { reason, reply, runOf } from "./support/frames.js";
-import { startFront } from "./support/front.js";
+import { startProxy } from "./support/proxy.js";
 import { hosts, nodes, startHost } from "./support/hosted.js";
 
 const events = new EventEmitter();
@@ -45,10 +45,10 @@ const subject = defineActor({
 });
 
 const start = (options: Partial<ServeOptions> = {}) => startHost({ actors: [subject], ...options });
-const run = (key: string, turns: readonly TurnAsked[]) => runOf("Subject", key, turns);
+const run = (key: string, turns: readonly TurnRequest[]) => runOf("Subject", key, turns);
 
 test("duplicate actor types are rejected before connecting", async () => {
-  const options = { server: (await startFront()).address, handleSignals: false };
+  const options = { server: (await startProxy()).address, handleSignals: false };
   await assert.rejects(serve({ ...options, actors: [subject, subject] }), TypeError);
   await assert.rejects(serve({ ...options, actors: [] }), /^TypeError: A host needs at least one actor type/);
 });
@@ -183,7 +183,7 @@ test("a host splits its credits among all nodes, and losing one does not affect 
 
 test("a sidecar host accepts only one address", async () => {
   const options = { actors: [subject], handleSignals: false, mode: "sidecar" } as const;
-  const [one, two] = [await startFront(), await startFront()];
+  const [one, two] = [await startProxy(), await startProxy()];
   await assert.rejects(serve({ ...options, server: `${one.address},${two.address}` }), TypeError);
 });
 

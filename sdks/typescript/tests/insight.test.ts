@@ -15,7 +15,7 @@ import { ActorFilter, ActorOrder, ActorsService } from "#sdk/gen/callboard/contr
 import { InsightService } from "#sdk/gen/callboard/control/v1/insight_pb";
 import { all, realNode, until } from "./support/real-node.js";
 
-const door = new EventEmitter();
+const latch = new EventEmitter();
 
 function readPrices(message: string, depth = 0): never {
   if (depth > 0) {
@@ -35,8 +35,8 @@ const shelf = defineActor({
       return text.length;
     },
     async hold() {
-      const opened = once(door, "open");
-      door.emit("held");
+      const opened = once(latch, "open");
+      latch.emit("held");
       await opened;
     },
     refuse() {
@@ -76,7 +76,7 @@ test("a type may be given by name, and an invalid type does not select all types
 });
 
 test("a busy actor reports its running call, its host and its waiting calls", async () => {
-  const held = once(door, "held");
+  const held = once(latch, "held");
   const calls: Promise<unknown>[] = [client.ref(shelf, "busy").hold(undefined, { idempotencyKey: "first" })];
   await held;
   try {
@@ -90,7 +90,7 @@ test("a busy actor reports its running call, its host and its waiting calls", as
     assert.deepEqual(await keys(client, { only: "busy" }), ["busy"]);
     assert.deepEqual(await keys(client, { largest: "mailbox" }), ["busy"]);
   } finally {
-    door.emit("open");
+    latch.emit("open");
     await Promise.all(calls);
   }
 });

@@ -25,7 +25,7 @@ from .definition import (
     Settings,
 )
 from .jsoncontainers import empty
-from .jsonvalue import form
+from .jsonvalue import converter_for
 from .ref import ActorRef, JsonRef
 from .sideeffects import Forward, Pipe
 from .statecodec import Migrate
@@ -161,7 +161,7 @@ class JsonActor(Actor[S, JsonRef]):
         return dataclasses.replace(with_timers(cls, made), settings=cls.settings)
 
     def initial(self) -> S:
-        make = empty(form, self.state_type) or self.state_type
+        make = empty(converter_for, self.state_type) or self.state_type
         try:
             made: S = make()
         except (TypeError, ValueError) as error:

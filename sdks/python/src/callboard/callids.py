@@ -39,7 +39,7 @@ class CallIds:
         self.key = key
         self._again = again
         self._compensates = compensates
-        self._spent: set[int] = set()
+        self._needs_new_id: set[int] = set()
         self._next = 0
 
     def next(self) -> int:
@@ -56,12 +56,12 @@ class CallIds:
         """Records a failed call, and whether its next attempt needs a new id."""
         refused = isinstance(error, ActorError) and error.retry in (Retry.NEVER, Retry.UNSPECIFIED)
         if is_crash(error) or (self._compensates and refused):
-            self._spent.add(number)
+            self._needs_new_id.add(number)
 
     def again(self) -> dict[str, int]:
         """Returns, per call number, how many ids have been used up after this attempt."""
         more = dict(self._again)
-        for number in self._spent:
+        for number in self._needs_new_id:
             more[str(number)] = more.get(str(number), 0) + 1
         return more
 

@@ -100,8 +100,8 @@ class JsonCodec(Generic[T]):
 
     def __init__(self, value_type: Any = None) -> None:
         self.value_type = value_type
-        self._form = jsonvalue.form(value_type)
-        self._read = self._form.read
+        self._converter = jsonvalue.converter_for(value_type)
+        self._read = self._converter.read
 
     def encode(self, value: T) -> bytes:
         data = jsonvalue.dumps(value, secrets=True)
@@ -124,7 +124,7 @@ class JsonCodec(Generic[T]):
         """Encodes a value that must decode to an equal value. Otherwise raises `UnfitError`, a
         TypeError, with the path of the offending part.
         """
-        return jsontext.text(self._form.write(value))
+        return jsontext.text(self._converter.write(value))
 
     def decode(self, payload: Payload) -> T:
         if media_type(payload.content_type) != JSON:

@@ -41,7 +41,7 @@ class ConnectionConfig:
         #: The host:port of each configured node.
         self.addresses = list(dict.fromkeys(one.at for one in servers))
         #: Addresses written with http://, which permits sending a token without TLS.
-        self._closed = {one.at for one in servers if one.scheme == "http"}
+        self._plaintext = {one.at for one in servers if one.scheme == "http"}
         self._files: _Files | None = None
         self._credentials = credentials
         if credentials is None and is_tls(servers, default=files.given):
@@ -60,7 +60,7 @@ class ConnectionConfig:
         if self._token is None or self._credentials is not None or is_loopback(address):
             return
         # If any configured address has http://, also allow the addresses that nodes advertise.
-        if address in self._closed or (self._closed and address not in self.addresses):
+        if address in self._plaintext or (self._plaintext and address not in self.addresses):
             return
         raise ValueError(
             f"the token would be sent to {address} without TLS: use https://{address}, or set the "
@@ -88,9 +88,9 @@ class _Files:
     def __init__(
         self, ca: FilePath | None, cert: FilePath | None, cert_key: FilePath | None
     ) -> None:
-        self._ca = _given(ca, "ca", "CALLBOARD_CA")
-        self._cert = _given(cert, "cert", "CALLBOARD_CERT")
-        self._key = _given(cert_key, "cert_key", "CALLBOARD_CERT_KEY")
+        self._ca = _file_option(ca, "ca", "CALLBOARD_CA")
+        self._cert = _file_option(cert, "cert", "CALLBOARD_CERT")
+        self._key = _file_option(cert_key, "cert_key", "CALLBOARD_CERT_KEY")
         #: True if at least one file is configured.
         self.given = any((self._ca, self._cert, self._key))
 
@@ -109,7 +109,7 @@ class _Files:
         return grpc.ssl_channel_credentials(roots, key, cert)
 
 
-def _given(path: FilePath | None, option: str, variable: str) -> tuple[FilePath, str] | None:
+def _file_option(path: FilePath | None, option: str, variable: str) -> tuple[FilePath, str] | None:
     """Returns the file's path and the name of the option or variable that set it."""
     if path:
         return path, option

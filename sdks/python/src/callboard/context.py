@@ -75,9 +75,9 @@ class ReadContext(Generic[S]):
     @property
     def state(self) -> S:
         """The actor's state. After the turn has ended, this is a copy."""
-        return self._cell.get() if not self._running.ended else self._late()
+        return self._cell.get() if not self._running.ended else self._state_after_turn()
 
-    def _late(self) -> S:
+    def _state_after_turn(self) -> S:
         """Returns a copy of the state for a task that outlives its turn, because the next turn may
         already be using the original.
         """
@@ -283,7 +283,7 @@ class Context(ReadContext[S]):
     @property
     def state(self) -> S:
         """The actor's state, which you can mutate or assign. After the turn, this is a copy."""
-        return self._cell.get() if not self._running.ended else self._late()
+        return self._cell.get() if not self._running.ended else self._state_after_turn()
 
     @state.setter
     def state(self, value: S) -> None:

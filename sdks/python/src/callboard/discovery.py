@@ -91,13 +91,13 @@ class Discovery:
             return list(self.configured)
         wanted: dict[str, None] = {}
         for address in self.configured:
-            if self._server(self._answered.get(address, 0)) in (None, address):
+            if self._preferred_address(self._answered.get(address, 0)) in (None, address):
                 wanted[address] = None
         for node_id, address in self._members.items():
-            wanted[self._server(node_id) or address] = None
+            wanted[self._preferred_address(node_id) or address] = None
         return list(wanted)
 
-    def _server(self, node_id: int) -> str | None:
+    def _preferred_address(self, node_id: int) -> str | None:
         """Returns the address to use for a node, or None if any of its addresses may be tried."""
         if node_id in self._held:
             return self._held[node_id]

@@ -20,44 +20,44 @@ _LISTS = (list, Sequence, Collection, Iterable)
 _MAPS = (dict, Mapping, Counter, OrderedDict, defaultdict)
 
 
-def build(kind: Any, form: Resolver) -> Converter | None:
+def build(kind: Any, converter_for: Resolver) -> Converter | None:
     """Returns the converter for a container type, or None for other types."""
     origin = typing.get_origin(kind)
     args = typing.get_args(kind)
     if origin is None:
-        return _bare(form, kind)
+        return _bare(converter_for, kind)
     if origin in (Union, UnionType):
-        return _union(form, args)
+        return _union(converter_for, args)
     if origin is typing.Annotated or getattr(origin, "_name", None) in _EXTRA:
-        return form(args[0])
+        return converter_for(args[0])
     if origin is Literal:
         return _literal(args)
     if not isinstance(origin, type):
         return ANY
     if origin is tuple and not (len(args) == 2 and args[1] is Ellipsis):
-        return sequence(tuple, [form(one) for one in args if one != ()])
+        return sequence(tuple, [converter_for(one) for one in args if one != ()])
     if issubclass(origin, Mapping):
-        return _map(form, origin, *args)
+        return _map(converter_for, origin, *args)
     if issubclass(origin, (list, tuple, deque, Set)) or origin in _LISTS:
-        return _items(form, origin, args[0])
+        return _items(converter_for, origin, args[0])
     return None
 
 
-def _bare(form: Resolver, kind: Any) -> Converter | None:
+def _bare(converter_for: Resolver, kind: Any) -> Converter | None:
     """Returns the converter for a container type without type arguments."""
     if not isinstance(kind, type):
         return None
     if hasattr(kind, "__total__") and hasattr(kind, "__annotations__"):
-        return _typed_dict(form, kind)
+        return _typed_dict(converter_for, kind)
     if issubclass(kind, tuple) and hasattr(kind, "_fields"):
         hints = typing.get_type_hints(kind, include_extras=True)
-        return sequence(kind, [form(hints.get(name, Any)) for name in kind._fields])
+        return sequence(kind, [converter_for(hints.get(name, Any)) for name in kind._fields])
     if kind is dict or kind is Mapping:
         return Converter(_read_object, _write_object)
     if issubclass(kind, Mapping):
-        return _map(form, kind)
+        return _map(converter_for, kind)
     if issubclass(kind, (list, tuple, deque, Set)) or kind in _LISTS:
-        return _items(form, kind, Any)
+        return _items(converter_for, kind, Any)
     return None
 
 
@@ -74,8 +74,8 @@ def _write_object(value: Any) -> Any:
     return value
 
 
-def _items(form: Resolver, origin: Any, item: Any) -> Converter:
-    made = form(item)
+def _items(converter_for: Resolver, origin: Any, item: Any) -> Converter:
+    made = converter_for(item)
     loose = origin in (Sequence, Collection, Iterable)
     container = list if loose else set if origin is Set else origin
     takes: Any = (list, tuple) if loose else (set, frozenset) if origin is Set else origin
@@ -123,11 +123,13 @@ def sequence(kind: type[Any], items: Sequence[Converter]) -> Converter:
     return Converter(read, write)
 
 
-def _map(form: Resolver, origin: Any, key_kind: Any = Any, value_kind: Any = Any) -> Converter:
+def _map(
+    converter_for: Resolver, origin: Any, key_kind: Any = Any, value_kind: Any = Any
+) -> Converter:
     if origin is Counter:
         value_kind = int
-    keys, values = form(key_kind), form(value_kind)
-    make = _map_maker(form, origin, value_kind)
+    keys, values = converter_for(key_kind), converter_for(value_kind)
+    make = _map_maker(converter_for, origin, value_kind)
     read_key, write_key = keys.read_key, keys.write_key
 
     def read(value: Any) -> Any:
@@ -156,21 +158,21 @@ def _map(form: Resolver, origin: Any, key_kind: Any = Any, value_kind: Any = Any
 
 
 def _map_maker(
-    form: Resolver, origin: Any, value_kind: Any
+    converter_for: Resolver, origin: Any, value_kind: Any
 ) -> Callable[[dict[Any, Any]], Any] | None:
     """Returns a function that converts a decoded dict to the declared mapping type, or None if a
     plain dict is enough.
     """
     if origin is defaultdict:
-        return lambda found: defaultdict(empty(form, value_kind), found)
+        return lambda found: defaultdict(empty(converter_for, value_kind), found)
     return origin if origin in (Counter, OrderedDict) else None
 
 
-def empty(form: Resolver, kind: Any) -> Callable[[], Any] | None:
+def empty(converter_for: Resolver, kind: Any) -> Callable[[], Any] | None:
     """Returns a factory for the empty value of a type, or None if there is no known factory."""
     origin = typing.get_origin(kind) or kind
     if origin is defaultdict:
-        return lambda: form(kind).read({})
+        return lambda: converter_for(kind).read({})
     if origin in (Union, UnionType):
         return (lambda: None) if type(None) in typing.get_args(kind) else None
     if origin in (int, float, str, bool, list, dict, set):
@@ -181,7 +183,7 @@ def empty(form: Resolver, kind: Any) -> Callable[[], Any] | None:
     return kind if records else None
 
 
-def _typed_dict(form: Resolver, kind: Any) -> Converter:
+def _typed_dict(converter_for: Resolver, kind: Any) -> Converter:
     """Returns the converter for a TypedDict. Missing keys stay missing, and unknown
     keys are kept.
     """
@@ -190,7 +192,7 @@ def _typed_dict(form: Resolver, kind: Any) -> Converter:
     def known() -> dict[str, Converter]:
         if not members:
             hints = typing.get_type_hints(kind, include_extras=True)
-            members.update({name: form(hint) for name, hint in hints.items()})
+            members.update({name: converter_for(hint) for name, hint in hints.items()})
         return members
 
     def read(value: Any) -> Any:
@@ -238,8 +240,8 @@ def _literal(args: tuple[Any, ...]) -> Converter:
 _NONE = object()
 
 
-def _union(form: Resolver, args: tuple[Any, ...]) -> Converter:
-    some = [form(one) for one in args if one is not type(None)]
+def _union(converter_for: Resolver, args: tuple[Any, ...]) -> Converter:
+    some = [converter_for(one) for one in args if one is not type(None)]
     optional = len(some) < len(args)
     one = some[0] if len(some) == 1 else _either(some)
 
@@ -272,11 +274,11 @@ def _either(forms: list[Converter]) -> Converter:
                 continue
             if written == wanted:
                 return found
-            lost = _lost(value, jsontext.loads(written))
+            lost = _count_missing(value, jsontext.loads(written))
             if best is None or lost < best[0]:
                 best = (lost, found)
         if best is None:
-            raise _none_fits(problems)
+            raise _union_error(problems)
         return best[1]
 
     def write(value: Any) -> Any:
@@ -299,7 +301,7 @@ def _either(forms: list[Converter]) -> Converter:
     return Converter(read, write)
 
 
-def _none_fits(problems: list[Exception]) -> PayloadError:
+def _union_error(problems: list[Exception]) -> PayloadError:
     """Combines the errors with which the types of a union refused a value."""
     errors = [one if isinstance(one, PayloadError) else PayloadError(str(one)) for one in problems]
     refusal = PayloadError("; ".join(map(str, errors)))
@@ -309,7 +311,7 @@ def _none_fits(problems: list[Exception]) -> PayloadError:
     return refusal
 
 
-def _lost(before: Any, after: Any) -> int:
+def _count_missing(before: Any, after: Any) -> int:
     """Returns how many fields of `before` are missing from `after`."""
     if not isinstance(before, dict) or not isinstance(after, dict):
         return 0

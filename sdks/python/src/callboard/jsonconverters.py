@@ -1,6 +1,6 @@
 """Converters between Python types and JSON, which preserve each value on a round trip.
 
-`jsonvalue.form` selects the converter for a type. sdks/JSON.md specifies the encodings.
+`jsonvalue.converter_for` selects the converter for a type. sdks/JSON.md specifies the encodings.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from .jsontimes import format_datetime, format_duration, parse_datetime, parse_d
 T = TypeVar("T")
 
 #: The size of the converter cache.
-FORMS_MAX = 4096
+CONVERTERS_MAX = 4096
 
 #: The exceptions with which application code conventionally rejects a value. Parsers raise
 #: LookupError and AttributeError for an unknown name or a value of the wrong shape.

@@ -17,13 +17,13 @@ from .jsontext import JsonNumber, in_order, member
 from .jsontimes import same_instant
 
 
-def build(kind: Any, form: Resolver) -> Converter | None:
+def build(kind: Any, converter_for: Resolver) -> Converter | None:
     """Returns the converter for a record type, or None for other types."""
     record = typing.get_origin(kind) or kind
     if not isinstance(record, type):
         return None
     if dataclasses.is_dataclass(record):
-        return _dataclass(form, record, kind)
+        return _dataclass(converter_for, record, kind)
     # This method marks every type that Pydantic can validate: models, and types like SecretStr.
     if hasattr(kind, "__get_pydantic_core_schema__"):
         return _pydantic(kind)
@@ -49,7 +49,7 @@ def _model_like(kind: Any) -> Converter:
     return Converter(read, write)
 
 
-def _dataclass(form: Resolver, kind: type[Any], declared: Any) -> Converter:
+def _dataclass(converter_for: Resolver, kind: type[Any], declared: Any) -> Converter:
     """Returns the converter for a dataclass. `declared` includes any type arguments."""
     members: dict[str, Converter] = {}  # filled lazily, to support recursive types
     later = [one.name for one in dataclasses.fields(kind) if not one.init]
@@ -61,7 +61,7 @@ def _dataclass(form: Resolver, kind: type[Any], declared: Any) -> Converter:
             for one in dataclasses.fields(kind):
                 # Treat `name: str = None` as optional, despite its annotation.
                 hint = Union[hints[one.name], None] if one.default is None else hints[one.name]
-                found[one.name] = form(hint)
+                found[one.name] = converter_for(hint)
             members.update(found)
         return members
 
@@ -205,7 +205,7 @@ def _parts(value: Any, dump: Callable[[], Any]) -> Any:
 def _opened(value: Any) -> Any:
     if getattr(value, "__pydantic_root_model__", False):
         return _opened(value.root)
-    names = _members(value)
+    names = _field_names(value)
     if names is not None:
         return {name: _opened(getattr(value, name, None)) for name in names}
     if isinstance(value, dict):
@@ -284,7 +284,7 @@ def difference(before: Any, after: Any) -> str | None:
         return None
     if same_instant(before, after):
         return None
-    names = _members(before) if type(before) is type(after) else None
+    names = _field_names(before) if type(before) is type(after) else None
     if names is not None:
         steps = [(f".{name}", getattr(before, name), getattr(after, name)) for name in names]
     elif isinstance(before, dict) and isinstance(after, dict) and before.keys() == after.keys():
@@ -293,7 +293,7 @@ def difference(before: Any, after: Any) -> str | None:
         if len(before) != len(after):
             return f": {shown(before)} would be read back as {shown(after)}"
         steps = [(f"[{at}]", *pair) for at, pair in enumerate(zip(before, after, strict=True))]
-    elif type(before) is type(after) and not _compares(type(before)):
+    elif type(before) is type(after) and not _defines_eq(type(before)):
         return None  # compared by identity, so a copy is never equal
     else:
         cure = ""
@@ -307,11 +307,11 @@ def difference(before: Any, after: Any) -> str | None:
     return None
 
 
-def _compares(kind: type[Any]) -> bool:
+def _defines_eq(kind: type[Any]) -> bool:
     return any("__eq__" in one.__dict__ for one in kind.__mro__ if one is not object)
 
 
-def _members(value: Any) -> list[str] | None:
+def _field_names(value: Any) -> list[str] | None:
     """Returns the field names of a record, or None for other values."""
     if dataclasses.is_dataclass(value):
         return [one.name for one in dataclasses.fields(value)]

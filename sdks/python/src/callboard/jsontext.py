@@ -125,7 +125,7 @@ def unfit(value: object) -> str:
     kind = type(value)
     if hasattr(value, "__await__"):
         return f"{kind.__name__} was never awaited; add await before it"
-    instead = next((text for base, text in _INSTEAD if isinstance(value, base)), None)
+    instead = next((text for base, text in _ALTERNATIVES if isinstance(value, base)), None)
     if dataclasses.is_dataclass(kind):
         instead = "dataclasses.asdict(...)"
     elif hasattr(kind, "model_dump"):
@@ -146,7 +146,7 @@ _SAFE = frozenset({str, int, bool, type(None)})
 _OBJECTS = frozenset({dict, OrderedDict, MappingProxyType})
 
 #: Suggested replacements for types that JSON does not support.
-_INSTEAD: tuple[tuple[Any, str], ...] = (
+_ALTERNATIVES: tuple[tuple[Any, str], ...] = (
     (enum.Enum, "its .value"),
     (tuple, "list(...)"),
     (set, "sorted(...)"),
@@ -201,7 +201,7 @@ class _Exact(Exception):
     """Signals that the value contains a `JsonNumber`, which `json` cannot serialize."""
 
 
-def _other(value: Any) -> Any:
+def _encode_default(value: Any) -> Any:
     if isinstance(value, JsonNumber):
         raise _Exact
     if isinstance(value, MappingProxyType):
@@ -211,7 +211,7 @@ def _other(value: Any) -> Any:
 
 # Created once, because json.dumps and json.loads create new ones on each call with options.
 _ENCODER = json.JSONEncoder(
-    default=_other, separators=(",", ":"), ensure_ascii=False, allow_nan=False
+    default=_encode_default, separators=(",", ":"), ensure_ascii=False, allow_nan=False
 )
 _DECODER = json.JSONDecoder(parse_float=_real, parse_constant=_constant)
 

@@ -13,11 +13,11 @@ _DURATION = re.compile(
 
 def format_datetime(value: datetime) -> str:
     """Formats a datetime as Java and JavaScript do: Z for UTC, and 0, 3 or 6 fraction digits."""
-    text = value.isoformat(timespec="auto" if value.microsecond % 1000 else _needed(value))
+    text = value.isoformat(timespec="auto" if value.microsecond % 1000 else _timespec(value))
     return text[:-6] + "Z" if text.endswith("+00:00") else text
 
 
-def _needed(value: datetime) -> str:
+def _timespec(value: datetime) -> str:
     return "milliseconds" if value.microsecond else "seconds"
 
 

@@ -22,7 +22,7 @@ from . import jsoncontainers, jsonrecords, jsontext
 from .errors import PayloadError, UnfitError
 from .jsonconverters import (
     ANY,
-    FORMS_MAX,
+    CONVERTERS_MAX,
     NOTHING,
     REGISTERED,
     SCALARS,
@@ -44,16 +44,16 @@ _BY_TYPE = (datetime, date, time, timedelta, UUID, bytes, bytearray, Decimal)
 T = TypeVar("T")
 
 
-def form(kind: Any) -> Converter:
+def converter_for(kind: Any) -> Converter:
     """Returns the converter for a type."""
     try:
-        return _form(kind)
+        return _cached_converter(kind)
     except TypeError:  # unhashable type expressions, such as Annotated with a list
         return _build(kind)
 
 
-@functools.lru_cache(FORMS_MAX)
-def _form(kind: Any) -> Converter:
+@functools.lru_cache(CONVERTERS_MAX)
+def _cached_converter(kind: Any) -> Converter:
     return _build(kind)
 
 
@@ -67,10 +67,10 @@ def _build(kind: Any) -> Converter:
     if known is not None:
         return known
     if hasattr(kind, "__supertype__"):  # NewType
-        return form(kind.__supertype__)
+        return converter_for(kind.__supertype__)
     if type(kind).__name__ == "TypeAliasType":  # `type X = ...`, which may contain itself
-        return lazy(lambda: form(kind.__value__))
-    made = jsonrecords.build(kind, form) or jsoncontainers.build(kind, form)
+        return lazy(lambda: converter_for(kind.__value__))
+    made = jsonrecords.build(kind, converter_for) or jsoncontainers.build(kind, converter_for)
     if made is not None:
         return made
     if isinstance(kind, type) and issubclass(kind, enum.Enum):
@@ -111,7 +111,7 @@ def json_type(kind: type[T], *, write: Callable[[T], Any], read: Callable[[Any],
         return text
 
     REGISTERED[kind] = Converter(made, written, made, key)
-    _form.cache_clear()
+    _cached_converter.cache_clear()
 
 
 def _enum(kind: type[enum.Enum]) -> Converter:
@@ -148,7 +148,7 @@ def _enum(kind: type[enum.Enum]) -> Converter:
 
 def reader(kind: Any) -> Callable[[Any], Any]:
     """Returns a function that converts a parsed JSON value to `kind`, or raises `PayloadError`."""
-    return form(kind).read
+    return converter_for(kind).read
 
 
 def dumps(value: Any, *, secrets: bool = False) -> bytes:
@@ -186,7 +186,7 @@ def _reply(value: Any, kind: Any) -> Any:
         pass
     if kind not in (None, Any):
         try:
-            form(kind).write(value)
+            converter_for(kind).write(value)
             return plain(value)
         except UnfitError:
             pass  # does not match the annotation; try its parts individually
@@ -217,7 +217,7 @@ def plain(value: Any, secrets: bool = False) -> Any:
         return value
     if isinstance(value, _BY_TYPE):
         kind = next(one for one in _BY_TYPE if isinstance(value, one))
-        return form(kind).write(value)
+        return converter_for(kind).write(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         fields = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
         return _members(fields, secrets)
@@ -258,7 +258,7 @@ def _members(value: Mapping[Any, Any], secrets: bool) -> dict[str, Any]:
 def _key(name: Any) -> str:
     if type(name) is str:
         return name
-    known: Converter = registered(name) or form(type(name))
+    known: Converter = registered(name) or converter_for(type(name))
     if name is None or known.write_key is None:
         raise UnfitError(f"{name!r} cannot be a key in JSON; use str keys, or a list of pairs")
     return known.write_key(name)
@@ -272,4 +272,4 @@ def _within(step: str, do: Callable[[Any, Any], Any], value: Any, how: Any) -> A
         raise
 
 
-__all__ = ["dumps", "dumps_reply", "form", "loads", "plain", "reader", "unfit"]
+__all__ = ["converter_for", "dumps", "dumps_reply", "loads", "plain", "reader", "unfit"]

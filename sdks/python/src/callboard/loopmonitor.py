@@ -29,7 +29,7 @@ class LoopMonitor:
 
     def __init__(self, limit: float = BLOCKED_SECONDS) -> None:
         self._loop = asyncio.get_running_loop()
-        self._on_watchdog = threading.get_ident()
+        self._loop_thread = threading.get_ident()
         self._limit = limit
         self._stopped = threading.Event()
         threading.Thread(target=self._run, name="callboard-watch", daemon=True).start()
@@ -53,7 +53,7 @@ class LoopMonitor:
                 "the event loop is blocked at %s; no actor on this host can make progress, and "
                 "the node will rerun their turns on another host. Make the action a plain def, "
                 "or await loop.run_in_executor(...)",
-                _place(sys._current_frames().get(self._on_watchdog)),
+                _location(sys._current_frames().get(self._loop_thread)),
             )
             while not responded.wait(self._limit):
                 if self._stopped.is_set() or self._loop.is_closed():
@@ -61,7 +61,7 @@ class LoopMonitor:
             LOG.warning("the event loop was blocked for %.1f s", time.monotonic() - began)
 
 
-def _place(frame: FrameType | None) -> str:
+def _location(frame: FrameType | None) -> str:
     """Returns the location of the innermost frame outside the SDK and the standard library."""
     library = os.path.dirname(os.__file__) + os.sep
     found = innermost = frame

@@ -50,21 +50,21 @@ def match_records(before: list[Record], after: list[Record], kept: set[int]) -> 
     object identity.
     """
     if None not in after[0].place:
-        same = id(after[0]) not in kept and _is_changed(before[0], after[0])
+        same = id(after[0]) not in kept and _is_same_object(before[0], after[0])
         return [(before[0], after[0])] if same else []
     gone = [one for one in before if id(one) not in kept]
     new = [one for one in after if id(one) not in kept]
     for name in _NAMES:
-        if _are_named(before, name) and _are_named(after, name):
+        if _have_unique_ids(before, name) and _have_unique_ids(after, name):
             named = {one.known[name]: one for one in gone}
             pairs = ((named.get(one.known[name]), one) for one in new)
             return [(was, now) for was, now in pairs if was is not None]
     pairs_equal = _equal(gone, new)
     found = {id(one) for pair in pairs_equal for one in pair}
-    return pairs_equal + _alike(before, after, kept | found)
+    return pairs_equal + _match_similar(before, after, kept | found)
 
 
-def _are_named(records: list[Record], name: str) -> bool:
+def _have_unique_ids(records: list[Record], name: str) -> bool:
     names = [one.known.get(name) for one in records]
     return all(type(one) in (str, int) for one in names) and len(set(names)) == len(names)
 
@@ -81,33 +81,35 @@ def _equal(gone: list[Record], new: list[Record]) -> list[_Pair]:
     return [pair for was, now in alike for pair in zip(was, now, strict=True)]
 
 
-def _alike(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
+def _match_similar(before: list[Record], after: list[Record], kept: set[int]) -> list[_Pair]:
     """Pairs a new object with an old one if most of their field values are the same, and at least
     one of the shared values is unique in the list.
     """
-    was, now = (Counter(mark for one in some for mark in _marks(one)) for some in (before, after))
-    owners = {mark: one for one in before for mark in _marks(one) if was[mark] == 1}
+    was, now = (
+        Counter(entry for one in some for entry in _field_values(one)) for some in (before, after)
+    )
+    owners = {entry: one for one in before for entry in _field_values(one) if was[entry] == 1}
     found = []
     for index, one in enumerate(after):
         if id(one) in kept:
             continue
         usual = _defaults(one.owner)
-        own = [mark for mark in _marks(one) if mark in owners and now[mark] == 1]
-        own = [mark for mark in own if mark[0] not in usual]
-        origins = {id(owners[mark]): owners[mark] for mark in own}
-        words = {id(owners[mark]) for mark in own if isinstance(one.known[mark[0]], str)}
+        own = [entry for entry in _field_values(one) if entry in owners and now[entry] == 1]
+        own = [entry for entry in own if entry[0] not in usual]
+        origins = {id(owners[entry]): owners[entry] for entry in own}
+        words = {id(owners[entry]) for entry in own if isinstance(one.known[entry[0]], str)}
         if len(before) == len(after) and words == {id(before[index])}:
             # The object's unique strings all match the old object at the same index, so choose that
             # one. A number that matches a different old object is a coincidence.
             origins = {id(before[index]): before[index]}
         if len(origins) == 1:
             (origin,) = origins.values()
-            if id(origin) not in kept and _kept_most(origin.known, one.known):
+            if id(origin) not in kept and _mostly_unchanged(origin.known, one.known):
                 found.append((origin, one))
     return found
 
 
-def _marks(record: Record) -> list[tuple[str, Any]]:
+def _field_values(record: Record) -> list[tuple[str, Any]]:
     return [
         (name, item if isinstance(item, (str, int, float)) else jsontext.text(item))
         for name, item in record.known.items()
@@ -115,7 +117,7 @@ def _marks(record: Record) -> list[tuple[str, Any]]:
     ]
 
 
-def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
+def _mostly_unchanged(before: dict[str, Any], now: dict[str, Any]) -> bool:
     """Returns whether more than half of the distinctive fields are unchanged. Exactly half is
     enough if the first field is among them, because it usually identifies the object.
 
@@ -126,7 +128,7 @@ def _kept_most(before: dict[str, Any], now: dict[str, Any]) -> bool:
     return 2 * len(kept) + (kept[:1] == list(before)[:1]) > len(distinctive)
 
 
-def _is_changed(before: Record, now: Record) -> bool:
+def _is_same_object(before: Record, now: Record) -> bool:
     """Returns whether `now` is a modified version of `before`, which had the same path.
 
     This is always true for the root. A nested object must keep its id, if it has one. It must also

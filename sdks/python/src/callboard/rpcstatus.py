@@ -22,7 +22,7 @@ _RETRY_INFO = "google.rpc.RetryInfo"
 DOMAIN = "callboard.io"
 
 #: Matches the connection errors that occur when only one side uses TLS.
-_TLS_DIFFERS = re.compile(r"^failed to connect.*(Socket closed|reset by peer|WRONG_VERSION)")
+_TLS_MISMATCH = re.compile(r"^failed to connect.*(Socket closed|reset by peer|WRONG_VERSION)")
 _TLS_ADVICE = (
     "; use an https:// address if the node has TLS, or http:// if it does not; the node may also "
     "require a client certificate"
@@ -78,7 +78,7 @@ def call_error(error: grpc.RpcError, request_id: str = "") -> CallError:
     """Converts a failed RPC to a `CallError`, using its status details if there are any."""
     code = Code.of(error.code().value[0])
     text = error.details() or ""
-    if _TLS_DIFFERS.search(text):
+    if _TLS_MISMATCH.search(text):
         text += _TLS_ADVICE
     made = CallError(code, code.name, text, retry=_retry_of(code))
     for key, value in error.trailing_metadata() or ():

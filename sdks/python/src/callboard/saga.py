@@ -16,7 +16,7 @@ from .callids import CallIds, is_crash
 from .errors import ActorError, CallError, Code, Retry, UnfitError
 from .ids import uuid7
 from .jsontext import text
-from .jsonvalue import dumps, dumps_reply, form, loads, reader
+from .jsonvalue import converter_for, dumps, dumps_reply, loads, reader
 from .ref import Call, json_action
 
 if TYPE_CHECKING:
@@ -164,7 +164,7 @@ class Saga(Generic[S, D]):
             raise ValueError("a saga needs at least one attempt, and watch must be positive")
         self._steps = tuple(steps)
         self._names = names
-        self._places = {
+        self._step_indexes = {
             name: at for at, step in enumerate(steps) for name in (step.name, *step.formerly)
         }
         self._load = load
@@ -187,7 +187,7 @@ class Saga(Generic[S, D]):
                 f"saga {old.id} is {old.status}; nothing was started, wait until it has finished",
                 metadata={"saga": old.id},
             )
-        progress = Progress(uuid7(), "running", self._names[0], 1, data=self._kept(data))
+        progress = Progress(uuid7(), "running", self._names[0], 1, data=self._encode_data(data))
         self._save(ctx.state, progress)
         self._tell(ctx, progress, 0.0)
         self._tell_watch(ctx, progress)
@@ -225,7 +225,7 @@ class Saga(Generic[S, D]):
             return
         if progress.status not in _IN_PROGRESS:
             return
-        if progress.step not in self._places:
+        if progress.step not in self._step_indexes:
             # A newer version of the code added the step, or the step was renamed.
             ctx.log.error(
                 "saga %s is at step %s, which this host does not define; waiting for a host that "
@@ -241,7 +241,7 @@ class Saga(Generic[S, D]):
             await self._run(ctx, progress)
 
     async def _run(self, ctx: Context[S], progress: Progress) -> None:
-        step = self._steps[self._place(progress)]
+        step = self._steps[self._step_index(progress)]
         undo = progress.status == "compensating"
         key = f"{progress.id}/{step.name}"
         if undo:
@@ -256,7 +256,7 @@ class Saga(Generic[S, D]):
                 if inspect.isawaitable(answered):
                     answered = await answered
                 data = data if answered is None else answered
-            plain = self._kept(data)
+            plain = self._encode_data(data)
             ctx._check_state()
         except (Exception, SystemExit) as error:
             if ctx.cancelled:
@@ -287,7 +287,7 @@ class Saga(Generic[S, D]):
 
     def _following(self, progress: Progress) -> str | None:
         """Returns the next step to run or compensate, or None if there is none."""
-        at = self._place(progress)
+        at = self._step_index(progress)
         if progress.status == "running":
             return self._names[at + 1] if at + 1 < len(self._names) else None
         return self._compensated_before(at)
@@ -318,7 +318,7 @@ class Saga(Generic[S, D]):
             return failed
         # Do not compensate a rejected step, because it had no effect. Do compensate a step that ran
         # out of attempts, because it may have taken effect.
-        at = self._place(progress)
+        at = self._step_index(progress)
         back = self._compensated_before(at if refused else at + 1)
         failed = dataclasses.replace(failed, attempt=0, refused=0, again={})
         if back is None:
@@ -334,18 +334,18 @@ class Saga(Generic[S, D]):
             self._tell(ctx, progress, 0.0)
         self._tell_watch(ctx, progress)
 
-    def _place(self, progress: Progress) -> int:
+    def _step_index(self, progress: Progress) -> int:
         """Returns the index of the current step."""
-        return self._places[progress.step]
+        return self._step_indexes[progress.step]
 
-    def _kept(self, data: Any) -> Any:
+    def _encode_data(self, data: Any) -> Any:
         """Encodes the data for storage. Raises `UnfitError` if it would not survive a
         round trip.
         """
         try:
             if self._data_type is None or isinstance(data, dict):
                 return loads(dumps_reply(data, self._data_type))
-            kept = loads(text(form(self._data_type).write(data)))
+            kept = loads(text(converter_for(self._data_type).write(data)))
             self._read(kept)
             return kept
         except UnfitError as error:

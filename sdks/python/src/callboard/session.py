@@ -154,7 +154,7 @@ class Session:
                 if response is None:  # gRPC returns None for bytes that it cannot decode
                     raise SessionEnded("the node sent a message that cannot be decoded")
                 for frame in response.frames:
-                    self._take(frame)
+                    self._handle_frame(frame)
         except grpc.aio.AioRpcError as error:
             raise _ended(error) from error
         except asyncio.TimeoutError as error:
@@ -225,7 +225,7 @@ class Session:
         features.check_types(register, self.protocol_minor)
         self._send_buffer.batch(register.ByteSize()).frames.add().register.CopyFrom(register)
         for frame in frames[1:]:
-            self._take(frame)
+            self._handle_frame(frame)
 
     def _welcome(self, welcome: Welcome) -> None:
         if welcome.protocol_major != PROTOCOL_MAJOR:
@@ -243,7 +243,7 @@ class Session:
                 self._send_buffer.bytes_max, limits.message_bytes_max // 2
             )
 
-    def _take(self, frame: NodeFrame) -> None:
+    def _handle_frame(self, frame: NodeFrame) -> None:
         kind = frame.WhichOneof("frame")
         if kind == "run":
             if frame.run.HasField("state_token"):

@@ -14,7 +14,7 @@ from typing import Any
 
 from .webservers import WebServers
 
-ENDING = (signal.SIGTERM, signal.SIGINT)
+SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
 @contextmanager
@@ -30,7 +30,7 @@ def on_shutdown_signal(stop: Callable[[WebServers], None]) -> Iterator[None]:
     # Ensures that `stop` is called only once. `on_signal` uninstalls itself, but a handler that was
     # installed later and chains to it still calls it for every signal.
     first = threading.Lock()
-    before = {number: signal.getsignal(number) for number in ENDING}
+    before = {number: signal.getsignal(number) for number in SHUTDOWN_SIGNALS}
 
     def restore() -> None:
         for number, old in before.items():
@@ -51,7 +51,7 @@ def on_shutdown_signal(stop: Callable[[WebServers], None]) -> Iterator[None]:
         if _is_app_handler(old):
             old(number, frame)
 
-    for number in ENDING:
+    for number in SHUTDOWN_SIGNALS:
         signal.signal(number, on_signal)
     try:
         yield

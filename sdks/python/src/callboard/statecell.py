@@ -96,7 +96,7 @@ class StateCell(Generic[S]):
         except Exception:
             self._first = None  # the action may still make it valid; it is checked afterwards
 
-    def _beginning(self) -> bytes | None:
+    def _initial_to_store(self) -> bytes | None:
         """Returns the initial state to store after a turn that did not access the state."""
         if self._first is None:
             try:
@@ -126,7 +126,7 @@ class StateCell(Generic[S]):
         would not survive a round trip.
         """
         if not self._loaded:
-            return self._beginning() if self._payload is None else None
+            return self._initial_to_store() if self._payload is None else None
         data = self._form.encode(self.value)
         if self._payload is not None and data == self._base:
             return None

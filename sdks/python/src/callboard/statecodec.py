@@ -72,7 +72,7 @@ class StateCodec(Generic[S]):
             # from before the type switched to protobuf.
             if self._migrate_bytes is not None and (content != JSON or self._migrate is None):
                 return self._from_bytes(self._migrate_bytes, payload, version)
-            self._require_fit(payload, f"it has version {version}")
+            self._require_compatible(payload, f"it has version {version}")
             if self._migrate is not None:
                 return self._migrated(self._migrate, content, payload, version)
         now = payload
@@ -115,7 +115,9 @@ class StateCodec(Generic[S]):
     def _from_bytes(self, migrate: MigrateBytes, payload: Payload, version: int) -> Payload:
         failure = f"migrate_bytes failed at version {version}"
         new = self._result_of(lambda: migrate(payload.data, version), failure)
-        self._require_fit(new, f"migrate_bytes returned a state of version {version} unconverted")
+        self._require_compatible(
+            new, f"migrate_bytes returned a state of version {version} unconverted"
+        )
         return new
 
     def _result_of(self, migration: Callable[[], Any], failure: str) -> Payload:
@@ -130,7 +132,7 @@ class StateCodec(Generic[S]):
         except Exception as error:
             raise StateError(f"{failure}: {type(error).__name__}: {error}") from error
 
-    def _fit(self, payload: Payload) -> SchemaCheck | None:
+    def _schema_check(self, payload: Payload) -> SchemaCheck | None:
         """Compares a payload with the state's protobuf schema. Returns None for other payloads."""
         message_type = getattr(self.codec, "message_type", None)
         if message_type is None or media_type(payload.content_type) != PROTOBUF:
@@ -138,8 +140,8 @@ class StateCodec(Generic[S]):
         parsed = payload.type_url in ("", self.codec.type_url)
         return SchemaCheck(message_type.DESCRIPTOR, payload.data) if parsed else None
 
-    def _require_fit(self, payload: Payload, what: str) -> None:
-        fit = self._fit(payload)
+    def _require_compatible(self, payload: Payload, what: str) -> None:
+        fit = self._schema_check(payload)
         if fit is not None and fit.problem is not None:
             raise StateError(
                 f"{what}, and the current {self.codec.type_url} would misread it: {fit.problem}; "
@@ -152,8 +154,8 @@ class StateCodec(Generic[S]):
         ignore. This check is used by `callboard types check`. Ordinary turns are more lenient: they
         keep unknown fields, which a newer host may have added.
         """
-        self._require_fit(current, "it was written with another schema")
-        fit = self._fit(current)
+        self._require_compatible(current, "it was written with another schema")
+        fit = self._schema_check(current)
         names = set(fit.unknown if fit is not None else self._unknown_in_json(current))
         if names:
             cure = "drop it in the migration" if fit is None else "reserve its number"

@@ -27,7 +27,7 @@ from .rpcstatus import call_error
 
 #: The tolerance for timing differences: the node may see a deadline expire up to this many seconds
 #: before the client does.
-CLOCKS_DIFFER_SECONDS = 0.1
+CLOCK_SKEW_SECONDS = 0.1
 
 
 #: How long to wait for the node to close its side of a stream.
@@ -135,7 +135,7 @@ class UnaryTransport:
             self._nodes.failed(address, facts)
             # The gRPC library of the client or the node may detect the timeout first. Its error
             # does not say whether a retry is safe, so raise the SDK's timeout error instead.
-            late = loop.time() >= deadline - CLOCKS_DIFFER_SECONDS
+            late = loop.time() >= deadline - CLOCK_SKEW_SECONDS
             bare = facts.reason == "DEADLINE_EXCEEDED" and facts.retry == Retry.NEVER
             if bare or (late and facts.reason == "CANCELLED"):
                 raise deadline_exceeded() from None

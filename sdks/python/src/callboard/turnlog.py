@@ -23,7 +23,7 @@ def crashed(running: RunningTurn, error: BaseException) -> None:
 def uncaught(running: RunningTurn, error: CallError) -> None:
     """Logs an exceeded limit, or a failed nested call that the action did not catch."""
     if error.reason in (*REMEDIES, features.TOO_OLD):
-        LOG.error("%s/%s: action %s (attempt %d) was discarded: %s", *_facts(running), error)
+        LOG.error("%s/%s: action %s (attempt %d) was discarded: %s", *_log_args(running), error)
     elif not running.cancelling:
         crashed(running, error)
 
@@ -39,9 +39,9 @@ def not_run(running: RunningTurn, error: CallError, cause: Exception | None) -> 
     elif error.code == Code.INVALID_ARGUMENT:
         # An invalid argument is the caller's mistake. The operator of the host has nothing to fix.
         level = logging.WARNING
-    facts = (*_facts(running), error)
+    facts = (*_log_args(running), error)
     LOG.log(level, "%s/%s: action %s (attempt %d) was not run: %s", *facts, exc_info=raised)
 
 
-def _facts(running: RunningTurn) -> tuple[str, str, str, int]:
+def _log_args(running: RunningTurn) -> tuple[str, str, str, int]:
     return running.actor.type, running.actor.key, running.turn.action, running.turn.attempt

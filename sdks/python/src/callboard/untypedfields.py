@@ -40,7 +40,7 @@ def check(before: Any, after: Any, untyped: bool = False, inside: bool = False) 
         inside = inside or _is_model(kind)
         steps = [
             (f".{name}", getattr(before, name, None), getattr(after, name, None), loose)
-            for name, loose in _members(kind, inside).items()
+            for name, loose in _fields_to_check(kind, inside).items()
         ]
         extra, kept = (getattr(one, "model_extra", None) or {} for one in (before, after))
         steps += [(member(name), item, kept.get(name), True) for name, item in extra.items()]
@@ -54,20 +54,20 @@ def check(before: Any, after: Any, untyped: bool = False, inside: bool = False) 
 
 def holds(kind: Any) -> bool:
     """Returns whether values of this type may contain untyped Pydantic fields."""
-    return _reaches(kind, False, set())
+    return _has_untyped(kind, False, set())
 
 
 @functools.lru_cache(4096)
-def _members(record: Any, inside: bool) -> dict[str, bool]:
+def _fields_to_check(record: Any, inside: bool) -> dict[str, bool]:
     """Returns the fields of a record that need checking, and whether each is itself untyped."""
     return {
         name: inside and any(map(_is_untyped, _parts(hint)))
         for name, hint in _hints(record).items()
-        if _reaches(hint, inside, set())
+        if _has_untyped(hint, inside, set())
     }
 
 
-def _reaches(kind: Any, inside: bool, seen: set[Any]) -> bool:
+def _has_untyped(kind: Any, inside: bool, seen: set[Any]) -> bool:
     for part in _parts(kind):
         if inside and _is_untyped(part):
             return True
@@ -77,7 +77,7 @@ def _reaches(kind: Any, inside: bool, seen: set[Any]) -> bool:
         within = inside or _is_model(part)
         if getattr(part, "model_config", {}).get("extra") == "allow":
             return True
-        if any(_reaches(hint, within, seen) for hint in _hints(part).values()):
+        if any(_has_untyped(hint, within, seen) for hint in _hints(part).values()):
             return True
     return False
 

@@ -118,19 +118,19 @@ export class NodeDirectory {
     const advertised = new Set(this.#members.values());
     const wanted = new Set<string>();
     for (const address of this.#configured) {
-      const server = this.#server(this.#nodeByAddress.get(address), advertised);
+      const server = this.#preferredAddress(this.#nodeByAddress.get(address), advertised);
       if (server === undefined || server === address) {
         wanted.add(address);
       }
     }
     for (const [nodeId, address] of this.#members) {
-      wanted.add(this.#server(nodeId, advertised) ?? address);
+      wanted.add(this.#preferredAddress(nodeId, advertised) ?? address);
     }
     return wanted;
   }
 
   /** Returns the address to use for a node, or undefined if all of its addresses may be tried. */
-  #server(nodeId: bigint | undefined, advertised: ReadonlySet<string>): string | undefined {
+  #preferredAddress(nodeId: bigint | undefined, advertised: ReadonlySet<string>): string | undefined {
     if (nodeId === undefined || nodeId === 0n) {
       return undefined;
     }

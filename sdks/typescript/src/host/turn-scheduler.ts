@@ -14,7 +14,7 @@ const LONG_WAIT_MS = 1_000;
  * The heartbeat interval for waiting turns, as a fraction of the shortest timeout among them. The interval is at most
  * LONG_WAIT_MS.
  */
-const ALIVE_SHARE = 1 / 3;
+const HEARTBEAT_FRACTION = 1 / 3;
 /**
  * The number of event loop iterations between two time slices. They let queued frames be sent before the next action
  * can block the thread.
@@ -87,7 +87,7 @@ export class TurnScheduler {
   #heartbeatWaitingTurns(): void {
     const heads = [...this.#queues].flatMap(({ head }) => (head === undefined || head.begun ? [] : [head]));
     const shortestMs = Math.min(...heads.map(({ spec }) => spec.timeoutMs || Infinity));
-    if (Date.now() - this.#lastHeartbeatMs >= Math.min(shortestMs * ALIVE_SHARE, LONG_WAIT_MS)) {
+    if (Date.now() - this.#lastHeartbeatMs >= Math.min(shortestMs * HEARTBEAT_FRACTION, LONG_WAIT_MS)) {
       this.#lastHeartbeatMs = Date.now();
       this.#sendHeartbeat(heads);
     }

@@ -3,16 +3,16 @@ import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 
 /** Runs the events that are due up to `untilMs`, and moves the clock with `setNow`. @internal */
-export type Passage = (untilMs: number, setNow: (nowMs: number) => void) => Promise<void>;
+export type RunUntil = (untilMs: number, setNow: (nowMs: number) => void) => Promise<void>;
 
 /** A clock that moves only when the test advances it. */
 export class VirtualClock {
   #nowMs: number;
-  readonly #pass: Passage;
+  readonly #runUntil: RunUntil;
 
-  constructor(start: Date, pass: Passage) {
+  constructor(start: Date, runUntil: RunUntil) {
     this.#nowMs = start.getTime();
-    this.#pass = pass;
+    this.#runUntil = runUntil;
   }
 
   /** Returns the time that actors see as `ctx.now()`. */
@@ -25,7 +25,7 @@ export class VirtualClock {
    * and turns that exceed their timeout are aborted.
    */
   async advance(duration: Duration): Promise<void> {
-    await this.#pass(this.#nowMs + toMillis(duration), (nowMs) => {
+    await this.#runUntil(this.#nowMs + toMillis(duration), (nowMs) => {
       this.#nowMs = nowMs;
     });
     // Let the promises of calls that just completed settle before the test continues.

@@ -45,7 +45,7 @@ export interface CallIdScheme {
   /** Returns true if a retry after this error needs a new id. */
   readonly needsNewId: (error: CallboardError) => boolean;
   /** Collects the numbers of the calls that need a new id. */
-  readonly useless: Set<number>;
+  readonly callsNeedingNewId: Set<number>;
   next: number;
 }
 
@@ -136,7 +136,7 @@ export class TurnCalls {
     if (outcome.case === "error") {
       const error = errorFromWire(outcome.value);
       if (pending.named?.naming.needsNewId(error)) {
-        pending.named.naming.useless.add(pending.named.number);
+        pending.named.naming.callsNeedingNewId.add(pending.named.number);
       }
       pending.reject(error);
       return;
@@ -218,6 +218,6 @@ export class TurnCalls {
 }
 
 function idOf({ prefix, again }: CallIdScheme, number: number): string {
-  const useless = again[number] ?? 0;
-  return `${prefix}/${number}${useless === 0 ? "" : `/${useless}`}`;
+  const retries = again[number] ?? 0;
+  return `${prefix}/${number}${retries === 0 ? "" : `/${retries}`}`;
 }

@@ -260,7 +260,7 @@ export class TurnContext implements Ctx<unknown> {
    * Returns the path that a read-only action mutated, such as "state.items[2]" or "tags.city", or undefined if there is
    * none. @internal
    */
-  dropped(): string | undefined {
+  mutatedPath(): string | undefined {
     if (!this.#watched) {
       return undefined;
     }

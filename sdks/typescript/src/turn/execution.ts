@@ -364,7 +364,7 @@ export class Execution {
         });
       }
       const tags = context.writtenTags();
-      this.#warnOfDropped(action, context);
+      this.#warnOfMutation(action, context);
       return {
         outcome,
         ...(state === undefined ? {} : { state: state.payload ?? NO_VALUE }),
@@ -377,11 +377,11 @@ export class Execution {
   }
 
   /** Warns, once per action, that a read-only action mutated its state or tags. */
-  #warnOfDropped(action: BoundAction, context: TurnContext): void {
-    const dropped = context.dropped();
-    if (dropped !== undefined) {
+  #warnOfMutation(action: BoundAction, context: TurnContext): void {
+    const path = context.mutatedPath();
+    if (path !== undefined) {
       stopCheckingMutations(action);
-      this.log("warn", `a read-only action changed ${dropped}, and the change is dropped: move the action from reads to actions, or change a copy`);
+      this.log("warn", `a read-only action changed ${path}, and the change is dropped: move the action from reads to actions, or change a copy`);
     }
   }
 

@@ -32,7 +32,7 @@ export function certify(name: string, authority?: Identity): Identity {
 }
 
 /** Returns a node's TLS credentials. With a CA, the node requires client certificates from that CA. */
-export function shows({ cert, certKey }: Identity, asks?: Identity): ServerCredentials {
+export function serverTls({ cert, certKey }: Identity, asks?: Identity): ServerCredentials {
   const pair = { cert_chain: readFileSync(cert), private_key: readFileSync(certKey) };
   return ServerCredentials.createSsl(asks === undefined ? null : readFileSync(asks.cert), [pair], asks !== undefined);
 }

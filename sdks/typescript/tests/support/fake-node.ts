@@ -123,7 +123,7 @@ export type GatewayScript = (
 ) => InvokeStreamResponse | undefined | Promise<InvokeStreamResponse>;
 
 /** The credentials of a caller. */
-export interface Visitor {
+export interface Peer {
   /** The authorization header, if there is one. */
   readonly authorization: string | undefined;
   /** The name in the client certificate, if there is one. */
@@ -131,10 +131,10 @@ export interface Visitor {
 }
 
 /** The TLS and authentication options of a fake node. */
-export interface Door {
+export interface AuthOptions {
   readonly credentials?: ServerCredentials;
   /** Returns the gRPC status code that rejects a caller, or undefined to admit the caller. */
-  readonly refuses?: (visitor: Visitor) => number | undefined;
+  readonly refuses?: (peer: Peer) => number | undefined;
 }
 
 /** The parts of a call that are available before its messages. */
@@ -157,19 +157,19 @@ export class FakeNode {
   }
 
   /** Starts a node. */
-  static async start(gateway: GatewayScript = () => undefined, door: Door = {}): Promise<FakeNode> {
+  static async start(gateway: GatewayScript = () => undefined, auth: AuthOptions = {}): Promise<FakeNode> {
     const server = new Server();
     let node: FakeNode | undefined;
     server.addService(CONNECT, {
       connect: (stream: ServerDuplexStream<ConnectRequest, Buffer>) => {
-        if (letsIn(stream, door)) {
+        if (authenticate(stream, auth)) {
           node?.joined(new NodeSession(stream));
         }
       },
     });
     server.addService(INVOKE, {
       invoke: async (call: ServerUnaryCall<InvokeRequest, InvokeResponse>, done: sendUnaryData<InvokeResponse>) => {
-        const refused = refusalOf(call, door);
+        const refused = refusalOf(call, auth);
         const calls = [{ streamId: 1n, call: call.request }] as unknown as InvokeStreamRequest["calls"];
         const answer = refused === undefined ? await gateway({ calls } as InvokeStreamRequest) : undefined;
         const outcome = answer?.replies[0]?.outcome;
@@ -178,7 +178,7 @@ export class FakeNode {
     });
     server.addService(INVOKE_STREAM, {
       invokeStream: (stream: ServerDuplexStream<InvokeStreamRequest, InvokeStreamResponse>) => {
-        if (!letsIn(stream, door)) {
+        if (!authenticate(stream, auth)) {
           return;
         }
         node?.callers.push(stream);
@@ -192,7 +192,7 @@ export class FakeNode {
       },
     });
     const port = await new Promise<number>((resolve, reject) => {
-      server.bindAsync("127.0.0.1:0", door.credentials ?? ServerCredentials.createInsecure(), (error, bound) =>
+      server.bindAsync("127.0.0.1:0", auth.credentials ?? ServerCredentials.createInsecure(), (error, bound) =>
         error === null ? resolve(bound) : reject(error),
       );
     });
@@ -236,8 +236,8 @@ export class FakeNode {
 }
 
 /** Accepts or rejects a stream immediately, as real nodes do. */
-function letsIn(stream: Stream, door: Door): boolean {
-  const refused = refusalOf(stream, door);
+function authenticate(stream: Stream, auth: AuthOptions): boolean {
+  const refused = refusalOf(stream, auth);
   stream.on("error", () => undefined);
   if (refused === undefined) {
     stream.sendMetadata(new Metadata());
@@ -247,7 +247,7 @@ function letsIn(stream: Stream, door: Door): boolean {
   return refused === undefined;
 }
 
-function refusalOf(call: Call, { refuses }: Door): { code: number; details: string } | undefined {
+function refusalOf(call: Call, { refuses }: AuthOptions): { code: number; details: string } | undefined {
   const subject = call.getAuthContext().sslPeerCertificate?.subject;
   const authorization = call.metadata.get("authorization").join(",") || undefined;
   const code = refuses?.({ authorization, certificate: subject?.CN as string | undefined });

@@ -15,10 +15,10 @@ export function json(value: unknown): Payload {
 }
 
 /** The description of one turn for `runOf`. */
-export type TurnAsked = readonly [id: bigint, action: string, argument?: unknown, timeoutMs?: number];
+export type TurnRequest = readonly [id: bigint, action: string, argument?: unknown, timeoutMs?: number];
 
 /** Builds a run of turns for one actor, with an optional state. */
-export function runOf(type: string, key: string, turns: readonly TurnAsked[], state?: Payload): NodeFrame["frame"] {
+export function runOf(type: string, key: string, turns: readonly TurnRequest[], state?: Payload): NodeFrame["frame"] {
   return {
     case: "run",
     value: {

@@ -1,7 +1,7 @@
 /** A host whose actions block the thread, for a node in another process. The second action blocks forever. */
 import { defineActor, serve } from "@callboard/sdk";
 
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 let spins = 0;
 
 const spinner = defineActor({
@@ -10,7 +10,7 @@ const spinner = defineActor({
   actions: {
     spin(_ctx, ms: number) {
       if (++spins > 1) {
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PATIENCE_MS);
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, TIMEOUT_MS);
         process.exit(1);
       }
       for (const end = Date.now() + ms; Date.now() < end; );

@@ -178,7 +178,7 @@ class Outgoing:
         self, effect: Effect, request: Request, queue: tuple[ActorId, ActorId] | None = None
     ) -> None:
         """Attempts a delivery, and schedules a retry if the action's retry policy requires one."""
-        error = await self._tried(effect, request)
+        error = await self._attempt_delivery(effect, request)
         self.failed[:] = [one for one in self.failed if one[0] is not effect]
         pause = None
         if error is not None:
@@ -193,7 +193,7 @@ class Outgoing:
             if record.has_timer(request.named_timer):  # false if the action replaced the timer
                 del record.named_timers[request.named_timer.name]
 
-    async def _tried(self, effect: Effect, request: Request) -> CallError | None:
+    async def _attempt_delivery(self, effect: Effect, request: Request) -> CallError | None:
         """Makes an attempt and returns its error, if any. Lost calls are retried immediately."""
         for attempt in range(1, ATTEMPTS_MAX + 1):
             try:

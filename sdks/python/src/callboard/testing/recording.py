@@ -19,7 +19,7 @@ API_VERSION = "callboard.io/cli/v1"
 #: states before and after.
 LINE_BYTES_MAX = 16 * 1024 * 1024
 #: The reasons of errors that were not caused by the turn's action.
-_FROM_OUTSIDE = ("HOST_LOST", "TURN_TIMED_OUT", "CANCELLED")
+_INTERRUPTED_REASONS = ("HOST_LOST", "TURN_TIMED_OUT", "CANCELLED")
 _VALUES = ("argument", "reply", "stateBefore", "stateAfter")
 
 
@@ -88,22 +88,22 @@ def _turn(turn: Any, line: int) -> RecordedTurn:
     kind = (turn.get("apiVersion"), turn.get("kind")) if isinstance(turn, dict) else None
     if kind != (API_VERSION, "Turn"):
         raise ValueError(f'it is not a "Turn" of "{API_VERSION}"')
-    values: list[dict[str, Any]] = [_member(turn, name, dict, {}) for name in _VALUES]
+    values: list[dict[str, Any]] = [_field(turn, name, dict, {}) for name in _VALUES]
     argument, reply, before, after = map(_payload, values)
-    error: dict[str, Any] = _member(turn, "error", dict, {})
-    why = (_member(error, "reason", str), _member(error, "message", str, "")) if error else None
+    error: dict[str, Any] = _field(turn, "error", dict, {})
+    why = (_field(error, "reason", str), _field(error, "message", str, "")) if error else None
     cut = any(value and value.get("data") is None for value in values)
     return RecordedTurn(
         line=line,
-        type=_member(turn, "type", str),
-        key=_member(turn, "key", str),
-        action=_member(turn, "action", str),
-        request_id=_member(turn, "requestId", str, ""),
-        arrived_at_ms=_member(turn, "arrivedAtMs", int, 0),
-        attempt=_member(turn, "attempt", int, 1),
-        caller=_member(turn, "caller", str, ""),
+        type=_field(turn, "type", str),
+        key=_field(turn, "key", str),
+        action=_field(turn, "action", str),
+        request_id=_field(turn, "requestId", str, ""),
+        arrived_at_ms=_field(turn, "arrivedAtMs", int, 0),
+        attempt=_field(turn, "attempt", int, 1),
+        caller=_field(turn, "caller", str, ""),
         error=why,
-        playable=not cut and error.get("reason") not in _FROM_OUTSIDE,
+        playable=not cut and error.get("reason") not in _INTERRUPTED_REASONS,
         argument=argument,
         reply=reply,
         state_before=before,
@@ -115,13 +115,13 @@ def _payload(value: dict[str, Any]) -> Payload | None:
     if not value:
         return None
     return Payload(
-        content_type=_member(value, "contentType", str, ""),
-        type_url=_member(value, "typeUrl", str, ""),
-        data=base64.b64decode(_member(value, "data", str, ""), validate=True),
+        content_type=_field(value, "contentType", str, ""),
+        type_url=_field(value, "typeUrl", str, ""),
+        data=base64.b64decode(_field(value, "data", str, ""), validate=True),
     )
 
 
-def _member(members: dict[str, Any], name: str, kind: type[T], absent: T | None = None) -> T:
+def _field(members: dict[str, Any], name: str, kind: type[T], absent: T | None = None) -> T:
     value = members.get(name)
     if value is None:
         value = absent

@@ -79,7 +79,7 @@ class SimulatedNode:
         """
         self._bind_loop()
         request = self._with_fault(request)
-        result = await self._one(request)
+        result = await self._run_one_turn(request)
         if result.HasField("reply") and result.workflow.WhichOneof("next"):
             effect, following = follow(request, result)
             result = await self.answer(effect, following)
@@ -122,7 +122,7 @@ class SimulatedNode:
         effect = Effect(request.target, request.action, any_value(request.payload), caller)
         return replace(request, fault=self.inject(effect))
 
-    async def _one(self, request: Request) -> TurnResult:
+    async def _run_one_turn(self, request: Request) -> TurnResult:
         """Runs one turn, unless its outcome is stored."""
         lock = self._locks.setdefault(request.target, asyncio.Lock())
         async with lock:

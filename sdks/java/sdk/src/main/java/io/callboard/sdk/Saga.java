@@ -91,7 +91,7 @@ public final class Saga<S, D> {
   }
 
   private record Step<S, D>(String name, Set<String> formerly, Do<S, D> action, Do<S, D> compensate) {
-    boolean is(String stored) {
+    boolean hasName(String stored) {
       return name.equals(stored) || formerly.contains(stored);
     }
   }
@@ -354,7 +354,7 @@ public final class Saga<S, D> {
   /** Returns the index of the current step, or -1 if this version of the code has no step with that name. */
   private int index(SagaProgress progress) {
     for (int i = 0; i < steps.size(); i++) {
-      if (steps.get(i).is(progress.step())) {
+      if (steps.get(i).hasName(progress.step())) {
         return i;
       }
     }
@@ -457,7 +457,7 @@ public final class Saga<S, D> {
     }
 
     private void checkFree(String name) {
-      if (steps.stream().anyMatch(step -> step.is(name))) {
+      if (steps.stream().anyMatch(step -> step.hasName(name))) {
         throw new IllegalArgumentException("two steps of a saga have the name \"" + name + "\"");
       }
     }

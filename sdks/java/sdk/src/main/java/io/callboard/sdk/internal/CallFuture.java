@@ -35,7 +35,7 @@ public final class CallFuture<R, O> extends CompletableFuture<O> {
             completeExceptionally(e);
           }
         },
-        Telemetry.carrying(call.defaultExecutor()));
+        Telemetry.withTraceContext(call.defaultExecutor()));
   }
 
   @Override

@@ -27,7 +27,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 final class GrowingPool extends AbstractExecutorService {
   private static final long SAMPLE_MS = 50;
   /** A thread that used less CPU time than this between two samples is considered blocked. */
-  private static final long COMPUTES_NANOS = TimeUnit.MILLISECONDS.toNanos(SAMPLE_MS) / 20;
+  private static final long CPU_BOUND_NANOS = TimeUnit.MILLISECONDS.toNanos(SAMPLE_MS) / 20;
   private static final int IDLE_SECONDS = 60;
 
   private final AtomicInteger number = new AtomicInteger();
@@ -148,7 +148,7 @@ final class GrowingPool extends AbstractExecutorService {
     int computing = 0;
     for (Map.Entry<Thread, Long> thread : now.entrySet()) {
       Long then = before.get(thread.getKey());
-      if (then == null || thread.getValue() - then > COMPUTES_NANOS) {
+      if (then == null || thread.getValue() - then > CPU_BOUND_NANOS) {
         computing++;
       }
     }

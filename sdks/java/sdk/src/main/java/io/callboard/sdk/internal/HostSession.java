@@ -357,7 +357,7 @@ final class HostSession {
 
   private void callResult(TurnCallResult result) {
     RunningTurn turn = turns.get(result.getTurnId());
-    CompletableFuture<Payload> waiting = turn == null ? null : turn.arrived(result.getCallIndex());
+    CompletableFuture<Payload> waiting = turn == null ? null : turn.removePendingCall(result.getCallIndex());
     if (waiting == null) {
       return;
     }
@@ -381,7 +381,7 @@ final class HostSession {
 
   /** Called when an action sends a heartbeat. */
   void onHeartbeat(RunningTurn turn) {
-    if (turn.beat()) {
+    if (turn.recordHeartbeat()) {
       sendKeepalive(turn);
     }
   }
@@ -450,7 +450,7 @@ final class HostSession {
 
   /** Makes a call inside a turn. */
   CompletableFuture<Payload> call(RunningTurn turn, TurnCallSender.TurnCallOut out) {
-    CompletableFuture<Payload> reply = turn.expect(out.index());
+    CompletableFuture<Payload> reply = turn.addPendingCall(out.index());
     if (!reply.isDone()) {
       TurnCall.Builder message =
           TurnCall.newBuilder()

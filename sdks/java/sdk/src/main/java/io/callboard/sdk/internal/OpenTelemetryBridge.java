@@ -78,7 +78,7 @@ final class OpenTelemetryBridge {
     return entries;
   }
 
-  static Executor carrying(Executor executor) {
+  static Executor withTraceContext(Executor executor) {
     Context current = Context.current();
     return current == Context.root() ? executor : current.wrap(executor);
   }

@@ -88,7 +88,7 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
   }
 
   /** Compares a payload with this message type. Returns empty if the payload would not be parsed as this type. */
-  Optional<ProtoCompatibility> fit(Payload payload) {
+  Optional<ProtoCompatibility> compatibility(Payload payload) {
     String given = payload.getTypeUrl().substring(payload.getTypeUrl().lastIndexOf('/') + 1);
     boolean parsed = isMessage(payload) && (given.isEmpty() || given.equals(typeName));
     return parsed ? Optional.of(new ProtoCompatibility(prototype.getDescriptorForType(), payload.getData())) : Optional.empty();
@@ -104,7 +104,7 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
    * action builds its new state from scratch, because only {@code toBuilder()} keeps unknown
    * fields.
    */
-  static Message carry(Message before, Message next) {
+  static Message mergeUnknownFields(Message before, Message next) {
     Message.Builder changed = null;
     if (!before.getUnknownFields().asMap().isEmpty() && next.getUnknownFields().asMap().isEmpty()) {
       changed = next.toBuilder().setUnknownFields(before.getUnknownFields());
@@ -115,7 +115,7 @@ public final class ProtobufCodec<M extends Message> implements Codec<M> {
         continue;
       }
       Message left = (Message) next.getField(name);
-      Message carried = carry(inner, left);
+      Message carried = mergeUnknownFields(inner, left);
       if (carried != left) {
         changed = (changed == null ? next.toBuilder() : changed).setField(name, carried);
       }

@@ -19,7 +19,7 @@ import java.util.function.Consumer;
 final class RunningTurn {
   private static final int TIMEOUT_MS_DEFAULT = 30_000;
   /** If a turn waits longer than this to start, the host asks the node to restart its timeout. */
-  private static final long WAIT_MS_UNNOTICED = 1_000;
+  private static final long KEEPALIVE_AFTER_MS = 1_000;
   /** The minimum interval between heartbeats that are sent to the node. */
   private static final long HEARTBEAT_MS = 1_000;
 
@@ -78,7 +78,7 @@ final class RunningTurn {
   synchronized boolean begin() {
     notStarted = false;
     begun = System.nanoTime();
-    if (millis(since) <= WAIT_MS_UNNOTICED) {
+    if (millis(since) <= KEEPALIVE_AFTER_MS) {
       return false;
     }
     since = begun;
@@ -96,7 +96,7 @@ final class RunningTurn {
   }
 
   /** Records a heartbeat from the action. Returns true if it should be sent to the node. */
-  synchronized boolean beat() {
+  synchronized boolean recordHeartbeat() {
     if (heartbeatSent && millis(notifiedAt) < HEARTBEAT_MS) {
       return false;
     }
@@ -142,7 +142,7 @@ final class RunningTurn {
   /**
    * Registers a pending call and returns the future of its reply. The future fails immediately if the turn was aborted.
    */
-  CompletableFuture<Payload> expect(int index) {
+  CompletableFuture<Payload> addPendingCall(int index) {
     CompletableFuture<Payload> reply = new CompletableFuture<>();
     RuntimeException failure;
     synchronized (this) {
@@ -161,7 +161,7 @@ final class RunningTurn {
   }
 
   /** Removes a pending call and returns its future, or null if there is no such call. */
-  synchronized CompletableFuture<Payload> arrived(int index) {
+  synchronized CompletableFuture<Payload> removePendingCall(int index) {
     return calls == null ? null : calls.remove(index);
   }
 

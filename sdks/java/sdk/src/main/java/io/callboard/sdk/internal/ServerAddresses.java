@@ -37,8 +37,8 @@ record ServerAddresses(List<String> addresses, boolean tls, Set<String> explicit
     List<String> byTls = new ArrayList<>();
     List<String> plain = new ArrayList<>();
     for (String text : texts) {
-      boolean https = begins(text, HTTPS);
-      boolean http = begins(text, HTTP);
+      boolean https = hasScheme(text, HTTPS);
+      boolean http = hasScheme(text, HTTP);
       String address = https || http ? text.substring(text.indexOf("//") + 2).replaceAll("/+$", "") : text;
       addresses.add(address);
       (https || !http && tlsByDefault ? byTls : plain).add(text);
@@ -76,7 +76,7 @@ record ServerAddresses(List<String> addresses, boolean tls, Set<String> explicit
     return LOOPBACK.matcher(host.toLowerCase(Locale.ROOT)).matches();
   }
 
-  private static boolean begins(String text, String scheme) {
+  private static boolean hasScheme(String text, String scheme) {
     return text.regionMatches(true, 0, scheme, 0, scheme.length());
   }
 }

@@ -147,21 +147,21 @@ public final class SessionPlanner {
     }
     Set<String> wanted = new LinkedHashSet<>();
     for (String address : configured) {
-      String server = server(nodeIdAt.getOrDefault(address, 0L));
+      String server = preferredAddress(nodeIdAt.getOrDefault(address, 0L));
       if (server == null || server.equals(address)) {
         wanted.add(address);
       }
     }
     members.forEach(
         (nodeId, address) -> {
-          String server = server(nodeId);
+          String server = preferredAddress(nodeId);
           wanted.add(server == null ? address : server);
         });
     return wanted;
   }
 
   /** Returns the address through which a node should be served, or null if any of its addresses may be tried. */
-  private String server(long nodeId) {
+  private String preferredAddress(long nodeId) {
     String holder = connectedAt.get(nodeId);
     if (holder != null) {
       return holder;

@@ -91,16 +91,16 @@ public final class StateCell<S> {
     // Check the migration's result too. The migration may have returned the old bytes unchanged. It
     // may also have parsed them with the current class, which keeps mismatched values as unknown
     // fields.
-    requireFit(migrated, "it has version " + stored);
+    requireCompatible(migrated, "it has version " + stored);
     return migrated;
   }
 
-  private Optional<ProtoCompatibility> fit(Payload state) {
-    return codec instanceof ProtobufCodec<?> messages ? messages.fit(state) : Optional.empty();
+  private Optional<ProtoCompatibility> compatibility(Payload state) {
+    return codec instanceof ProtobufCodec<?> messages ? messages.compatibility(state) : Optional.empty();
   }
 
-  private void requireFit(Payload state, String what) {
-    Optional<String> problem = fit(state).flatMap(ProtoCompatibility::problem);
+  private void requireCompatible(Payload state, String what) {
+    Optional<String> problem = compatibility(state).flatMap(ProtoCompatibility::problem);
     if (problem.isPresent()) {
       throw new IllegalArgumentException(
           what + ", and the current " + codec.typeName() + " would misread it: " + problem.get()
@@ -123,8 +123,8 @@ public final class StateCell<S> {
     if (!exists()) {
       return;
     }
-    requireFit(currentBytes, "it was written with another schema");
-    Set<String> names = new TreeSet<>(fit(currentBytes).map(ProtoCompatibility::unknown).orElse(List.of()));
+    requireCompatible(currentBytes, "it was written with another schema");
+    Set<String> names = new TreeSet<>(compatibility(currentBytes).map(ProtoCompatibility::unknown).orElse(List.of()));
     if (codec instanceof JsonCodec<S> json && !json.isNothing()) {
       names.addAll(json.unknown(currentBytes));
     }
@@ -137,7 +137,7 @@ public final class StateCell<S> {
   }
 
   /** Records the baseline for change detection. Must be called before an action can modify the value in place. */
-  void expose() {
+  void recordBaseline() {
     if (exists() && codec.mutable()) {
       baseline();
     }
@@ -216,10 +216,10 @@ public final class StateCell<S> {
   @SuppressWarnings("unchecked") // A protobuf codec's states are messages of its own type.
   private Payload withUnknownFields(S next, Payload written) {
     if (codec instanceof JsonCodec<S> json) {
-      return baseline().equals(currentBytes) ? written : json.carry(currentBytes, baseline, written);
+      return baseline().equals(currentBytes) ? written : json.mergeUnknownFields(currentBytes, baseline, written);
     }
     if (codec instanceof ProtobufCodec<?>) {
-      Message merged = ProtobufCodec.carry((Message) value, (Message) next);
+      Message merged = ProtobufCodec.mergeUnknownFields((Message) value, (Message) next);
       return merged == next ? written : codec.encode((S) merged);
     }
     return written;

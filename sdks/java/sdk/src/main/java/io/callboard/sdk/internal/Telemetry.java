@@ -58,7 +58,7 @@ public final class Telemetry {
   }
 
   /** Returns an executor that runs tasks in the current trace context. */
-  static Executor carrying(Executor executor) {
-    return PRESENT ? OpenTelemetryBridge.carrying(executor) : executor;
+  static Executor withTraceContext(Executor executor) {
+    return PRESENT ? OpenTelemetryBridge.withTraceContext(executor) : executor;
   }
 }

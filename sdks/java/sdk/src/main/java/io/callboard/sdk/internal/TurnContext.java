@@ -63,7 +63,7 @@ public final class TurnContext<S> implements Context<S> {
   }
 
   /** Returns whether the action has accessed a mutable state, and so may have modified it in place. */
-  boolean exposed() {
+  boolean mayHaveMutatedState() {
     return handedOut && mutable;
   }
 
@@ -364,7 +364,7 @@ public final class TurnContext<S> implements Context<S> {
               }
               return Replies.decode(target, action, reply);
             },
-            Telemetry.carrying(input.executor()));
+            Telemetry.withTraceContext(input.executor()));
   }
 
   @Override

@@ -205,7 +205,7 @@ public final class TurnEngine<A, S> {
     try {
       A actor = newActor();
       if (!readOnly) {
-        cell.expose();
+        cell.recordBaseline();
       }
       S state = cell.exists() ? cell.value() : definition.initial(actor);
       context = new TurnContext<>(input, span, state, readOnly ? reads : null, definition.state(), timers);
@@ -243,7 +243,7 @@ public final class TurnEngine<A, S> {
       // Store the initial state on the actor's first turn. Otherwise the actor's state would change
       // if a later version of the code had a different initial state. Pooled actors store no state.
       boolean begins = !cell.exists() && definition.kind() != Kind.POOLED && settings.pool() == null;
-      if (context.replaced() || context.exposed() || begins) {
+      if (context.replaced() || context.mayHaveMutatedState() || begins) {
         state = cell.changed(context.finalState());
         cell.commit(context.finalState(), state);
       }

@@ -29,7 +29,7 @@ final class Replayer {
   private static final int SHOWN_CHARS_MAX = 1_000;
   private static final CallError CANCELLED = CallError.newBuilder().setReason("CANCELLED").build();
   /** The reasons for failures that the action did not cause. Such turns are skipped. */
-  private static final Set<String> FROM_OUTSIDE = Set.of("HOST_LOST", "TURN_TIMED_OUT", "CANCELLED");
+  private static final Set<String> INTERRUPTED_REASONS = Set.of("HOST_LOST", "TURN_TIMED_OUT", "CANCELLED");
 
   private record Place(String path, String recorded, String played) {}
 
@@ -58,7 +58,7 @@ final class Replayer {
   private void play(Recorded turn) {
     boolean own = turn.actor().type().equals(engine.definition().name());
     hasOwn |= own;
-    if (turn.cut() || !own || turn.error() != null && FROM_OUTSIDE.contains(turn.error().getReason())) {
+    if (turn.cut() || !own || turn.error() != null && INTERRUPTED_REASONS.contains(turn.error().getReason())) {
       skipped++;
       return;
     }

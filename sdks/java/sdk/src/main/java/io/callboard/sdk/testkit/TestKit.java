@@ -153,7 +153,7 @@ public final class TestKit<S> implements Caller {
 
   @Override
   public <I, O> ActionStream<O> stream(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    return read(action, argument, how(target, options), options);
+    return read(action, argument, toTestCall(target, options), options);
   }
 
   private <I, O> ActionStream<O> read(Action<I, O> action, I argument, TestCall how, CallOptions options) {
@@ -177,11 +177,13 @@ public final class TestKit<S> implements Caller {
 
   @Override
   public <I, O> O call(ActorId target, Action<I, O> action, I argument, CallOptions options) {
-    Payload reply = answer(action, argument, how(target, options), entries -> Replies.notifyListener(options, entries), options);
+    Payload reply =
+        answer(action, argument, toTestCall(target, options),
+            entries -> Replies.notifyListener(options, entries), options);
     return Replies.decode(actor.self(), action, reply);
   }
 
-  private TestCall how(ActorId target, CallOptions options) {
+  private TestCall toTestCall(ActorId target, CallOptions options) {
     if (!target.type().equals(actor.self().type()) || !target.key().equals(actor.self().key())) {
       throw new IllegalArgumentException("this kit runs " + actor.self() + ", not " + target);
     }

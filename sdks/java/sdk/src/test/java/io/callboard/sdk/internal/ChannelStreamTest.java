@@ -25,7 +25,7 @@ import org.junit.jupiter.api.Test;
 
 /** Tests the flow control, resumption and termination of subscriptions. */
 class ChannelStreamTest {
-  private static final long PATIENCE_NS = FakeNode.TIMEOUT.toNanos();
+  private static final long TIMEOUT_NS = FakeNode.TIMEOUT.toNanos();
 
   /** An open stream that the test controls. */
   private static final class Stream implements ChannelStream.Opened {
@@ -79,7 +79,7 @@ class ChannelStreamTest {
           task.run();
           ran.countDown();
         });
-    assertTrue(ran.await(PATIENCE_NS, TimeUnit.NANOSECONDS), "the loop is stuck");
+    assertTrue(ran.await(TIMEOUT_NS, TimeUnit.NANOSECONDS), "the loop is stuck");
   }
 
   private Stream open() throws InterruptedException {
@@ -88,7 +88,7 @@ class ChannelStreamTest {
   }
 
   private Stream next() throws InterruptedException {
-    Stream stream = opened.poll(PATIENCE_NS, TimeUnit.NANOSECONDS);
+    Stream stream = opened.poll(TIMEOUT_NS, TimeUnit.NANOSECONDS);
     assertTrue(stream != null, "no stream was opened");
     return stream;
   }
@@ -124,11 +124,11 @@ class ChannelStreamTest {
           }
         });
     requested(stream, ChannelStream.ITEMS_AHEAD + 1);
-    assertEquals("m0", subscription.take(PATIENCE_NS).getMessage().getId());
+    assertEquals("m0", subscription.take(TIMEOUT_NS).getMessage().getId());
     requested(stream, ChannelStream.ITEMS_AHEAD + 2);
     onLoop(() -> stream.ended.accept(error(RetryAdvice.SAFE)));
     for (int i = 1; i < ChannelStream.ITEMS_AHEAD; i++) {
-      assertEquals("m" + i, subscription.take(PATIENCE_NS).getMessage().getId(), "received items are not lost");
+      assertEquals("m" + i, subscription.take(TIMEOUT_NS).getMessage().getId(), "received items are not lost");
     }
     assertEquals("m" + (ChannelStream.ITEMS_AHEAD - 1), next().request.getResumeToken());
   }
@@ -138,7 +138,7 @@ class ChannelStreamTest {
     Stream stream = open();
     assertFalse(subscription.awaitConfirmed(1_000_000));
     onLoop(() -> stream.received.accept(subscribed("t0")));
-    assertTrue(subscription.awaitConfirmed(PATIENCE_NS));
+    assertTrue(subscription.awaitConfirmed(TIMEOUT_NS));
     assertEquals("t0", subscription.firstToken());
   }
 
@@ -155,7 +155,7 @@ class ChannelStreamTest {
               }
             });
     subscription.close();
-    assertNull(taken.get(PATIENCE_NS, TimeUnit.NANOSECONDS));
+    assertNull(taken.get(TIMEOUT_NS, TimeUnit.NANOSECONDS));
     onLoop(() -> {});
     assertTrue(stream.cancelled);
     onLoop(() -> stream.ended.accept(error(RetryAdvice.SAFE)));
@@ -170,9 +170,9 @@ class ChannelStreamTest {
           stream.received.accept(message("m1"));
           stream.ended.accept(error(RetryAdvice.NEVER));
         });
-    assertEquals("m1", subscription.take(PATIENCE_NS).getMessage().getId());
+    assertEquals("m1", subscription.take(TIMEOUT_NS).getMessage().getId());
     for (int i = 0; i < 2; i++) {
-      assertThrows(CallException.class, () -> subscription.take(PATIENCE_NS));
+      assertThrows(CallException.class, () -> subscription.take(TIMEOUT_NS));
     }
   }
 }

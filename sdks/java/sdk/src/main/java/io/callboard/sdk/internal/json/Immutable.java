@@ -16,7 +16,7 @@ final class Immutable {
   private Immutable() {}
 
   /** Returns true if values of the type may be mutable, and false if they are deeply immutable. */
-  static boolean isNot(Class<?> type) {
+  static boolean mayBeMutable(Class<?> type) {
     if (isValue(type)) {
       return false;
     }

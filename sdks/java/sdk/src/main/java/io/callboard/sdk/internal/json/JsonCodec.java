@@ -51,7 +51,7 @@ public final class JsonCodec<T> implements Codec<T> {
     this.arguments = mapper == ExactJson.MAPPER ? ExactJson.ARGUMENTS.readerFor(type) : reader;
     this.writer = needsDeclaredType(mapper, type) ? mapper.writerFor(type) : mapper.writer();
     this.nothing = type.hasRawClass(Void.class);
-    this.mutable = !nothing && Immutable.isNot(type.getRawClass());
+    this.mutable = !nothing && Immutable.mayBeMutable(type.getRawClass());
   }
 
   /**
@@ -227,7 +227,7 @@ public final class JsonCodec<T> implements Codec<T> {
    * @param next the state after the turn
    * @return the merged state; {@code next} if there are no unknown fields
    */
-  public Payload carry(Payload stored, Payload known, Payload next) {
+  public Payload mergeUnknownFields(Payload stored, Payload known, Payload next) {
     Set<String> unknown = unknown(stored);
     if (unknown.isEmpty()) {
       return next;
@@ -235,7 +235,7 @@ public final class JsonCodec<T> implements Codec<T> {
     try {
       JsonNode tree = ExactJson.MAPPER.readTree(next.getData().newInput());
       new UnknownFieldMerger(unknown)
-          .carry(
+          .merge(
               ExactJson.MAPPER.readTree(stored.getData().newInput()),
               ExactJson.MAPPER.readTree(known.getData().newInput()),
               tree);

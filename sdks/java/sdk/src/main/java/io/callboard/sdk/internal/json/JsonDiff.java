@@ -38,7 +38,7 @@ public final class JsonDiff {
     if (before.isArray() && after.isArray() && before.size() == after.size()) {
       return counted(before).equals(counted(after)) ? null : inElements(before, after);
     }
-    return before.isObject() && after.isObject() ? inMembers(before, after) : "";
+    return before.isObject() && after.isObject() ? inFields(before, after) : "";
   }
 
   private static String inElements(JsonNode before, JsonNode after) {
@@ -51,7 +51,7 @@ public final class JsonDiff {
     return null;
   }
 
-  private static String inMembers(JsonNode before, JsonNode after) {
+  private static String inFields(JsonNode before, JsonNode after) {
     for (Map.Entry<String, JsonNode> member : before.properties()) {
       JsonNode now = after.get(member.getKey());
       String path = now == null ? "" : between(member.getValue(), now);

@@ -25,7 +25,7 @@ final class ObjectIdentity {
    * @param before the value before the turn
    * @param after the value after the turn
    */
-  static boolean is(JsonNode before, JsonNode after) {
+  static boolean isSameValue(JsonNode before, JsonNode after) {
     if (before.equals(after)) {
       return true;
     }
@@ -36,12 +36,12 @@ final class ObjectIdentity {
   }
 
   /**
-   * Returns whether a field's value was modified instead of replaced. This is like {@link #is},
+   * Returns whether a field's value was modified instead of replaced. This is like {@link #isSameValue},
    * with one more case: an object that has only one known field. Such an object has no other fields
    * to compare, so it counts as modified unless the changed field is an id.
    */
-  static boolean isMember(JsonNode before, JsonNode after) {
-    return is(before, after)
+  static boolean isSameFieldValue(JsonNode before, JsonNode after) {
+    return isSameValue(before, after)
         || before.size() == 1
             && after.size() == 1
             && before.fieldNames().next().equals(after.fieldNames().next())
@@ -57,7 +57,7 @@ final class ObjectIdentity {
         return false;
       }
       // Many objects share a type, so an equal "@type" is no evidence that this is the same object.
-      kept = kept || is != null && !isDefault(was) && !member.getKey().equals(TYPE) && is(was, is);
+      kept = kept || is != null && !isDefault(was) && !member.getKey().equals(TYPE) && isSameValue(was, is);
     }
     return kept;
   }
@@ -68,7 +68,7 @@ final class ObjectIdentity {
     }
     int[] origins = UnknownFieldMerger.origins(before, after);
     for (int i = 0; i < origins.length; i++) {
-      if (origins[i] >= 0 && !isDefault(after.get(i)) && is(before.get(origins[i]), after.get(i))) {
+      if (origins[i] >= 0 && !isDefault(after.get(i)) && isSameValue(before.get(origins[i]), after.get(i))) {
         return true;
       }
     }

@@ -36,36 +36,36 @@ final class UnknownFieldMerger {
    * Copies the unknown fields into {@code next}, in place. The top-level object never counts as
    * replaced, because it is always the state of the same actor.
    */
-  void carry(JsonNode stored, JsonNode known, JsonNode next) {
+  void merge(JsonNode stored, JsonNode known, JsonNode next) {
     if (stored instanceof ObjectNode from && known instanceof ObjectNode seen && next instanceof ObjectNode to) {
-      from.properties().forEach(member -> carry(member.getKey(), member.getValue(), seen, to));
+      from.properties().forEach(member -> merge(member.getKey(), member.getValue(), seen, to));
     } else if (stored instanceof ArrayNode from && known instanceof ArrayNode seen && next instanceof ArrayNode to) {
-      carryElements(from, seen, to);
+      mergeElements(from, seen, to);
     }
   }
 
-  private void carry(String name, JsonNode value, ObjectNode known, ObjectNode next) {
+  private void merge(String name, JsonNode value, ObjectNode known, ObjectNode next) {
     if (known.has(name)) {
       JsonNode before = known.get(name);
       JsonNode after = next.get(name);
       // If the value was replaced instead of modified, drop its unknown fields. They must not become part of the
       // replacement.
-      if (after instanceof ArrayNode || after instanceof ObjectNode && ObjectIdentity.isMember(before, after)) {
-        carry(value, before, after);
+      if (after instanceof ArrayNode || after instanceof ObjectNode && ObjectIdentity.isSameFieldValue(before, after)) {
+        merge(value, before, after);
       }
     } else if (unknown.contains(name) && !next.has(name)) {
       next.set(name, value);
     }
   }
 
-  private void carryElements(ArrayNode stored, ArrayNode known, ArrayNode next) {
+  private void mergeElements(ArrayNode stored, ArrayNode known, ArrayNode next) {
     if (stored.size() != known.size() || !hasObjects(known)) {
       return;
     }
     int[] origins = origins(known, next);
     for (int i = 0; i < origins.length; i++) {
-      if (origins[i] >= 0 && ObjectIdentity.is(known.get(origins[i]), next.get(i))) {
-        carry(stored.get(origins[i]), known.get(origins[i]), next.get(i));
+      if (origins[i] >= 0 && ObjectIdentity.isSameValue(known.get(origins[i]), next.get(i))) {
+        merge(stored.get(origins[i]), known.get(origins[i]), next.get(i));
       }
     }
   }

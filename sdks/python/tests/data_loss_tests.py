@@ -63,7 +63,7 @@ _LOOSE: list[tuple[str, Callable[[Loose], None]]] = [
 ]
 
 
-class Keeper(JsonActor[Loose]):
+class LooseStore(JsonActor[Loose]):
     """Has a Pydantic state."""
 
     @action
@@ -79,7 +79,7 @@ class Keeper(JsonActor[Loose]):
 
 @pytest.mark.parametrize("how", range(len(_LOOSE)))
 async def an_untyped_pydantic_field_is_rejected_unless_it_round_trips(how: int) -> None:
-    kit = TestKit(Keeper)
+    kit = TestKit(LooseStore)
     await kit.call("fill")
     with pytest.raises(CallError, match=_LOOSE[how][0]):
         await kit.call("spoil", how)

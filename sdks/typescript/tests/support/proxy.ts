@@ -7,30 +7,30 @@ import type { AddressInfo } from "node:net";
 import { connect, createServer } from "node:net";
 
 /** A proxy that forwards connections. */
-export interface Front {
+export interface TcpProxy {
   /** host:port. */
   readonly address: string;
   /** The host:port that new connections are passed to; without one they are closed. */
-  behind: string | undefined;
+  backend: string | undefined;
   /** The number of connections so far. */
   connections: number;
 }
 
 /** Listens, without keeping the process alive. */
-export async function startFront(behind?: string): Promise<Front> {
+export async function startProxy(backend?: string): Promise<TcpProxy> {
   const server = createServer((near) => {
-    front.connections += 1;
-    if (front.behind === undefined) {
+    proxy.connections += 1;
+    if (proxy.backend === undefined) {
       near.destroy();
       return;
     }
-    const far = connect(Number(front.behind.split(":")[1]), "127.0.0.1");
+    const far = connect(Number(proxy.backend.split(":")[1]), "127.0.0.1");
     for (const [from, to] of [[near, far], [far, near]] as const) {
       from.unref().on("error", () => to.destroy()).pipe(to);
     }
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   server.unref();
-  const front: Front = { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, behind, connections: 0 };
-  return front;
+  const proxy: TcpProxy = { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, backend, connections: 0 };
+  return proxy;
 }

@@ -8,7 +8,7 @@ import threading
 from callboard.loopmonitor import LoopMonitor
 
 
-class Heard(logging.Handler):
+class LogCapture(logging.Handler):
     """Records log messages from any thread."""
 
     def __init__(self) -> None:
@@ -22,16 +22,16 @@ class Heard(logging.Handler):
 
 
 async def a_blocked_event_loop_is_logged_with_the_blocking_line() -> None:
-    heard = Heard()
+    captured = LogCapture()
     log = logging.getLogger("callboard.host")
-    log.addHandler(heard)
+    log.addHandler(captured)
     watch = LoopMonitor(limit=0.05)
     try:
         # Block the loop until the warning is logged.
-        assert heard.one.wait(60)
+        assert captured.one.wait(60)
     finally:
         watch.stop()
-        log.removeHandler(heard)
-    assert "the event loop is blocked at " in heard.texts[0]
-    assert "blocked_tests.py:" in heard.texts[0]
-    assert "in a_blocked_event_loop_is_told" in heard.texts[0]
+        log.removeHandler(captured)
+    assert "the event loop is blocked at " in captured.texts[0]
+    assert "loop_monitor_tests.py:" in captured.texts[0]
+    assert "in a_blocked_event_loop_is_logged" in captured.texts[0]

@@ -13,7 +13,7 @@ import io.callboard.sdk.testkit.TestKit;
 import java.time.Duration;
 import org.junit.jupiter.api.Test;
 
-class TalkTest {
+class MessagingTest {
   @Test
   void ordersTellPublishAndSubscribe() {
     TestKit<State> kit = TestKit.of(Orders.ORDERS, "o1");

@@ -18,7 +18,7 @@ interface Stored {
 }
 
 /** The differences between stored bytes and a message type. */
-export class ProtoFit {
+export class ProtoCompatibility {
   /** Stored fields whose number is neither declared nor reserved. */
   readonly unknown: string[] = [];
   /** Descriptions of the values that a parser would drop or change, each with its path. */
