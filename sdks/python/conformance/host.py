@@ -51,7 +51,7 @@ class Conformance(
     channels=[Channel("news", "news", Deliver.EVERY), "alerts"],
     history=History(revisions=10, age=timedelta(hours=1)),
 ):
-    """What `tests/conformance.md` describes."""
+    """An actor that `tests/conformance.md` specifies."""
 
     state_type = Total
 

@@ -18,7 +18,7 @@ class Amount:
 
 
 class ConformanceMoved(JsonActor[Int64Value], state_version=1):
-    """What `tests/conformance.md` describes."""
+    """An actor that `tests/conformance.md` specifies."""
 
     @staticmethod
     def migrate(state: dict[str, Any], from_version: int) -> Int64Value:

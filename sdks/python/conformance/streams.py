@@ -19,7 +19,7 @@ class Asked:
 
 
 class ConformanceStream(JsonActor[dict[str, int]]):
-    """What `tests/conformance.md` describes."""
+    """An actor that `tests/conformance.md` specifies."""
 
     def initial(self) -> dict[str, int]:
         return {"total": 0}

@@ -108,7 +108,7 @@ class Again:
 
 
 class ConformanceTyped(JsonActor[State], outcomes=timedelta(hours=24), state_version=2):
-    """What `tests/conformance.md` describes."""
+    """An actor that `tests/conformance.md` specifies."""
 
     @staticmethod
     def migrate(state: dict[str, Any], from_version: int) -> dict[str, Any]:

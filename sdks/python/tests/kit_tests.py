@@ -267,7 +267,7 @@ def an_actor_without_all_actions_is_refused_by_name() -> None:
 
 
 class Safe(JsonActor[dict[str, Any]]):
-    """Shows who asks."""
+    """Returns the principal."""
 
     @action
     async def open(self, ctx: Context[dict[str, Any]], through: list[str]) -> Any:
@@ -279,7 +279,7 @@ class Safe(JsonActor[dict[str, Any]]):
 
     @action
     async def note(self, ctx: Context[dict[str, Any]]) -> None:
-        """Keeps who was there."""
+        """Stores the principal."""
         ctx.state["who"] = ctx.principal
 
 

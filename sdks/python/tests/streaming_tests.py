@@ -15,7 +15,7 @@ CLEANED: list[str] = []
 
 
 class Ticker(JsonActor[list[int]]):
-    """Remembers what it counted."""
+    """Streams numbers and records them in its state."""
 
     @action
     async def count(self, ctx: Context[list[int]], to: int) -> AsyncIterator[int]:
