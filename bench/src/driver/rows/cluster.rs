@@ -44,7 +44,7 @@ pub(crate) async fn measure_forwarding(bench: &Bench) -> Result<Vec<Row>, Error>
         Row::load("volatile Echo at its owner, one of three nodes", &local.report)
             .with_node_us(local.node_us),
         Row::load("volatile Echo, forwarded", &forwarded.report).with_node_us(forwarded.node_us),
-        Row::figure("  CPU of all nodes per call, forwarded vs local", format!("{ratio:.2} x"))
+        Row::figure("  CPU of all nodes per call, forwarded over local", format!("{ratio:.2} x"))
             .with_target("≤ 2 x", ratio <= 2.0),
     ])
 }
@@ -73,11 +73,11 @@ pub(crate) async fn measure_durable(bench: &Bench) -> Result<Vec<Row>, Error> {
         let three = adds_through_three(bench, &cluster, callers).await?;
         let ratio = three.per_second / one.report.per_second;
         let one_name = format!("durable Add, one node on PostgreSQL, {callers}");
-        let name = format!("durable Add, three nodes on PostgreSQL, {callers} in total");
+        let name = format!("durable Add, three nodes on PostgreSQL, {callers} over all");
         rows.push(Row::load(one_name, &one.report).with_node_us(one.node_us));
         rows.push(Row::load(name, &three));
         rows.push(
-            Row::figure("  throughput, three nodes vs one", format!("{ratio:.2} x"))
+            Row::figure("  three nodes over one", format!("{ratio:.2} x"))
                 .with_target("≥ 0.6 x", ratio >= 0.6),
         );
     }
@@ -156,7 +156,7 @@ pub(crate) async fn measure_losses(bench: &Bench) -> Result<Vec<Row>, Error> {
     tokio::time::sleep(LEASE + AROUND).await;
     let seen = settle(probe).await?;
     rows.push(
-        Row::figure("the leader killed: election time", millis(elected))
+        Row::figure("the leader killed: a new one", millis(elected))
             .with_target("< 1,000 ms", elected < Duration::from_secs(1)),
     );
     let allowed = LEASE + MARGIN_AND_ELECTION + Duration::from_secs(1);
@@ -183,11 +183,11 @@ async fn drain(cluster: &mut Cluster, at: usize) -> Result<Vec<Row>, Error> {
     let p99 = seen.p99();
     Ok(vec![
         Row::figure(
-            "a node drained: calls rejected",
+            "a node drained: calls refused, of all",
             format!("{} of {}", seen.repeated(), seen.count()),
         )
         .with_target("0", seen.repeated() == 0),
-        Row::figure("  p99 during the drain", millis(p99))
+        Row::figure("  p99 of calls meanwhile", millis(p99))
             .with_target("< 250 ms", p99 < Duration::from_millis(250)),
         Row::figure("  longest call", millis(seen.longest())),
     ])

@@ -69,9 +69,9 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         tls.row("  with TLS to the database"),
         mariadb.row("  on MariaDB"),
         three.row("  three nodes on PostgreSQL"),
-        at_least("  throughput, TLS vs plaintext", tls.per_second / plain.per_second, 0.9),
+        at_least("  TLS over plaintext", tls.per_second / plain.per_second, 0.9),
         at_least("  MariaDB over PostgreSQL", mariadb.per_second / plain.per_second, 0.6),
-        at_least("  calls per CPU time, three nodes vs one", plain.node_us / three.node_us, 0.8),
+        at_least("  three nodes over one, calls per CPU time", plain.node_us / three.node_us, 0.8),
     ])
 }
 

@@ -47,15 +47,15 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
             .with_node_us(measured.node_us)
             .with_target("≥ 0.35 x echo (goal)", report.per_second >= 0.35 * echo.per_second),
         Row::figure(
-            format!("  throughput for {:.0} s vs the store alone", report.seconds),
+            format!("  over {:.0} s, beside the store alone", report.seconds),
             format!("{ratio:.2} x"),
         )
         .with_target("≥ 0.8 x store", ratio >= 0.8),
         Row::figure(
-            "  slowest 10 s interval",
+            "  its slowest ten seconds",
             format!("{}/s", thousands(report.slowest_per_second())),
         ),
-        Row::figure("  node CPU per call vs volatile Add", format!("{cost:.2} x"))
+        Row::figure("  node CPU per call, beside a volatile Add", format!("{cost:.2} x"))
             .with_target("≤ 5 x", cost <= 5.0),
     ])
 }
@@ -75,7 +75,7 @@ pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(vec![
         Row::load("store alone, one producer, one row", &store),
         Row::load("durable Add, one caller, one key", report).with_node_us(measured.node_us),
-        Row::figure("  p50 vs one store commit", format!("{over:.2} x"))
+        Row::figure("  its p50 over one store commit", format!("{over:.2} x"))
             .with_target("≤ 1.5 x", over <= 1.5),
     ])
 }

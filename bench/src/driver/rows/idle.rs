@@ -107,7 +107,7 @@ fn idle(kind: &str, actors: u64, before: u64, after: u64) -> Row {
     let each = after.saturating_sub(before) as f64 / actors as f64 - PAYLOAD_BYTES as f64;
     Row::figure(
         format!("{} idle {kind} actors", thousands(actors as f64)),
-        format!("{each:.0} bytes each excluding state, RSS {} MiB", after >> 20),
+        format!("{each:.0} bytes each over state, RSS {} MiB", after >> 20),
     )
     .with_target("≤ 1,024 bytes each", each <= IDLE_BYTES_MAX)
 }

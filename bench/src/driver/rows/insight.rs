@@ -55,8 +55,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     }
     collector.abort();
     let mut rows = vec![
-        share("live trace with values: throughput vs off", traced, 0.97),
-        share("OTLP at 1 %: throughput vs off", with_spans, 0.98),
+        share("live trace with values: share of the rate", traced, 0.97),
+        share("OTLP at 1 %: share of the rate", with_spans, 0.98),
     ];
     let fixture = bench.fixture(&bench.folder("listed")).await?;
     rows.extend(pages(bench, &fixture).await?);

@@ -60,7 +60,7 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let probe = Probe::start(&cluster.addresses())?;
     sleep(AT_REST).await;
     let rest = probe.stop().await?;
-    rows.extend(latency_rows("calls before hosts join", &rest));
+    rows.extend(latency_rows("calls while nothing joins", &rest));
 
     let probe = Probe::start(&cluster.addresses())?;
     let begun = measure::now();
@@ -68,7 +68,7 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     crowd.join(&cluster, joined.collect()).await?;
     rows.push(Row::figure("1,000 hosts join one type", seconds(begun.elapsed())));
     sleep(AFTER).await;
-    rows.extend(latency_rows("calls while hosts join", &probe.stop().await?));
+    rows.extend(latency_rows("calls meanwhile", &probe.stop().await?));
 
     let probe = Probe::start(&cluster.addresses())?;
     let begun = measure::now();
@@ -79,7 +79,7 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     crowd.join(&cluster, frames.collect()).await?;
     rows.push(Row::figure("10,000 types are registered", seconds(begun.elapsed())));
     sleep(AFTER).await;
-    rows.extend(latency_rows("calls during registration", &probe.stop().await?));
+    rows.extend(latency_rows("calls meanwhile", &probe.stop().await?));
     drop((crowd, hosts));
     cluster.stop().await?;
     Ok(rows)
@@ -108,7 +108,7 @@ async fn propagation(cluster: &Cluster, crowd: &mut InProcessHosts) -> Result<Ro
     }
     times.sort_unstable();
     let p99 = times[times.len() * 99 / 100];
-    Ok(Row::figure("type propagation to all nodes, p99", millis(p99))
+    Ok(Row::figure("a type is known to all nodes, p99", millis(p99))
         .with_target("< 50 ms", p99 < Duration::from_millis(50)))
 }
 
@@ -178,7 +178,7 @@ fn latency_rows(name: &str, seen: &ProbeResults) -> [Row; 3] {
         Row::figure(format!("  {name}: p99"), millis(seen.p99()))
             .with_target("< 250 ms", seen.p99() < Duration::from_millis(250)),
         Row::figure("  longest", millis(seen.longest())),
-        Row::figure("  calls rejected", format!("{refused} of {}", seen.count()))
+        Row::figure("  refused, of all", format!("{refused} of {}", seen.count()))
             .with_target("0", refused == 0),
     ]
 }

@@ -44,7 +44,7 @@ pub(crate) async fn measure_effects(bench: &Bench) -> Result<Vec<Row>, Error> {
             .with_node_us(Some(plain.us)),
         Row::load("durable Tell of one other durable actor, 256", &with_effect.measured.report)
             .with_node_us(Some(with_effect.us)),
-        Row::figure("  CPU per side effect vs plain call", format!("{ratio:.2} x"))
+        Row::figure("  CPU of an effect over that of a plain call", format!("{ratio:.2} x"))
             .with_target("≤ 1.5 x", ratio <= EFFECT_MAX),
     ])
 }
@@ -70,7 +70,7 @@ pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
             .with_target("≥ 3,000/s", first.report.per_second >= PIPES_PER_SECOND_MIN),
         Row::load("  tenth run", &last.report).with_node_us(last.node_us),
         Row::figure("  slowest of ten", format!("{}/s", thousands(slowest))),
-        Row::figure("  throughput, tenth run vs first", format!("{ratio:.2} x"))
+        Row::figure("  tenth over first", format!("{ratio:.2} x"))
             .with_target("≥ 0.95 x", ratio >= LAST_RUN_MIN),
     ])
 }
@@ -93,8 +93,8 @@ pub(crate) async fn measure_broadcast(bench: &Bench) -> Result<Vec<Row>, Error> 
     Ok(vec![
         Row::load("durable Count, accepted only, 256", &plain.measured.report)
             .with_node_us(Some(plain.us)),
-        Row::figure(name, "each received once").with_node_us(Some(subscriber_us)),
-        Row::figure("  CPU per subscriber vs accepted call", format!("{ratio:.2} x"))
+        Row::figure(name, "each heard once").with_node_us(Some(subscriber_us)),
+        Row::figure("  CPU of a subscriber over that of such a call", format!("{ratio:.2} x"))
             .with_target("≤ 1.2 x", ratio <= SUBSCRIBER_MAX),
     ])
 }

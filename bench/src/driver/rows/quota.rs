@@ -63,12 +63,12 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let refused = format!("{}/s, {} refused", thousands(flooded.per_second), flooded.errors);
     Ok(vec![
         Row::load("durable Add, 200/s, alone", &alone),
-        Row::load("  while another system exceeds its quota", &beside),
+        Row::load("  beside a flood over its quota", &beside),
         Row::figure(
-            format!("  other system: {FLOOD_PER_SECOND}/s, quota {QUOTA_PER_SECOND}"),
+            format!("  the flood: {FLOOD_PER_SECOND}/s, quota {QUOTA_PER_SECOND}"),
             refused,
         ),
-        Row::figure("  p99 with that load vs alone", format!("{ratio:.2} x"))
+        Row::figure("  p99 beside the flood over p99 alone", format!("{ratio:.2} x"))
             .with_target("< 2 x", ratio < 2.0),
     ])
 }

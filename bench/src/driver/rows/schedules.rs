@@ -73,14 +73,14 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         Row::load(format!("schedules registered, {IN_FLIGHT} in flight"), report)
             .with_node_us(registered.node_us)
             .with_target("≥ 20,000/s", report.per_second >= REGISTRATIONS_MIN[0]),
-        Row::figure("  registration p99", millis(report.p99_us / 1e3))
+        Row::figure("  their p99", millis(report.p99_us / 1e3))
             .with_target("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
         Row::figure(
             format!("  {count} pending"),
             format!("RSS {} MiB, {each:.0} bytes each", after >> 20),
         ),
         Row::figure(
-            "  restart with pending schedules",
+            "  restart with them",
             format!(
                 "ready in {}, RSS {} MiB",
                 millis(ready_after.as_secs_f64() * 1e3),
@@ -130,7 +130,7 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(vec![
         Row::load(format!("schedules registered at three nodes, {IN_FLIGHT}"), &report)
             .with_target("≥ 10,000/s", report.per_second >= REGISTRATIONS_MIN[1]),
-        Row::figure("  p99 on the slowest node", millis(report.p99_us / 1e3))
+        Row::figure("  their p99 at the slowest", millis(report.p99_us / 1e3))
             .with_target("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
     ])
 }

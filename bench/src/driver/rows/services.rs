@@ -100,7 +100,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         "100 hosts register 1,000 services",
         format!("{:.1?}", measure::now() - begun),
     ));
-    rows.push(Row::figure("  longest typed call during registration", format!("{longest:.0?}")));
+    rows.push(Row::figure("  the longest typed call meanwhile", format!("{longest:.0?}")));
     node.stop().await?;
     Ok(rows)
 }

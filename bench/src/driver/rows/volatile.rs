@@ -54,7 +54,7 @@ pub(crate) async fn measure(
                 .with_node_us(measured.node_us);
             if binding {
                 let p99 = Row::figure(
-                    "  p99 vs echo",
+                    "  its p99 beside the echo's",
                     format!("{:.2} x", report.p99_us / echo.p99_us),
                 );
                 rows.push(
@@ -80,7 +80,7 @@ pub(crate) async fn measure(
         );
         rows.push(
             Row::figure(
-                "  p99 vs echo",
+                "  its p99 beside the echo's",
                 format!("{:.2} x", report.p99_us / echo.p99_us),
             )
             .with_target("p99 ≤ 2 x echo's", report.p99_us <= 2.0 * echo.p99_us),

@@ -48,9 +48,9 @@ pub(super) async fn measure(bench: &Bench, node: &SecuredNode) -> Result<Vec<Row
     }
     let (took, felt) = (returned.max_us / 1e6, beside.p99_us / alone.p99_us);
     Ok(vec![
-        Row::figure(format!("{CLIENTS} clients reconnect over TLS"), format!("{took:.1} s"))
+        Row::figure(format!("{CLIENTS} clients return over TLS"), format!("{took:.1} s"))
             .with_target("≤ 10 s", took <= 10.0),
-        Row::figure("  p99 of other clients vs baseline", ratio(felt))
+        Row::figure("  p99 of others meanwhile over p99 alone", ratio(felt))
             .with_target("≤ 3 x", felt <= 3.0),
     ])
 }
