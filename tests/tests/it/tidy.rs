@@ -8,6 +8,7 @@ mod files;
 mod functions;
 mod layers;
 mod purity;
+mod terms;
 mod words;
 
 use std::{

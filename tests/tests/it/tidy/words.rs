@@ -3,7 +3,7 @@
 use super::{Source, report, rust, sources};
 
 /// Markers of unfinished work. They are built with `concat!` so that this file does not contain them.
-const LEFT_OVER: [&str; 8] = [
+const UNFINISHED_MARKERS: [&str; 8] = [
     concat!("FIX", "ME"),
     concat!("TO", "DO"),
     concat!("XX", "X"),
@@ -23,7 +23,7 @@ fn nothing_is_left_for_later() {
     let mut violations = Vec::new();
     for source in sources() {
         for (number, line) in source.lines() {
-            for word in LEFT_OVER.iter().filter(|word| contains_word(line, word)) {
+            for word in UNFINISHED_MARKERS.iter().filter(|word| contains_word(line, word)) {
                 violations.push(format!("{}:{number} {word}", source.path));
             }
         }
