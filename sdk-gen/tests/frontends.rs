@@ -47,7 +47,7 @@ fn an_actor_service_carries_its_settings_positions_and_comments() {
     assert_eq!(model.message(state).unwrap().fields.len(), 4);
     let total = service.methods.iter().find(|method| method.name == "Total").unwrap();
     assert!(total.is_read_only());
-    assert_eq!(total.comments.lines(), ["Answers the total."]);
+    assert_eq!(total.comments.lines(), ["Returns the total."]);
     assert_eq!(total.position.to_string(), "incrementor.proto:24:3");
 }
 
