@@ -213,7 +213,7 @@ impl Budget {
     #[must_use]
     pub fn full(&self) -> CallError {
         self.refusal(
-            "the node has reached limits.memory; nothing was done. Retry later, or at another node",
+            "the node has reached limits.memory; nothing was done. Retry later, or try another node",
         )
     }
 

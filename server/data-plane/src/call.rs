@@ -147,8 +147,8 @@ pub struct Call {
 }
 
 impl Call {
-    /// Creates a call to an action with default values: no waiter and no deadline. All other calls are built from this
-    /// one.
+    /// Creates a call to an action with default values: no waiter and no deadline. Every call is built from these
+    /// defaults.
     #[must_use]
     pub fn of(action: impl Into<String>) -> Self {
         Self {
@@ -195,8 +195,8 @@ impl Call {
             return error;
         }
         let text = format!(
-            "an earlier attempt of the call was started and interrupted, and it cannot be resumed now ({}). \
-                 It may have been applied. Retry it with the same request id",
+            "an earlier attempt of the call was started and interrupted, and it cannot be resumed now ({}). The call \
+             may have been applied. Retry it with the same request id",
             error.reason()
         );
         CallError::new(ErrorKind::OutcomeUnknown, text).retry_after(error.retry_after_ms)

@@ -222,7 +222,7 @@ impl Catalog {
             return Err(CallError::new(
                 ErrorKind::UnknownSystem,
                 format!(
-                    "there is no system \"{}\"; a host creates it when it registers types for it",
+                    "there is no system \"{}\"; a system is created when a host first registers types in it",
                     shown(system)
                 ),
             ));
@@ -230,7 +230,7 @@ impl Catalog {
         Err(CallError::new(
             ErrorKind::UnknownType,
             format!(
-                "no host ever registered type \"{}\" in system \"{}\"; start a host of it, or check \
+                "no host ever registered type \"{}\" in system \"{}\"; start a host that serves the type, or check \
                  the name",
                 shown(actor_type),
                 shown(system)

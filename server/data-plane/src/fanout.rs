@@ -305,13 +305,13 @@ pub(crate) fn from_proto(shards: Vec<BroadcastShards>) -> Shards {
 
 fn too_many_waiting() -> CallError {
     let text = "subscribed shards have too many undelivered messages; check that hosts of their types are connected. \
-         Some of their actors may receive this message. Retry it later with the same request id";
+        Some subscribed actors may still receive this message. Retry it later with the same request id";
     let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(1_000);
     error.with("limit", limits::BROADCASTS_PER_SHARD_MAX)
 }
 
 fn too_late(missing: usize) -> CallError {
-    let text = "the deadline passed before every subscribed shard had recorded the message; some of their actors may \
-         receive it. Retry it with the same request id";
+    let text = "the deadline passed before every subscribed shard had recorded the message; some subscribed actors \
+        may still receive it. Retry it with the same request id";
     CallError::new(ErrorKind::DeadlineExceeded, text).with("missing_shards", missing)
 }

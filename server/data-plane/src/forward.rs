@@ -118,8 +118,8 @@ impl PendingForward {
         let found = catalog.require(&actor.system, &actor.actor_type);
         let actor_type = Arc::clone(found.map_err(|unknown| {
             let text = format!(
-                "the call was applied and passed on to {actor}, which is unknown to this node ({}). Retry it \
-                     with the same request id",
+                "the call was applied and then piped or forwarded to {actor}, which is unknown to this node ({}). \
+                 Retry it with the same request id",
                 unknown.reason()
             );
             CallError::new(ErrorKind::OutcomeUnknown, text).retry_after(100)
@@ -250,8 +250,8 @@ fn too_late(pending: &PendingForward) -> CallError {
     if pending.sent {
         return CallError::new(
             ErrorKind::DeadlineExceeded,
-            "the deadline passed before the actor's node replied; the turn may still commit. Retry it with \
-                 the same request id",
+            "the deadline passed before the actor's node replied; the turn may still commit. Retry the call with the \
+             same request id",
         );
     }
     CallError::new(
@@ -272,9 +272,9 @@ fn not_owner() -> CallError {
 fn maybe_run(_: &PendingForward) -> CallError {
     CallError::new(
         ErrorKind::OutcomeUnknown,
-        "the reply from the actor's node was lost, and the call may have run. It was not resent, because \
-             actors of this type store no outcomes and a retry could apply it twice. Retry it with the same \
-             request id if that is harmless, or read the actor's state first",
+        "the reply from the actor's node was lost, and the call may have run. It was not resent, because actors of \
+         this type store no outcomes and a retry could apply it twice. If applying the call twice is harmless, retry \
+         it with the same request id. Otherwise read the actor's state first",
     )
 }
 

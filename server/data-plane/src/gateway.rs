@@ -50,7 +50,8 @@ use identity::identity;
 /// A stream of items for a caller. An error ends the stream.
 pub type Items<T> = BoxStream<'static, Result<T, CallError>>;
 
-/// The most that is subtracted from a transport's timeout, so that the call times out before the transport does.
+/// The maximum margin that is subtracted from a transport's timeout, so that the call times out before the transport
+/// does.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(15);
 
 /// The gateway of one node. Cheap to clone.

@@ -60,8 +60,8 @@ pub fn check(
     }
     let other: String = other.chars().take(64).collect();
     let text = format!(
-        "the field {} is {other:?}, but the call is for the actor {key:?}; it was not run. The field is marked actor_id, \
-         so it must be the actor's key or empty",
+        "the field {} is {other:?}, but the call is for the actor {key:?}; the call was not run. The field is marked \
+         actor_id, so it must either be empty or equal the actor's key",
         field.name
     );
     Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", &field.name))

@@ -64,8 +64,8 @@ pub const MEMORY_LIMIT_BYTES: &str = "callboard_memory_limit_bytes";
 /// Requests that were rejected because memory was full.
 pub const MEMORY_REFUSED_TOTAL: &str = "callboard_memory_refused_total";
 
-/// Sampled turns (`signal` `traces`) and sets of metrics (`metrics`) that did not reach the OTLP collector, and spans or
-/// data points that it rejected.
+/// Telemetry that the OTLP collector did not receive or rejected, by `signal`. `traces` counts undelivered sampled
+/// turns and rejected spans. `metrics` counts undelivered sets of metrics and rejected data points.
 pub const OTLP_DROPPED_TOTAL: &str = "callboard_otlp_dropped_total";
 
 /// A worker's metrics. The frequent counters are accumulated locally and flushed once per tick.

@@ -1,7 +1,7 @@
 //! Chooses the pool instance that runs a call.
 //!
-//! Each instance is a hidden volatile actor with its own shard and its number as the key. A pool therefore runs as many
-//! concurrent turns in the cluster as it has instances.
+//! Each instance is a hidden volatile actor with its own shard. Its actor key is the instance number. A pool therefore
+//! runs as many concurrent turns in the cluster as it has instances.
 //!
 //! The node that receives a call chooses the instance. It prefers idle instances, then local ones, then those with low
 //! numbers. Under low load, the instances with high numbers therefore stay idle and are deactivated, down to the pool's

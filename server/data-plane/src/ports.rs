@@ -86,8 +86,8 @@ pub trait Schedules: std::fmt::Debug + Send + Sync + 'static {
     /// Creates a one-shot schedule for a delayed call and returns its name. The name is derived from the request id, so
     /// a retry does not create a second schedule. The schedule is deleted once it has fired.
     ///
-    /// `delay_ms` is the delay that the caller requested, or 0 if it specified a time. It keeps a clock correction from
-    /// lengthening the delay.
+    /// `delay_ms` is the delay that the caller requested, or 0 if the caller specified a due time. Passing the delay
+    /// keeps a clock correction from lengthening the delay.
     ///
     /// # Errors
     /// Returns `QuotaExceeded`, `RequestIdReused` if the request id belongs to another call, or a retryable error while

@@ -5,8 +5,8 @@
 //! rejected with a retry delay. Work that was accepted earlier, such as a side effect, has priority. It may also use
 //! the next second's allowance, and is retried later if that is used up too.
 //!
-//! Nodes exchange their usage once a second. Each node admits as much as the others leave unused, and at least an equal
-//! share of the quota.
+//! Nodes exchange their usage once a second. Each node may use the part of the quota that the other nodes leave unused.
+//! It may always use at least the quota divided by the number of nodes.
 
 mod rate_limit;
 

@@ -43,7 +43,7 @@ pub struct Route {
     pub actor_type: Arc<TypeRuntime>,
     /// The actor's key.
     pub key: String,
-    /// The hash of the key.
+    /// The hash of the actor's key.
     pub key_hash: u64,
     /// The number of the shard.
     pub shard: u32,
@@ -205,7 +205,8 @@ impl Router {
             let name = &pool.view.name;
             let text = match key {
                 "" => format!(
-                    "{name} is a pool: specify an instance, as listed by `actors list {name} --busy`"
+                    "{name} is a pool: specify an instance number as the actor key. `callboard actors list {name} \
+                     --busy` lists the busy instances"
                 ),
                 _ => format!("the pool {name} has no instance with that number"),
             };

@@ -44,7 +44,7 @@ const ROUND_RESULTS_MAX: usize = 1_024;
 const REPORT_MAX: usize = 2_048;
 /// The minimum interval between the starts of two passes (scans of all due occurrences), in milliseconds.
 const PASS_MS: u64 = 20;
-/// Scanning the due occurrences uses at most 1/`PASS_SHARE` of the thread's time.
+/// The limit on the cost of scanning the due occurrences: scanning uses at most 1/`PASS_SHARE` of the thread's time.
 const PASS_SHARE: u64 = 10;
 /// The delay before a failed report is retried, in milliseconds.
 const REPORT_RETRY_MS: u64 = 100;
@@ -359,7 +359,7 @@ fn assignment(
     };
     if one.action.starts_with('$') {
         let text =
-            "actions that begin with $ are reserved for Callboard; the occurrence was not fired";
+            "actions that begin with $ are reserved for Callboard; the scheduled call was not made";
         return hopeless(CallError::new(ErrorKind::InvalidArgument, text));
     }
     let view = &actor_type.view;
@@ -402,7 +402,7 @@ fn route_call(
         Ok(found) => Arc::clone(found),
         Err(error) => return Err(Box::new((call, error))),
     };
-    // A pool chooses the instance, regardless of the schedule's key.
+    // A pool chooses the instance, regardless of the actor key in the schedule.
     let key = if actor_type.pool().is_some() { "" } else { &*target.key };
     RoutedCall::route(node, actor_type, key, call)
 }

@@ -85,7 +85,7 @@ impl SessionLink {
         got
     }
 
-    /// Returns credits, because turns have completed or fewer were sent than reserved.
+    /// Releases reserved credits, because turns have completed or fewer were sent than reserved.
     pub fn release(&self, turns: u32) {
         let _ = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
             Some(in_flight.saturating_sub(turns))

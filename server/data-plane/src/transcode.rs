@@ -227,7 +227,8 @@ pub fn check(actor_type: &TypeRuntime, action: &str, payload: &Payload) -> Resul
     };
     if !has_content_type(&payload.content_type, PROTOBUF) {
         return Err(invalid(format!(
-            "the action takes {PROTOBUF} ({input}), not {}; send it encoded, or use the json field",
+            "the action takes {PROTOBUF} ({input}), not {}; encode the argument as protobuf, or send it in the \
+             request's `json` field",
             payload.content_type.escape_debug()
         )));
     }

@@ -81,7 +81,8 @@ use statistics::query::Query;
 const ROUND_MESSAGES_MAX: usize = 256;
 /// The interval of periodic maintenance, in milliseconds.
 const TICK_MS: u64 = 100;
-/// Wake-ups are rounded up to this many microseconds, so that timers close to each other share a round.
+/// The timer resolution in microseconds. Wake-up times are rounded up to it, so that timers close to each other share a
+/// round.
 const TIMER_GRAIN_US: u64 = 2_000;
 
 /// The dependencies of a worker.
@@ -327,7 +328,7 @@ impl Worker {
         }
     }
 
-    /// Applies `results`, together with further results that have arrived in the meantime.
+    /// Applies `results`, together with any further delivery results that are waiting in the channel.
     fn on_delivery_results(&mut self, results: &mut Vec<DeliveryOutcome>) {
         while results.len() < ROUND_MESSAGES_MAX
             && let Ok(result) = self.delivery_results.try_recv()

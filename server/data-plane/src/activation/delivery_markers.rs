@@ -10,7 +10,8 @@ use xxhash_rust::xxh3::xxh3_128;
 
 /// The maximum number of delivery markers per actor. Further deliveries are rejected with `MailboxFull`.
 pub const MARKERS_MAX: usize = 1_024;
-/// How long a confirmed marker is kept if the delivery was restamped. See [`DeliveryMarkers::confirm`].
+/// How long a confirmed marker is kept, in milliseconds, if the sender changed the call's creation time between
+/// attempts. See [`DeliveryMarkers::confirm`].
 const KEPT_AFTER_MS: i64 = limits::OUTCOME_WINDOW_MS + limits::CREATED_AHEAD_MS;
 
 /// The marker of one delivery that has run.

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-/// The maximum number of tracked calls. They only need to cover the time that a reply takes to reach its client.
+/// The maximum number of tracked calls. A call only needs to be tracked until its reply has reached the client.
 const TRACKED_MAX: usize = 128;
 
 /// The request id hashes of the most recent calls that need no retry.

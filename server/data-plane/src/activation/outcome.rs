@@ -38,7 +38,7 @@ pub enum OutcomeLookup<'a> {
     Marked(DeliveryMarker),
 }
 
-/// When a retry requests an outcome that is older than this, in milliseconds, the outcome's retention restarts.
+/// The age in milliseconds above which a retry renews an outcome, which restarts the outcome's retention period.
 const RENEW_AFTER_MS: i64 = limits::OUTCOME_WINDOW_MS / 4;
 
 /// How long an actor waits for delivery confirmations before it is evicted, in milliseconds. This covers sending the

@@ -1,7 +1,7 @@
 //! A short-lived in-memory cache of delivery outcomes that are not stored: those of volatile and snapshot actors,
 //! read-only actions, and rejected deliveries.
 //!
-//! The cache serves retried deliveries, and callers that wait for the result of a chain.
+//! The cache serves retried deliveries, and callers that wait for the result of a pipe or forward.
 
 use std::collections::VecDeque;
 

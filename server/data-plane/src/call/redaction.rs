@@ -1,4 +1,5 @@
-//! Hides the text of uncaught exceptions from callers who may not view failures. It can contain addresses, SQL or secrets.
+//! Hides the text of uncaught exceptions from callers who may not view failures. That text can contain addresses, SQL
+//! or secrets.
 
 use callboard_types::{
     CallError, ErrorKind,

@@ -108,7 +108,7 @@ impl MessageSink {
         self.sent += 1;
         self.messages
             .send((self.stream_id, message))
-            .map_err(|_| interrupted("its reader disconnected"))
+            .map_err(|_| interrupted("the caller disconnected"))
     }
 
     /// Returns true if the call must not run again, because the reader would then receive some messages twice.
@@ -158,8 +158,8 @@ impl ReplyTo {
 #[must_use]
 pub fn interrupted(why: &str) -> CallError {
     let text = format!(
-        "the stream was interrupted: {why}. Discard its messages and retry with the same request id: the \
-             retry streams from the start, or reports that the turn has committed"
+        "the stream was interrupted: {why}. Discard the messages received so far, and retry with the same request id. \
+         The retry either streams from the start, or reports that the turn has committed"
     );
     CallError::new(ErrorKind::StreamInterrupted, text)
 }

@@ -60,8 +60,8 @@ pub struct Rings {
     sequence: u64,
     /// When the node started to receive messages, or 0 until the cluster time is known.
     since: Millis,
-    /// The sequence number and time of the newest message in any ring that has been removed. A subscriber that resumes
-    /// from an earlier point on a new ring may have missed messages.
+    /// The sequence number and time of the newest message in any ring that has been removed. If a channel's ring is
+    /// created again, a subscriber that resumes from before this point may have missed messages.
     forgotten: (u64, Millis),
 }
 

@@ -1,9 +1,10 @@
 //! The broadcast scan: delivers the messages that a shard has recorded to its actors, one message at a time and in key
 //! order. A pure state machine.
 //!
-//! Each message has a row in the store with a *cursor*: the key up to which all actors have received the message. The
-//! state in this module is discarded when the shard's epoch ends, and the next owner resumes after the stored cursor.
-//! It may call some actors a second time. Those actors return their stored outcome instead of running the action again.
+//! Each message has a row in the store with a *cursor*: the actor key up to which all actors have received the message.
+//! The state in this module is discarded when the shard's epoch ends, and the next owner resumes after the stored
+//! cursor. It may call some actors a second time. Those actors return their stored outcome instead of running the
+//! action again.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -17,7 +18,7 @@ use callboard_types::{
 
 use crate::call::ScanStep;
 
-/// The cursor is written each time this many more actors have received the message.
+/// The number of actors that receive the message between two writes of the cursor.
 const ADVANCE_EVERY: usize = 128;
 /// The initial and maximum delay before a failed delivery is retried, in milliseconds.
 const RETRY_MS: (u64, u64) = (100, 10_000);

@@ -46,12 +46,13 @@ use crate::{call::Outcome, catalog::TypeShard};
 
 /// The maximum number of outbox rows that one worker holds in memory.
 pub const ROWS_HELD_MAX: usize = 16_384;
-/// The maximum total size of those rows in bytes. A small memory limit lowers it.
+/// The maximum total size of those rows in bytes. The effective maximum is lower if `limits.memory` is small.
 pub const ROWS_BYTES_MAX: usize = 64 * 1_024 * 1_024;
 /// The maximum number of memory-only side effects per worker. These come from volatile and snapshot actors, which write
 /// no outbox rows. A turn fails if it would exceed the limit.
 pub const MEMORY_ROWS_MAX: usize = 65_536;
-/// The maximum total size of the memory-only side effects in bytes. A small memory limit lowers it.
+/// The maximum total size of the memory-only side effects in bytes. The effective maximum is lower if `limits.memory`
+/// is small.
 pub const MEMORY_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 /// The maximum number of rows of one target queue in memory.
 const QUEUE_ROWS_MAX: usize = 256;

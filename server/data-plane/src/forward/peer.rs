@@ -337,7 +337,7 @@ impl Peer {
                 return self.answers.answer(pending.routed.call.reply_to, outcome);
             }
         };
-        // An owner that lost its lease may have run the call. The other rejections mean that it did not.
+        // An owner that lost its lease may have run the call. Any other rejection means that this owner did not run it.
         pending.sent = sent_before || refused == ErrorKind::LeaseLost;
         if refused == ErrorKind::LeaseLost && pending.is_unsafe_to_resend() {
             return pending.refuse(&mut self.answers, maybe_run);

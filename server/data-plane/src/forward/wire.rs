@@ -96,7 +96,7 @@ pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallErro
     convert::check_metadata(&call.metadata)?;
     let invalid = |what: &str| CallError::new(ErrorKind::InvalidArgument, what);
     if call.request_id.len() > REQUEST_ID_BYTES_MAX {
-        return Err(invalid("the request id of the forwarded call is too long; it was not run"));
+        return Err(invalid("the request id of the forwarded call is too long; the call was not run"));
     }
     if call.chain.len() > limits::CHAIN_MAX {
         let text = "the chain of calls is too long: too many actors are waiting for nested calls. Make one of the \

@@ -158,7 +158,8 @@ impl Channels {
         let system = convert::system_or_default(&request.system);
         let count = request.channels.len();
         if count == 0 || count > limits::SUBSCRIBE_CHANNELS_MAX {
-            let text = "a subscription must have 1 to 64 channels. Open further streams for more";
+            let text = "a subscription must have 1 to 64 channels. To subscribe to more channels, open additional \
+                streams";
             let error = CallError::new(ErrorKind::InvalidArgument, text);
             return Err(error.with("limit", limits::SUBSCRIBE_CHANNELS_MAX));
         }
@@ -235,7 +236,8 @@ fn check_age(created_at: Millis, wall: Millis) -> Result<(), CallError> {
         return Err(error.with("window_ms", limits::OUTCOME_WINDOW_MS));
     }
     if known && created_at > wall.plus(limits::CREATED_AHEAD_MS) {
-        let text = "the message's created_at is in the future; it was not published. Correct the publisher's clock";
+        let text = "the message's created_at is in the future; the message was not published. Correct the publisher's \
+            clock";
         let error = CallError::new(ErrorKind::RequestExpired, text);
         return Err(error.with("ahead_max_ms", limits::CREATED_AHEAD_MS));
     }

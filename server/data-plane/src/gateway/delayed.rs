@@ -80,8 +80,8 @@ impl Gateway {
 fn late() -> CallError {
     CallError::new(
         ErrorKind::DeadlineExceeded,
-        "the deadline passed before the cluster committed the delayed call; it may still be made when it is \
-             due. A retry with the same request id is safe",
+        "the deadline passed before the cluster committed the delayed call; the call may still be made when it is \
+         due. A retry with the same request id is safe",
     )
 }
 

@@ -4,8 +4,8 @@ use callboard_types::{CallError, Millis, external_request_id, limits};
 
 use crate::{convert, router::not_synced};
 
-/// A UUIDv7 request id contains a timestamp. If the creation time that the caller states is within this many
-/// milliseconds of it, the id's timestamp is used as the creation time.
+/// The tolerated difference, in milliseconds, between the creation time that a caller states and the timestamp in its
+/// UUIDv7 request id. Within this tolerance, the id's timestamp is used as the creation time.
 const ID_TIME_TOLERANCE_MS: u64 = limits::CREATED_AHEAD_MS.unsigned_abs();
 
 /// The tolerance for a retry. A retry may use the id's timestamp only if the first attempt did too. This tolerance is
@@ -48,9 +48,9 @@ pub(super) fn identity(
 
 /// Chooses the creation time for a call whose idempotency key is a UUIDv7. The key may be much older than the call.
 ///
-/// The result never equals the key's timestamp `id_time`, which makes the actor look up every attempt by its key. If
-/// possible, the result is later than `id_time`. A retry that uses `id_time` as its creation time then still finds the
-/// outcome.
+/// The result never equals the key's timestamp `id_time`, which makes the actor look up every attempt by its
+/// idempotency key. If possible, the result is later than `id_time`. A retry that uses `id_time` as its creation time
+/// then still finds the outcome.
 fn time_of_key(id_time: Millis, wall: Millis) -> Millis {
     let after = id_time.plus(1);
     let is_accepted = after.0.abs_diff(wall.0) < ID_TIME_TOLERANCE_MS;

@@ -42,7 +42,8 @@ impl Gateway {
         let checked = self.check(auth, &self.router.catalog(), request, self.now())?;
         let CheckedCall { queue, worker, mut routed, json_for, due, concealed } = checked;
         if due.is_some() || routed.call.asynchronous {
-            let text = "an asynchronous or delayed call has no messages to read; it was not run. Use Invoke instead";
+            let text = "an asynchronous or delayed call cannot return a stream of messages; the call was not run. Use \
+                Invoke instead";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         }
         if self.refuses.load(Ordering::Acquire) {
@@ -183,7 +184,7 @@ impl StreamReader {
             _ if error.from_actor.is_some() || error.retry() == Retry::Never => error,
             ErrorKind::DeadlineExceeded | ErrorKind::StreamInterrupted => error,
             // This caller is still connected, so the cancellation came from elsewhere.
-            ErrorKind::Cancelled => interrupted("a node or a host that serves it is stopping"),
+            ErrorKind::Cancelled => interrupted("a node or a host that serves the call is stopping"),
             _ if self.begun => interrupted(error.reason()).retry_after(error.retry_after_ms),
             _ => error,
         }

@@ -34,10 +34,9 @@ fn not_due(due_at: Millis, latest: Millis) -> Result<(), CallError> {
     if due_at > latest {
         return Ok(());
     }
-    let text = "the call was not cancelled, because it is already due for delivery. \
-                If it is running, cancel it at its target actor. If it waits \
-                behind a failing call to the same target, cancel that call first. Otherwise its target is unavailable, \
-                or it is a step of a pipe or forward, which cannot be cancelled between attempts";
+    let text = "the call was not cancelled, because it is already due for delivery. If it is running, cancel it at \
+        its target actor. If it waits behind a failing call to the same target, cancel that call first. A call cannot \
+        be cancelled between attempts if its target is unavailable, or if it is a step of a pipe or forward";
     Err(CallError::new(ErrorKind::InvalidArgument, text))
 }
 
@@ -58,7 +57,7 @@ impl Actors {
     pub(super) async fn cancel(&self, request: CancelCallRequest) -> Result<bool, CallError> {
         let id = request.actor.unwrap_or_default();
         let catalog = Arc::clone(&self.router.catalog());
-        // The call may run in a pool, in which case the key names the instance.
+        // The call may run in a pool, in which case the actor key names the instance.
         let route = || self.router.route_for(Requester::Node, &catalog, id.clone());
         let request_id = &request.request_id;
         let reply = self
@@ -88,7 +87,7 @@ impl Actors {
                 return if reply.payload.data.is_empty() { Err(is_due) } else { Ok(true) };
             }
             if Tick::now() > until {
-                let text = "the call could not be removed from the store in time; retry";
+                let text = "the call could not be removed from the store in time; retry the cancellation";
                 return Err(CallError::new(ErrorKind::StoreUnavailable, text));
             }
             let reply = self
@@ -191,7 +190,7 @@ impl Actors {
 
     async fn past(&self, route: &Route, at: Option<HistoryAt>) -> Result<HistoryRow, CallError> {
         let Some(at) = at else {
-            let text = "specify a revision or a time; nothing was done";
+            let text = "specify a revision or a timestamp to select a past state; nothing was done";
             return Err(CallError::new(ErrorKind::InvalidArgument, text));
         };
         let rows = self.store.history(&route.actor_id(), at, 1).await;

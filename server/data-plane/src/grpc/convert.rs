@@ -49,7 +49,7 @@ pub fn turn_completion(result: TurnResult, now: Millis) -> TurnCompletion {
         Some(turn_result::Outcome::Cancelled(_)) => None,
         None => Some(Err(CallError::new(
             ErrorKind::InvalidHostAnswer,
-            "the host returned a turn result without an outcome; nothing was applied. Update its SDK",
+            "the host returned a turn result without an outcome; nothing was applied. Update the host's SDK",
         ))),
     };
     TurnCompletion {
@@ -89,7 +89,8 @@ fn host_error(mut error: pb::CallError) -> CallError {
     // and must not reach its caller.
     error.reply_metadata.clear();
     error.metadata.retain(|name, _| !name.starts_with(MARK_REPLY));
-    // A retry would produce the same value, so a size limit is not treated as a crash.
+    // Report an oversized state or payload as a platform error, not as a crash. A crashed action may be retried, but a
+    // retry would only exceed the size limit again.
     let too_large = [ErrorKind::StateTooLarge, ErrorKind::PayloadTooLarge].map(ErrorKind::reason);
     if (error.crashed || !error.from_actor) && too_large.contains(&error.reason.as_str()) {
         return status::from_proto(pb::CallError { from_actor: false, ..error });
@@ -253,8 +254,8 @@ pub fn host_settings(from: &pb::ActorTypeDefinition) -> Result<HostSettings, Cal
             && reasons.len() <= limits::RETRY_REASONS_MAX;
         if !fits {
             let message = format!(
-                "type {}: the retry policy of action {} is out of range: it may have at most {} attempts, a pause of \
-                     one day, and {} reasons",
+                "type {}: the retry policy of action {} is out of range: a policy may have at most {} attempts, at \
+                 most one day between attempts, and at most {} error reasons to retry",
                 from.name,
                 action.name,
                 limits::RETRY_ATTEMPTS_MAX,

@@ -207,8 +207,8 @@ impl DeadLetters {
     async fn republish(&self, source: ActorId, item: BroadcastItem) -> Result<(), CallError> {
         let now = self.router.clock().now();
         if item.created_at.plus(limits::DELIVERED_WINDOW_MS) < now {
-            let text = "the message is so old that shards may have forgotten its id, and their actors could receive it \
-                 twice; the dead letter is kept. Drop it, or publish it as a new message";
+            let text = "the message is too old to be deduplicated, so a retry could deliver it to some actors twice; \
+                the dead letter is kept. Drop the dead letter, or publish its payload as a new message";
             let error = CallError::new(ErrorKind::RequestExpired, text);
             return Err(error.with("window_ms", limits::DELIVERED_WINDOW_MS));
         }

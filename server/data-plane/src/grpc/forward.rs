@@ -168,7 +168,8 @@ impl ForwardService for Forwarding {
         sender(&request)?;
         let about = request.into_inner().about;
         let about =
-            about.ok_or_else(|| Status::unimplemented("this query requires a later release"))?;
+            about.ok_or_else(|| Status::unimplemented("this node does not support the statistics query; upgrade the \
+                node"))?;
         Ok(Response::new(self.stats.query_local(about).await))
     }
 
@@ -360,7 +361,7 @@ impl Reader {
         if !hash.is_empty() && **hash != *route.actor_type.view.descriptor_hash {
             let error = CallError::new(
                 ErrorKind::DescriptorChanged,
-                "the type's descriptors changed while the call was in transit; it was not run. Retry it",
+                "the type's descriptors changed while the call was in transit; the call was not run. Retry it",
             );
             return Err(error.into());
         }

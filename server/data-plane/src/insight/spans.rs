@@ -114,7 +114,7 @@ impl SpanIds {
 pub struct SampledTurn {
     /// The turn's span ids.
     pub ids: SpanIds,
-    /// False for effects, messages and accepted calls.
+    /// True if a caller waits for the reply. It is false for effects, channel messages and accepted calls.
     pub awaited: bool,
     /// The turn's details.
     pub turn: EndedTurn,
@@ -123,7 +123,7 @@ pub struct SampledTurn {
 /// A worker's trace sampler and its channel to the span exporter.
 #[derive(Debug)]
 pub struct Sampler {
-    /// A random number below this value starts a trace.
+    /// The sampling threshold. A call starts a trace if the random number drawn for it is below this value.
     threshold: u64,
     seed: u64,
     draws: u64,

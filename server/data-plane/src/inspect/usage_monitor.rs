@@ -16,7 +16,7 @@ use crate::{
 const PAGE: usize = 250;
 /// The interval between the starts of two counts of the store.
 const COUNT_EVERY: Duration = Duration::from_secs(2);
-/// Counting uses at most 1/`COUNT_SHARE` of the store reader's time.
+/// The limit on the cost of counting stored actors: counting uses at most 1/`COUNT_SHARE` of the store reader's time.
 const COUNT_SHARE: u32 = 10;
 
 impl Inspector {

@@ -25,7 +25,7 @@ impl RateLimit {
     /// Advances the timestamp by one call, to at most `ahead` beyond `now`.
     ///
     /// # Errors
-    /// Returns the time until the call would be admitted.
+    /// Returns how long the call must wait to be admitted, in nanoseconds.
     pub(super) fn take(self, filled: u64, now: u64, ahead: u64) -> Result<u64, u64> {
         let next = filled.max(now) + self.0;
         // A single call is always admitted, however low the rate is.

@@ -19,7 +19,7 @@ use crate::deliveries::result::UNKNOWN_TARGET_TIMEOUT_MS;
 
 /// The maximum number of calls in flight. Further occurrences stay due until there is capacity.
 pub(super) const FIRINGS_MAX: usize = 16_384;
-/// The maximum number of uncommitted results. Nothing new is fired while it is reached.
+/// The maximum number of uncommitted results. At this limit, no further occurrence is fired.
 pub(super) const RESULTS_MAX: usize = 16_384;
 /// The initial and maximum delay before an occurrence is retried, in milliseconds.
 const PAUSE_MS: (u64, u64) = (20, 5_000);

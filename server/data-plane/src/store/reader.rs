@@ -206,8 +206,8 @@ impl Reader {
     /// Runs until all queue handles are dropped or the store fails permanently.
     ///
     /// Lookups accumulate while earlier ones are in progress, so that they are batched. Claims and scans run
-    /// concurrently with them, because a takeover of many shards must not delay other actors. Their number is bounded
-    /// by the number of shards being claimed or scanned.
+    /// concurrently with the lookups, because a takeover of many shards must not delay other actors. The number of
+    /// concurrent claims and scans is bounded by the number of shards being claimed or scanned.
     pub async fn run(self) {
         let Self { reads, mut jobs } = self;
         let mut taken = Vec::new();

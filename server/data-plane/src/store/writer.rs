@@ -40,7 +40,8 @@ use crate::{
     workers::{Message, Slot, Workers, WriteKind},
 };
 
-/// A transaction takes at least this many jobs if they are waiting. A smaller one has too much overhead per job.
+/// The minimum number of jobs per transaction, if that many are waiting. A smaller transaction has too much overhead
+/// per job.
 const GROUP_JOBS_MIN: usize = 64;
 /// The maximum number of job batches that are received from the queue at a time.
 const RECEIVE_BATCHES_MAX: usize = 64;
@@ -246,8 +247,9 @@ struct WritePartition {
 }
 
 impl WritePartition {
-    /// Returns true if another transaction should start. If none is in progress, one waiting job is enough. If one is
-    /// in progress, a second is queued once enough jobs have accumulated, so that the store can start it without a gap.
+    /// Returns true if another transaction should start. If no transaction is in progress, one waiting job is enough.
+    /// Otherwise a second transaction is queued once enough jobs have accumulated, so that the store can start it
+    /// without a gap.
     fn may_begin(&self) -> bool {
         match self.in_progress {
             0 => !self.waiting.is_empty(),

@@ -49,11 +49,12 @@ pub(super) struct ShardState {
     pub(super) claim_number: u64,
     /// Whether the node is releasing the shard. No new turn starts then.
     pub(super) moving: bool,
-    /// Calls created before this time are rejected. It is at least the value in the fence row.
+    /// The low-water mark: calls created before this time are rejected. The mark is never earlier than the value in the
+    /// fence row.
     pub(super) low_water: Millis,
-    /// The sequence of the next accepted call. It only rises within an epoch, so no sequence is used twice.
+    /// The sequence number of the next accepted call. It only rises within an epoch, so no sequence is used twice.
     pub(super) next_sequence: u64,
-    /// The sequence of the next outbox row. It only rises within an epoch.
+    /// The sequence number of the next outbox row. It only rises within an epoch.
     pub(super) next_row: u64,
     /// The number of channel messages that the shard was asked to record in this epoch.
     pub(super) messages: u32,

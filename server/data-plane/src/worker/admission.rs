@@ -38,8 +38,8 @@ use crate::{
 };
 use parked::ParkedCalls;
 
-/// During a store outage, a call fails this long before its deadline, so that the caller learns the cause before its own
-/// timer fires.
+/// How long before its deadline a call fails during a store outage, in milliseconds. Failing early lets the caller
+/// learn the cause before its own timer fires.
 const NOTICE_MS: u64 = 2 * TICK_MS;
 
 /// Owns the calls that have reached the worker but not yet their actors.
@@ -338,9 +338,9 @@ fn parked_too_long(cx: &Context, shard: TypeShard) -> CallError {
     let (kind, cause) = if !is_claimed(cx, shard) {
         (ErrorKind::DeadlineExceeded, "before the node had claimed the actor's shard")
     } else if cx.shards.has_host(shard.0) {
-        (ErrorKind::DeadlineExceeded, "while earlier calls of the actor waited for free memory")
+        (ErrorKind::DeadlineExceeded, "while earlier calls to the actor waited for free memory")
     } else {
-        (ErrorKind::NoHost, "while earlier calls of the actor waited for a host to connect")
+        (ErrorKind::NoHost, "while earlier calls to the actor waited for a host to connect")
     };
     CallError::new(kind, format!("the deadline passed {cause}; the call was not run. Retry it"))
 }

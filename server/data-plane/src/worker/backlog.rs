@@ -25,9 +25,9 @@ use rows::{Page, Row, ShardBacklog};
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     shards: BTreeMap<TypeShard, ShardBacklog>,
-    /// The shard that is read first next time, so that no shard is always last.
+    /// The shard at which the next round of reads starts. The starting point rotates, so that no shard is always last.
     cursor: TypeShard,
-    /// The approximate size of the reads in flight.
+    /// The approximate size of the reads in flight, in bytes.
     bytes_in_flight: u64,
 }
 

@@ -23,7 +23,7 @@ pub(super) fn on_loaded(executor: &mut Executor, rows: Vec<LoadedRow>) {
             row.and_then(|record| activation.on_loaded(env, record, fx))
         });
         if let Some(Err(error)) = loaded {
-            // Starting from an empty state would overwrite the row.
+            // Fail the calls. Starting from an empty state instead would overwrite the unreadable row.
             let error = CallError::new(
                 ErrorKind::Internal,
                 format!("the actor's row cannot be read and is left unchanged: {error}"),

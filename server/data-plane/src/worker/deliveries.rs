@@ -67,7 +67,7 @@ pub(super) struct DeliveryRunner {
     broadcasts: Arc<dyn BroadcastQueue>,
     /// Operators who are waiting for a cancelled row to be deleted, by the ticket of the deletion.
     cancellations: BTreeMap<u64, ReplyTo>,
-    /// Reused between steps to avoid an allocation.
+    /// A buffer for effects, which is reused between steps to avoid an allocation.
     effects: Vec<Effect>,
 }
 
@@ -213,7 +213,8 @@ impl DeliveryRunner {
         result: Option<CommitResult>,
     ) -> Option<LocalConfirmation> {
         if let Some(to) = self.cancellations.remove(&ticket) {
-            let text = "the store did not confirm the cancellation, which may still take effect; check the pending calls";
+            let text = "the store did not confirm the cancellation, which may still take effect; check whether the \
+                call is still among the actor's pending calls";
             let outcome =
                 matches!(result, Some(CommitResult::Committed)).then(|| cancel_reply(true));
             let unconfirmed = || CallError::new(ErrorKind::StoreUnavailable, text);

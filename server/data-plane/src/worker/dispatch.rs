@@ -15,7 +15,8 @@ use host_choice::{Reservation, ReserveError, RunRequirements};
 /// Assigns turns to hosts.
 #[derive(Debug, Default)]
 pub(super) struct Dispatcher {
-    /// By type id. There may be very many types, so only types with waiting activations have an entry.
+    /// The queues of waiting activations, by type id. There may be very many types, so only types with waiting
+    /// activations have an entry.
     queues: BTreeMap<u32, CreditQueue>,
     /// The number of turn ids generated so far, wrapping around.
     turn_count: u32,
@@ -25,7 +26,7 @@ pub(super) struct Dispatcher {
 #[derive(Debug, Default)]
 struct CreditQueue {
     slots: VecDeque<Slot>,
-    /// Whether to try them again at the end of the round.
+    /// Whether to try dispatching these activations again at the end of the round.
     retry: bool,
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Executor {
     pub(super) deliveries: DeliveryRunner,
     pub(super) stats: Statistics,
     timers: BinaryHeap<Reverse<(Tick, Slot)>>,
-    /// Reused between steps to avoid an allocation.
+    /// A buffer for effects, which is reused between steps to avoid an allocation.
     effects: Vec<Effect>,
     /// Activations that may have something to commit or dispatch at the end of the round.
     touched: Vec<Slot>,
@@ -291,7 +291,7 @@ impl Executor {
     }
 
     pub(super) fn run_timers(&mut self) {
-        // Collected first, so that a timer which is set by one of these steps runs in a later round.
+        // Collect the due timers first, so that a timer which is set by one of these steps runs in a later round.
         let mut due = Vec::new();
         while let Some(Reverse((at, slot))) = self.timers.peek().copied()
             && at <= self.cx.round.now

@@ -90,8 +90,8 @@ fn warn_of_large_state(executor: &Executor, slot: Slot, end: &TurnCompletion) {
     if size(entry.activation.state().0) < limits::STATE_BYTES_WARNING {
         tracing::warn!(
             %actor, bytes, limit = limits::STATE_BYTES_MAX,
-            "an actor's state is close to the limit, above which turns fail with STATE_TOO_LARGE; trim it, or split it \
-             over several actors"
+            "an actor's state is close to the limit, above which turns fail with STATE_TOO_LARGE; make the state \
+             smaller, or split it over several actors"
         );
     }
 }
@@ -112,7 +112,7 @@ pub(super) fn on_stream_messages(
     messages: Vec<StreamedMessage>,
 ) {
     // Streamed messages are sent before their turn commits, so the node must hold its lease. One check is enough,
-    // because all of these messages were produced before it.
+    // because all of these messages were produced before the check.
     let leased = executor.cx.lease_is_valid();
     let budget = executor.cx.budget.clone();
     for message in messages {

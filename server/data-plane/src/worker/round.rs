@@ -32,7 +32,7 @@ impl Round {
     pub(super) fn refresh(&mut self, view_version: u64) -> bool {
         let was_leased = self.leased;
         self.leased = self.lease.is_valid_for(self.now, view_version);
-        // Read after the lease, because a node that holds a lease has also received the cluster time.
+        // Read the cluster time after the lease, because a node that holds a lease has also received the cluster time.
         self.wall = self.lease.clock().at_after(self.now, self.wall);
         self.latest = self.lease.clock().latest_at(self.now).max(self.wall);
         self.leased && !was_leased

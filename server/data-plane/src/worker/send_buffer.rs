@@ -33,7 +33,8 @@ pub(super) struct SendBuffer {
     /// Cancelled calls to report to the forwarding queue. `None` if no caller has disconnected.
     cancelled: Option<HashSet<(u64, u64)>>,
     writes: WriteQueue,
-    /// Jobs for which the commit writer has no capacity. Bounded, because no turns are dispatched meanwhile.
+    /// Jobs for which the commit writer has no capacity. The queue is bounded, because no turns are dispatched while
+    /// the writer is full.
     unsent_writes: VecDeque<WriteJob>,
     reads: ReadQueue,
     unsent_reads: Vec<ReadJob>,

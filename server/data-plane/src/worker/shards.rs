@@ -31,7 +31,7 @@ pub(super) struct Shards {
     pub(super) node: NodeId,
     pub(super) workers: Workers,
     catalog: Arc<Catalog>,
-    /// Indexed by type id. `None` for a type that was removed.
+    /// The state of each type, indexed by type id. The entry is `None` for a type that was removed.
     types: Vec<Option<TypeState>>,
     claim_count: u64,
 }

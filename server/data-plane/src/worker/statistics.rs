@@ -28,7 +28,7 @@ const SLOW_TURN_LINES_MAX: usize = 3;
 /// A worker's turn statistics, recent failures and traces.
 #[derive(Debug, Default)]
 pub(super) struct Statistics {
-    /// Indexed by type id.
+    /// The turn statistics of each type, indexed by type id.
     counts: Vec<Counts>,
     /// The number of actions that are counted separately, over all types.
     counted_actions: usize,

@@ -58,7 +58,8 @@ pub(super) fn turn_id(counter: u32, slot: Slot, worker: usize) -> u64 {
 /// All activations of a worker.
 #[derive(Debug, Default)]
 pub(super) struct Table {
-    /// The entries are boxed, because a slab copies all of its entries when it grows, and never shrinks.
+    /// The activations, by table index. They are boxed, because a slab copies all of its entries when it grows, and
+    /// never shrinks.
     entries: Slab<Box<Entry>>,
     index: HashTable<u32>,
     generations: u32,

@@ -132,14 +132,15 @@ impl Activation {
             return Ok(());
         }
         let held = self.busy.as_mut().map(|busy| busy.items_mut().rev());
-        // A predecessor that is about to move to the backlog would run after a call that remains in the mailbox.
+        // Check that the predecessor will run first. It will not if it moves to the backlog while this call stays in
+        // the mailbox.
         let runs_first =
             |item: &mut QueuedCall| item.id_hash == after && (stays || !item.moves_to_backlog);
         if held.is_some_and(|mut held| held.any(runs_first)) {
             return Ok(());
         }
-        let text = "the call must run after an earlier call that the actor has not accepted; it was not run. Retry it \
-             after that call";
+        let text = "this call must run after an earlier call that the actor has not accepted; this call was not run. \
+            Retry it once the earlier call has completed";
         Err(CallError::new(ErrorKind::OutOfOrder, text))
     }
 
@@ -168,11 +169,12 @@ impl Activation {
             return Some(call);
         }
         let error = if needs_host {
-            let text = "no host of the actor's type is connected to its node; the call was not run";
+            let text = "no host of the actor's type is connected to the node that owns the actor; the call was not \
+                run";
             CallError::new(ErrorKind::NoHost, text)
         } else {
-            let text = "this actor has reached the limit of deliveries that await their senders' confirmation; the call \
-                 was not run";
+            let text = "the actor is tracking too many completed deliveries that their senders have not confirmed \
+                yet; the call was not run. Its sender will retry it";
             CallError::new(ErrorKind::MailboxFull, text).with("limit", MARKERS_MAX)
         };
         let error = call.refused_for(error);
@@ -226,7 +228,7 @@ impl Activation {
         };
         if busy.settled.iter().any(|turn| same(&turn.item) && turn.item.sequence != Some(sequence))
         {
-            // The call's outcome is being committed. The row is deleted no earlier than that commit.
+            // The call's outcome is being committed. That commit or a later one deletes the inbox row.
             self.stale_rows.push(sequence);
             return true;
         }
@@ -377,7 +379,7 @@ impl Activation {
     }
 
     /// Replies to all waiters of a call that completed in an earlier activation. If the call still has an inbox row,
-    /// the next commit deletes it.
+    /// the next commit deletes that row.
     fn reply_to_duplicate(
         &mut self,
         item: QueuedCall,
@@ -457,7 +459,7 @@ fn check_age(env: Env<'_>, created_at: Millis) -> Result<(), CallError> {
     if created_at > env.wall.plus(limits::CREATED_AHEAD_MS) {
         return Err(CallError::new(
             ErrorKind::RequestExpired,
-            "the call's created_at is in the future; it was not run. Correct the caller's clock",
+            "the call's created_at is in the future; the call was not run. Correct the caller's clock",
         )
         .with("ahead_max_ms", limits::CREATED_AHEAD_MS));
     }

@@ -94,7 +94,7 @@ impl Activation {
         let saved = checkpoint && env.definition.durability == Durability::Snapshot;
         self.settle(env, item, outcome, (durable || saved, outputs), fx);
         if delete {
-            // Later turns of the run were computed on the deleted state.
+            // Abandon the later turns of the run, because they were computed on the deleted state.
             self.abandon_run(fx);
         }
         if deactivate {
@@ -210,7 +210,7 @@ impl Activation {
         let init_error = CallError::new(
             ErrorKind::InitFailed,
             format!(
-                "the actor's init failed ({}: {}); the call was not run. The next call tries again",
+                "the actor's init failed ({}: {}); the call was not run. The next call runs init again",
                 error.reason(),
                 error.message
             ),

@@ -64,7 +64,7 @@ pub enum Effect {
     Route(Box<TurnCall>),
     /// Deliver the outputs of a turn whose commit is durable, or that needs no commit.
     Deliver(Box<TurnOutputs>),
-    /// Follow a link: request the outcome from the linked actor on behalf of a waiting caller.
+    /// Request the outcome from the target of a pipe or forward, on behalf of a waiting caller.
     Follow {
         /// The waiting caller.
         to: ReplyTo,

@@ -38,7 +38,8 @@ pub struct Env<'a> {
     pub backlog_len: usize,
     /// True if newly accepted calls must wait in the store instead of the mailbox.
     pub use_backlog: bool,
-    /// True if outcomes must have full fingerprints, because a node of an earlier release may read them next. See
+    /// True if outcomes must have full fingerprints, because a node of an earlier release may own the actor next. A
+    /// full fingerprint hashes the exact bytes of the call's argument. See
     /// [`ClusterView`](callboard_types::ClusterView).
     pub full_fingerprints: bool,
     /// True if a node older than command version 12 may own the actor next. See

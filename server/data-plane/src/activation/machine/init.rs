@@ -65,7 +65,8 @@ impl Init {
 /// Returns the request id of the `init` turn.
 ///
 /// If a durable actor's `init` runs again before it is committed, it gets the same id, so the calls that it makes are
-/// applied only once. The revisions of other actors can repeat in a later activation, so their ids include the time.
+/// applied only once. The revision of a non-durable actor can repeat in a later activation, so its request id includes
+/// the current time.
 fn request_id(env: Env<'_>, revision: Revision) -> String {
     let id = format!("init-{}-{}", env.epoch, revision.next());
     match env.definition.durability {

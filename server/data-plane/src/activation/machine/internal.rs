@@ -68,7 +68,8 @@ impl Activation {
     }
 
     /// Records that the sender of a delivery has deleted its outbox row. This does not trigger a commit. The next
-    /// commit removes the delivery marker, and one is made for that purpose before the actor is deactivated.
+    /// commit removes the delivery marker. If no turn causes a commit, an extra commit is made before the actor is
+    /// deactivated.
     pub fn confirm(&mut self, env: Env<'_>, confirmed: &Confirmation) {
         let Confirmation { request_id, restamped } = confirmed;
         self.outcomes.confirm_delivery(request_id, *restamped, env.wall);
@@ -97,7 +98,8 @@ impl Activation {
         self.last_used = env.now;
         let waits = self.busy.as_ref().map_or(0, |busy| busy.waits.len());
         if waits >= env.definition.mailbox_limit as usize {
-            let text = "too many callers are waiting at this actor for the result of a chain. Retry with the same request id";
+            let text = "too many callers are waiting at this actor for the result of a pipe or forward. Retry with \
+                the same request id";
             let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(50);
             return refuse(call.reply_to, error.with("limit", env.definition.mailbox_limit), fx);
         }
@@ -122,8 +124,8 @@ impl Activation {
         if self.is_loading() {
             return self.keep_waiting(call, false, fx);
         }
-        // Look up a recent id by the time that it contains. An older outcome may have been renewed under a later time,
-        // so search all outcomes for an older id.
+        // Look up a recent request id by its embedded timestamp. For an older id, search all outcomes, because renewing
+        // an outcome stores it under a later timestamp.
         let id_time = Some(id_timestamp(id))
             .filter(|id_time| id_time.plus(limits::OUTCOME_WINDOW_MS / 4) > env.wall);
         match self.outcomes.find(id, id_time.unwrap_or_default()) {
@@ -242,7 +244,7 @@ impl Activation {
 fn outcome_not_kept() -> CallError {
     CallError::new(
         ErrorKind::OutcomeNotKept,
-        "the call was passed on to an actor that no longer has its outcome. The call was or will be applied, \
-             and this request does not run it again. Read the actor's state to see the result",
+        "the call was piped or forwarded to an actor that no longer stores the call's outcome. The call was or will \
+         be applied, and this request does not run it again. Read the actor's state to see the result",
     )
 }

@@ -59,7 +59,8 @@ impl Activation {
             return false;
         }
         if self.outcomes.awaits_confirmation(env.now) || self.outcomes.save_confirmed() {
-            // A delivery marker that is left in the row stays for days, and the number of markers is limited.
+            // Postpone the deactivation until the delivery markers can be removed. A marker that is left in the row
+            // stays for days, and an actor can hold only a limited number of markers.
             self.arm(env.now.plus_millis(DEACTIVATE_RECHECK_MS), fx);
             return false;
         }

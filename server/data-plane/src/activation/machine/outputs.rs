@@ -1,4 +1,5 @@
-//! Converts the workflow of a settled turn into outputs to deliver, and into a link if the turn passed its call on.
+//! Converts the side effects of a settled turn into outputs to deliver. For a pipe or forward, it also builds a link,
+//! which names the actor that will reply.
 
 use callboard_types::{ActorId, CallError, Durability, ErrorKind, Millis, limits};
 
@@ -152,8 +153,8 @@ fn next_item(
         return Err(CallError::new(
             ErrorKind::CallCycle,
             format!(
-                "the chain has already passed through action {} of actor {target}, or that actor is waiting \
-                     for its result, so it would never complete. The turn was discarded",
+                "the pipe or forward to action {} of actor {target} would form a cycle: either the call has already \
+                 passed through that action, or that actor is waiting for the call's result. The turn was discarded",
                 next.action
             ),
         ));

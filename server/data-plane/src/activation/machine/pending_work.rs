@@ -63,7 +63,7 @@ pub(super) struct PendingWork {
     pub(super) settled: VecDeque<SettledTurn>,
     /// Calls made by a turn that are held until earlier commits are durable.
     pub(super) parked: Vec<TurnCall>,
-    /// Requests that wait for the outcome at the end of a chain.
+    /// Requests that wait for the outcome at the end of a chain of pipes and forwards.
     pub(super) waits: Vec<OutcomeRequest>,
 }
 

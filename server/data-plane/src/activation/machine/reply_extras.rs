@@ -33,7 +33,8 @@ pub(super) fn attach(
         Err(error) => return Ok((Err(error.with_reply_metadata(metadata)), None)),
     };
     if streams && passes_on {
-        let text = "a streaming action cannot pipe or forward its call; the turn was discarded. Use an effect";
+        let text = "a streaming action cannot pipe or forward its call; the turn was discarded. Use an effect (a \
+            one-way call) instead";
         return Err(CallError::new(ErrorKind::InvalidHostAnswer, text));
     }
     // A host that runs a version in which the action does not stream returns an ordinary reply.

@@ -97,7 +97,7 @@ impl Activation {
         }
     }
 
-    /// Schedules a retry of an accepted call. Other calls run in the meantime.
+    /// Schedules a retry of an accepted call. The actor runs other calls until the retry is due.
     fn postpone(
         &mut self,
         env: Env<'_>,
@@ -141,16 +141,16 @@ impl Activation {
         }
         let Some(action) = self.next_action() else { return };
         let text = format!(
-            "no connected host of type {} has the action {action}, and none connected before the call's \
-                 deadline; the call was not run. Start such a host and retry",
+            "no connected host of type {} has the action {action}, and no host with that action connected before the \
+             call's deadline; the call was not run. Start such a host and retry",
             env.definition.name
         );
         let error = CallError::new(ErrorKind::NoHost, text).retry_after(1_000);
         self.blocking_error = Some(Box::new(error));
     }
 
-    /// Returns true if the next call has waited so long that any host version will do: for
-    /// [`ROLLOUT_WAIT_MS`](limits::ROLLOUT_WAIT_MS), or for half of its timeout.
+    /// Returns true if the next call has waited so long that a host of any version may run it. This is the case once
+    /// the call has waited for [`ROLLOUT_WAIT_MS`](limits::ROLLOUT_WAIT_MS), or for half of its timeout.
     #[must_use]
     pub fn is_overdue(&self, now: Tick) -> bool {
         let next = self.busy.as_ref().and_then(|busy| busy.mailbox.front());

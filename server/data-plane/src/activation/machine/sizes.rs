@@ -33,9 +33,9 @@ pub(super) fn check_size(
     }
     let remedy = match kind {
         ErrorKind::StateTooLarge => {
-            "Store less in the actor, or split its data over several actors"
+            "Store less data in the actor, or split its data over several actors"
         }
-        _ => "Return less at a time, or use a streaming action",
+        _ => "Return less data per call, or use a streaming action",
     };
     let message = format!(
         "the action produced {what} of {size} bytes, over the limit of {limit}; the turn was \

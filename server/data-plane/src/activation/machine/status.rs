@@ -22,7 +22,7 @@ pub enum Condition {
     Queued,
     /// A call is waiting for its next attempt.
     Retrying,
-    /// A caller is waiting for the result of a chain.
+    /// A caller is waiting for the result of a pipe or forward.
     PassedOn,
 }
 
@@ -137,8 +137,8 @@ impl Activation {
         self.armed <= env.now && self.turn_deadline(env) <= env.now
     }
 
-    /// Returns the number that a commit must reach before the most recent turn's reply is released, or `None` if no
-    /// commit is pending.
+    /// Returns the number of the turn that must be committed before the most recent turn's reply is sent, or `None` if
+    /// no commit is pending.
     #[must_use]
     pub fn awaited_commit(&self) -> Option<u64> {
         let mut newest_first = self.busy.as_ref()?.settled.iter().rev();

@@ -54,7 +54,7 @@ impl PendingWork {
         }
     }
 
-    /// Returns true if the turn is blocked by a slow reader, which does not count against its host.
+    /// Returns true if the turn is blocked by a slow reader, in which case the turn timeout does not apply.
     pub(super) fn is_blocked_by_reader(&self) -> bool {
         self.window.as_ref().is_some_and(|window| window.bytes <= 0 && !window.cancelled)
     }
@@ -153,7 +153,7 @@ impl Activation {
         let Some(item) = mailbox.front_mut().filter(|item| !item.checking) else { return false };
         let checked = match item.call.reply_to.message_sink() {
             Some(sink) if sink.is_used() => Err(interrupted(
-                "its turn has to run again, because its host died or hung, or its commit was discarded",
+                "the action has to run again, because the host died or hung, or a commit was discarded",
             )),
             // Check again, because the call may have arrived before any host had declared the action.
             _ => check_caller(env, &item.call),

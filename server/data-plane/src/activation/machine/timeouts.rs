@@ -131,14 +131,14 @@ impl Activation {
             }
         }
         let unanswered = deadline(
-            "before the actor that the call was passed on to had replied; it may still be applied",
+            "before the target of a pipe or forward had replied; the call may still be applied",
         );
         let late = busy.waits.extract_if(.., |wait| wait.call.deadline <= env.now);
         fx.extend(late.map(|wait| Effect::Reply {
             to: wait.call.reply_to,
             outcome: Err(unanswered.clone()),
         }));
-        let undurable = deadline("before the result was durable; it may still be applied");
+        let undurable = deadline("before the result was durable; the call may still be applied");
         for settled in &mut busy.settled {
             expire_waiters(&mut settled.item, env.now, &undurable, fx);
         }

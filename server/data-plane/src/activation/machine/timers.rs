@@ -103,7 +103,7 @@ impl Activation {
         if !env.hosted
             && let Some(busy) = self.busy.as_mut()
         {
-            // Queued firings would keep the actor in memory although no host can run them.
+            // Drop the queued firings, which would keep the actor in memory although no host can run them.
             busy.mailbox.retain(|item| item.timer.is_none());
         }
         let due = self.timers.take_due(env.now);

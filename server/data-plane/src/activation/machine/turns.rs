@@ -198,7 +198,7 @@ impl Activation {
         }
         if running.item.stopped {
             self.end_turn(env, running.item, TurnCompletion::failed(cancelled_by_operator()), fx);
-            // Later turns of the run were computed on the discarded state.
+            // Abandon the later turns of the run, because they were computed on the discarded state.
             self.abandon_run(fx);
         } else {
             self.end_turn(env, running.item, end, fx);
@@ -308,7 +308,8 @@ impl Activation {
         head.calls_made += 1;
         head.called.push((call.target.clone(), call.call.request_id.clone()));
         if head.calls_made > limits::TURN_CALLS_MAX {
-            let error = CallError::new(ErrorKind::InvalidArgument, "the turn makes too many calls");
+            let error = CallError::new(ErrorKind::InvalidArgument, "the turn makes too many calls to other actors; \
+                this call was not made. Split the work over several turns");
             return Err(Some(error.with("limit", limits::TURN_CALLS_MAX)));
         }
         if busy.settled.iter().any(|settled| settled.undurable) {
@@ -335,7 +336,7 @@ fn count_ready(env: Env<'_>, busy: &PendingWork) -> usize {
             _ if item.checking || item.moves_to_backlog || item.not_before != Tick::default() => {
                 break;
             }
-            // An earlier turn of the run may cancel the timer.
+            // A timer's call must start a new run, because an earlier turn of this run could cancel the timer.
             _ if ready > 0 && is_timer_call(&item.call) => break,
             Work::Turn { alone, .. } if alone || env.streams(&item.call.action) => {
                 // The turn must run alone, and only when no earlier turn can still be discarded.

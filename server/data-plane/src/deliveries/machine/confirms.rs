@@ -10,7 +10,7 @@ use callboard_types::{ActorId, Tick};
 
 use crate::deliveries::confirm::Confirmation;
 
-/// How long a confirmation waits for others, in milliseconds.
+/// How long a confirmation waits to be batched with other confirmations, in milliseconds.
 pub const CONFIRM_BATCH_DELAY_MS: u64 = 50;
 /// The batch size at which confirmations to one target are sent immediately. It is small because each unconfirmed
 /// delivery occupies a marker in the target's row. All senders in the cluster share that row's

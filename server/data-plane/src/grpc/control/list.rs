@@ -17,8 +17,8 @@ use crate::{
     store::read_error,
 };
 
-/// The timeout for reading the rows of busy actors. A slow store must not block the list, because that is when
-/// operators need it most.
+/// The timeout for reading the rows of busy actors. A slow store must not block the list, because operators need the
+/// list most when the store is slow.
 const ROWS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum number of concurrent row reads.
 const ROWS_AT_ONCE: usize = 8;
@@ -127,7 +127,7 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
     check_field("page_token", &asked.page_token, limits::KEY_BYTES_MAX)?;
     let refused = |text: &str| Err(CallError::new(ErrorKind::InvalidArgument, text));
     if ActorFilter::try_from(asked.only).is_err() || ActorOrder::try_from(asked.order).is_err() {
-        return refused("this server does not support the filter or the order; upgrade it");
+        return refused("this server does not support the requested filter or sort order; upgrade the server");
     }
     if crate::call::size_of_metadata(&asked.tags) > limits::TAGS_BYTES_MAX {
         return refused("the tags in the filter exceed the size limit for an actor's tags");

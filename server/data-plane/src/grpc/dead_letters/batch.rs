@@ -12,7 +12,8 @@ use crate::grpc::convert;
 /// The maximum number of dead letters per batch.
 const BATCH_SIZE_MAX: usize = 100;
 
-/// A batch starts no further dead letter after this time, so that it ends well within a client's timeout.
+/// How long a batch keeps taking further dead letters, in milliseconds. The limit makes the batch end well within a
+/// client's timeout.
 const DURATION_MS: u64 = 2_000;
 
 pub(super) struct Batch {
@@ -53,7 +54,7 @@ impl Batch {
         while let Some(id) = ids.next() {
             match operation(id.clone()).await {
                 Ok(()) => result.done += 1,
-                // Another request retried or dropped it in the meantime.
+                // Another request retried or dropped the dead letter after this batch read it.
                 Err(error) if error.kind == ErrorKind::UnknownDeadLetter => {}
                 Err(error) => {
                     let error = Some(convert::error_to_proto(&error));

@@ -1,4 +1,5 @@
-//! Reads the dead letters that match a filter. They are stored encoded, so the node filters them and not the database.
+//! Reads the dead letters that match a filter. They are stored encoded, so the database cannot filter them. The node
+//! applies the filter instead.
 
 use std::sync::Arc;
 

@@ -62,8 +62,8 @@ impl ConnectedHosts {
     }
 
     /// Decides whether a registration makes an earlier schema current again, as after a rollback. Returns `Promoted` if
-    /// the schema is in the type's history and no connected host uses a later one from that history. Only the owner of
-    /// the type's first shard promotes schemas.
+    /// the schema is in the type's history and no connected host uses a later schema from that history. Only the owner
+    /// of the type's first shard promotes schemas.
     pub(super) fn registration_reason(
         &self,
         view: &ClusterView,
@@ -151,8 +151,8 @@ impl Hosts {
             let schemas = connected.schemas(type_id, &evolution.history);
             if schemas.is_empty() {
                 let text = format!(
-                    "no host with protos of type {name} is connected to this node, so it is unknown which \
-                         schemas are still needed; nothing was pruned. Start a host and retry"
+                    "no host connected to this node has registered protobuf descriptors for type {name}, so it is \
+                     unknown which schemas are still needed; nothing was pruned. Start a host and retry"
                 );
                 return Err(CallError::new(ErrorKind::NoHost, text));
             }

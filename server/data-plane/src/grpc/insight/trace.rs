@@ -40,7 +40,8 @@ impl StatsCollector {
         asked: TraceTurnsRequest,
     ) -> Result<Turns, CallError> {
         let permit = Arc::clone(&self.traces).try_acquire_owned().map_err(|_| {
-            let text = "the node has reached its limit of concurrent traces; end one, or wait for one to finish";
+            let text = "the node has reached its limit of concurrent traces; stop a running trace, or wait for one to \
+                finish";
             let error = CallError::new(ErrorKind::MailboxFull, text).retry_after(1_000);
             error.with("limit", limits::TRACES_MAX)
         })?;

@@ -24,7 +24,8 @@ impl Causes {
     }
 
     pub(super) fn add(&mut self, why: &str) {
-        // The details after the colon may name hosts and users of the database, which callers must not learn.
+        // Keep only the text before the colon. The rest may name hosts and users of the database, which callers must
+        // not learn.
         why.split(':').next().unwrap_or(why).clone_into(&mut self.latest);
         if self.seen.len() < CAUSES_MAX && !self.seen.contains(&self.latest) {
             self.seen.push(self.latest.clone());

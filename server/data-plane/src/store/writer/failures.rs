@@ -12,7 +12,7 @@ use crate::metrics;
 const RETRY_MS: (u64, u64) = (10, 500);
 /// The number of consecutive failures after which new calls wait for the store instead of running.
 pub(super) const FAILURES_UNTIL_DOWN: u32 = 3;
-/// If a commit gets no response for this long, the store counts as down and new calls wait.
+/// How long a commit may go without a response before the store counts as down and new calls wait.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) const UNCONFIRMED: &str = "the database has not confirmed a commit";

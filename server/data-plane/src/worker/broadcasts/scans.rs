@@ -28,7 +28,7 @@ use crate::{
     workers::{RoutedCall, ScanPage, ScanReadResult},
 };
 
-/// After this many failures of an actor's `init`, the scan skips the actor, since no call can reach it.
+/// How many times an actor's `init` may fail before the scan skips the actor. No call can run until `init` succeeds.
 const INIT_TRIES_MAX: u32 = 8;
 
 /// The scans of all shards of a worker.

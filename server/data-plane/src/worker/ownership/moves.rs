@@ -1,8 +1,8 @@
 //! Releases shards that are moving to another node. Each release is reported to the control plane repeatedly, until the
 //! cluster view reflects it.
 //!
-//! A moving shard starts no turn. Its waiting calls are redirected at once. Running turns get a short time to finish,
-//! and commits and snapshots get a longer one. When no activation is left, the shard is reported as released.
+//! A moving shard starts no turn. Its waiting calls are redirected at once. Running turns have a short timeout, and
+//! commits and snapshots have a longer timeout. When no activation is left, the shard is reported as released.
 
 use std::{collections::BTreeMap, sync::Arc};
 

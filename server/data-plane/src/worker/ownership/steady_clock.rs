@@ -3,15 +3,15 @@
 
 use callboard_types::{Millis, Tick};
 
-/// The time after startup for which the wall clock is not trusted, in milliseconds. A machine can boot with a clock
-/// that is hours ahead and is corrected only minutes later.
+/// How long the wall clock is distrusted after startup, in milliseconds. A machine can boot with a clock that is hours
+/// ahead and is corrected only minutes later.
 const TRUSTED_AFTER_MS: u64 = 10 * 60_000;
 
 /// A clock that follows the wall clock at a limited speed. It reads 0 until the wall clock has been available
 /// (non-zero) for [`TRUSTED_AFTER_MS`].
 ///
 /// When the wall clock jumps forward, this clock catches up at no more than twice real time. If the wall clock is wrong
-/// for a short period, a durable mark therefore advances by at most twice that period.
+/// for a short period, a stored low-water mark therefore advances by at most twice that period.
 #[derive(Debug)]
 pub(super) struct SteadyClock {
     /// The monotonic time of the last update.

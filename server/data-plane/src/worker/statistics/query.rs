@@ -31,7 +31,7 @@ pub(in crate::worker) struct Query<'a> {
     pub(in crate::worker) stats: &'a Statistics,
 }
 
-/// An empty filter matches every name.
+/// Returns true if the name matches the filter. An empty filter matches every name.
 fn matches(filter: &str, name: &str) -> bool {
     filter.is_empty() || filter == name
 }

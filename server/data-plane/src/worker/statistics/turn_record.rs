@@ -58,7 +58,8 @@ impl TurnRecord<'_> {
             let payload = pb::Payload {
                 content_type: content_type.to_owned(),
                 type_url: type_url.to_owned(),
-                // Copied, because a slice would keep its whole frame in memory for as long as the trace's reader lags.
+                // Copy the data, because a slice would keep its whole frame in memory for as long as the trace's reader
+                // lags.
                 data: if cut { Bytes::new() } else { Bytes::copy_from_slice(data) },
             };
             let bytes = data.len() as u64;
