@@ -14,7 +14,7 @@ pub enum Error {
         source: io::Error,
     },
     /// Another process is using the data directory.
-    #[error("the data directory {} is in use by another process; stop it first", path.display())]
+    #[error("the data directory {} is in use by another process; stop that process first", path.display())]
     InUse {
         /// The locked file.
         path: PathBuf,
@@ -35,9 +35,9 @@ pub enum Error {
     },
     /// The node's identity exists, but its Raft log is missing.
     #[error(
-        "{} is missing, but this node has already joined a cluster. The node cannot start without the file: \
-         it might contradict its earlier Raft votes and acknowledgements. Restore the whole data directory, or start \
-         as a new node with an empty one",
+        "{} is missing, but this node has already joined a cluster. The node cannot start without the file, \
+         because the node might contradict its earlier Raft votes and acknowledgements. Restore the whole data \
+         directory, or start as a new node with an empty one",
         path.display()
     )]
     LogMissing {
@@ -46,10 +46,10 @@ pub enum Error {
     },
     /// The node's Raft log or snapshot cannot be read. It was left unchanged.
     #[error(
-        "this node's cluster metadata cannot be read from {}: {what}. Nothing was changed. If a newer \
-             version of callboard wrote it, start that version. If other nodes of the cluster are running, remove \
-             this node (`callboard cluster remove`), empty its data directory, and let it join again. Otherwise \
-             restore the directory, or use `callboard cluster recover`",
+        "this node's cluster metadata cannot be read from {}: {what}. Nothing was changed. If a newer version of \
+         callboard wrote the metadata, start that version. If other nodes of the cluster are running, remove this \
+         node (`callboard cluster remove`), empty its data directory, and let it join again. Otherwise restore the \
+         directory, or use `callboard cluster recover`",
         path.display()
     )]
     Damaged {

@@ -88,7 +88,7 @@ impl Handle {
     /// Atomically registers the types of a host that is connected to this node. `descriptor_set` is empty if the types
     /// have none.
     ///
-    /// This node also becomes eligible to own shards of these types. To keep it eligible beyond the grace period,
+    /// This node also becomes eligible to own shards of these types. To keep the node eligible beyond the grace period,
     /// report the connected host with [`Handle::set_hosted`] afterwards.
     ///
     /// Returns the version of a view that contains the types. This node has already applied that version. If the
@@ -143,13 +143,14 @@ impl Handle {
     /// Creates a system unless it exists. Returns a view version that contains it.
     ///
     /// # Errors
-    /// An invalid name, too many systems, or `StoreUnavailable`; see [`Handle::register_types`].
+    /// Fails if the name is invalid or there are too many systems. Can also fail with `StoreUnavailable`; see
+    /// [`Handle::register_types`].
     pub async fn create_system(&self, name: &str) -> Result<u64, CallError> {
         let command = CreateSystem { name: name.to_owned() };
         self.propose_if_needed(Command::CreateSystem(command)).await
     }
 
-    /// Reports whether the types, as (system, type), have a host on this node.
+    /// Tells the control plane whether the types, given as (system, type), have a host on this node.
     ///
     /// Changes are committed asynchronously, in batches:
     ///
@@ -168,8 +169,8 @@ impl Handle {
         self.hosted.leave(types);
     }
 
-    /// Reports that this node has released moving shards: it will not run or commit anything in these epochs. Never
-    /// waits; the report is retried until the view reflects it.
+    /// Reports that this node has released moving shards: it will not run or commit anything in these epochs. This
+    /// method does not block. The report is retried until the view reflects it.
     pub fn released(&self, shards: Vec<(ShardId, Epoch)>) {
         self.reports.released(shards);
     }

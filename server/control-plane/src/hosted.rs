@@ -99,7 +99,8 @@ impl EligibilityReconciler {
             let mut pause = next;
             for command in commands {
                 if let Err(error) = self.proposer.propose(&command).await {
-                    tracing::warn!(%error, command = command.name(), "failed to commit hosted types; retrying");
+                    tracing::warn!(%error, command = command.name(), "failed to record in the cluster metadata \
+                        which actor types have a host on this node; retrying");
                     pause = Some(ERROR_PAUSE);
                 }
             }

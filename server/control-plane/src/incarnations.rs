@@ -1,7 +1,8 @@
 //! Records the incarnations that were started from this data directory, in order to detect old copies of the directory.
 //!
-//! An incarnation is one run of the node's process. Each process writes its incarnation to disk before proposing it to
-//! the cluster, so the list includes every committed incarnation that ran on this directory.
+//! An incarnation is one run of the node's process. It is identified by a random id. Each process adds its id to a list
+//! on disk before proposing the id to the cluster, so the list includes every committed incarnation that ran on this
+//! directory.
 //!
 //! If the cluster has committed an incarnation that is not in the list, that incarnation ran on another copy of the
 //! directory. This copy is then out of date, and this process must not act as the node.
@@ -34,8 +35,8 @@ pub(crate) struct Incarnations(Arc<Inner>);
 struct Inner {
     dir: PathBuf,
     own: u64,
-    /// The recorded incarnations, oldest first. `None` if the directory has no record yet, in which case its earlier
-    /// incarnations are unknown.
+    /// The recorded incarnation ids, oldest first. `None` if the directory has no `lives.json` yet, in which case its
+    /// earlier incarnations are unknown.
     recorded: Mutex<Option<Vec<u64>>>,
 }
 
@@ -47,7 +48,7 @@ struct Record {
 }
 
 impl Incarnations {
-    /// Generates this process's incarnation, and reads the earlier ones from the record file. In a new data directory,
+    /// Generates this process's incarnation id, and reads the earlier ids from `lives.json`. In a new data directory,
     /// the file is created immediately. In a directory from an older version, the file is created only when the next
     /// incarnation is committed.
     ///
@@ -70,7 +71,7 @@ impl Incarnations {
         Ok(Self(Arc::new(Inner { dir, own: generate(), recorded })))
     }
 
-    /// Returns this process's incarnation.
+    /// Returns this process's incarnation id.
     pub(crate) fn own(&self) -> u64 {
         self.0.own
     }
@@ -84,14 +85,14 @@ impl Incarnations {
             || recorded.as_ref().is_none_or(|lives| lives.contains(&incarnation))
     }
 
-    /// Returns the incarnations to send to other nodes, ending with this process's. The list is empty if there is no
-    /// record.
+    /// Returns the incarnation ids to send to other nodes, ending with this process's id. The list is empty if the
+    /// directory has no `lives.json`.
     pub(crate) fn to_announce(&self) -> Vec<u64> {
         let recorded = self.0.recorded.lock();
         recorded.as_ref().map(|lives| followed_by(lives, &[self.0.own])).unwrap_or_default()
     }
 
-    /// Writes this process's incarnation to disk, if the directory has a record. Call it before proposing the
+    /// Writes this process's incarnation id to `lives.json`, if that file exists. Call this method before proposing the
     /// incarnation as the successor of `previous`.
     ///
     /// # Errors
@@ -104,7 +105,7 @@ impl Incarnations {
         }
     }
 
-    /// Creates the record if the directory has none. Call it after this process's incarnation is committed.
+    /// Creates `lives.json` if the file does not exist. Call this method after this process's incarnation is committed.
     ///
     /// # Errors
     /// The file cannot be written.

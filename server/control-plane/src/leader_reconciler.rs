@@ -41,8 +41,8 @@ use voters::{Change, DesiredNode, Group};
 const INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between checks while the leader is idle, and on other nodes.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
-/// If two consecutive checks are further apart than this, the leader assumes that its own process was stalled, and
-/// restarts its failure detection.
+/// The longest expected gap between two checks, in microseconds. After a longer gap, the leader assumes that its own
+/// process was stalled, and restarts its failure detection.
 const STALL_MICROS: u64 = 1_000_000;
 /// The maximum number of shards that move at the same time. Each move redirects the shard's calls and reloads its
 /// actors.
@@ -51,7 +51,7 @@ const MOVES_AT_A_TIME: usize = 64;
 const PLAN_PAUSE_MILLIS: u64 = 20;
 /// The maximum number of log entries that a learner may lack and still be promoted to voter.
 const PROMOTION_LAG_MAX: u64 = 100;
-/// The time that a voter may be down before a running learner replaces it. It is longer than a restart takes.
+/// How long a voter may be down before a running learner replaces it. The timeout is longer than a restart takes.
 const VOTER_DOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node must be down before a new node at the same address is treated as its replacement.
 ///
@@ -287,11 +287,13 @@ impl LeaderReconciler {
         if let Some((node, successor)) =
             self.absences.find_replaced(&self.last_view.nodes, SUCCESSION_TIMEOUT, now)
         {
-            tracing::warn!(%node, %successor, "removed from the cluster: a new node with an empty data directory replaced it at the same address");
+            tracing::warn!(%node, %successor, "a down node is being removed from the cluster: a new node with an \
+                empty data directory replaced it at the same address");
             return Some(Command::RemoveNode(RemoveNode { node }));
         }
         let node = self.absences.any_down_for(self.options.remove_down_after?, now)?;
-        tracing::warn!(%node, "removed from the cluster: it was down for longer than the policy allows");
+        tracing::warn!(%node, "a node is being removed from the cluster: it was down for longer than the policy \
+            allows");
         Some(Command::RemoveNode(RemoveNode { node }))
     }
 

@@ -35,7 +35,8 @@ pub const NODES_MAX: usize = 1_000;
 pub const SYSTEMS_MAX: usize = 10_000;
 /// The maximum number of types. Every node keeps all of them in memory and in each snapshot.
 pub const TYPES_MAX: usize = 20_000;
-/// The maximum size of one definition. It fits 256 actions with 128-byte names and two message names each.
+/// The maximum size of one type definition, in bytes. The limit allows for 256 actions with 128-byte names and two
+/// message names each.
 pub const DEFINITION_BYTES_MAX: usize = 256 * 1024;
 /// The maximum total size of all definitions, shard tables and descriptor sets. Every node keeps them in memory, and a
 /// snapshot of them must fit the limit for transfers between nodes.

@@ -42,9 +42,9 @@ pub struct Options {
     /// How long a node stays eligible for a type after its last host of that type disconnects. This gives hosts time to
     /// restart.
     pub host_grace: Duration,
-    /// The minimum number of log entries between two snapshots. The next snapshot is postponed while the new entries
-    /// have fewer bytes than the last snapshot, up to 100 times this number of entries. A restart replays these
-    /// entries.
+    /// The minimum number of log entries between two snapshots. The next snapshot also waits until the new entries take
+    /// as many bytes as the last snapshot, or until there are 100 times `snapshot_entries` of them. A restart replays
+    /// all entries since the last snapshot.
     pub snapshot_entries: u64,
     /// How long a node may be down before it is removed permanently. With `None`, the node stays until an operator
     /// removes it.

@@ -84,7 +84,7 @@ impl PeerContext {
         self.0.member.get().ok_or_else(|| {
             CallError::new(
                 ErrorKind::ShuttingDown,
-                "this node is not a member of a cluster yet; try again when it is, or ask another node",
+                "this node is not a member of a cluster yet; try again after it has joined, or ask another node",
             )
             .retry_after(500)
         })
@@ -127,7 +127,7 @@ impl PeerContext {
         let is_whole = request.last_log_index >= answer.acknowledged;
         if is_whole && request.node_id != identity.node_id {
             // Record the sender's address while the state is still locked. No log entry can be applied in between, so
-            // the next applied entry is certain to check this claim again.
+            // the next applied entry is certain to trigger a new check of the announced address.
             let (address, since) = (request.peer_address.clone(), answer.sender_life);
             let claim = AddressClaim { address, incarnations: request.lives.clone(), since };
             self.0.peers.record_claim(request.node_id, claim);

@@ -75,8 +75,8 @@ struct Inner {
 pub(crate) struct AddressClaim {
     /// The announced peer address.
     pub(crate) address: String,
-    /// The incarnations recorded in the process's data directory, ending with its own. Empty if the directory has no
-    /// record.
+    /// The incarnation ids recorded in the process's data directory, ending with the process's own id. Empty if the
+    /// directory has no record.
     pub(crate) incarnations: Vec<u64>,
     /// The node's committed incarnation at the time of the announcement.
     pub(crate) since: u64,
@@ -286,8 +286,8 @@ impl Peers {
 // === impl AddressClaim ===
 
 impl AddressClaim {
-    /// Returns true if the process can be the node's next incarnation after `incarnation`, which is the committed one.
-    /// The process shows this by listing `incarnation` among the earlier incarnations of its data directory.
+    /// Returns true if the process can be the successor of `incarnation`, the node's latest committed incarnation. The
+    /// process shows this by listing `incarnation` among the earlier incarnations of its data directory.
     ///
     /// A process without such a list cannot be checked. Its claim is accepted until a newer incarnation is committed.
     fn is_ahead_of(&self, incarnation: u64) -> bool {

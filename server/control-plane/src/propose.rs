@@ -77,7 +77,8 @@ impl Proposer {
     pub(crate) fn now(&self) -> Result<Millis, CallError> {
         let micros = self.clock.micros_at(Tick::now());
         micros.map(|micros| Millis(micros / 1_000)).ok_or_else(|| {
-            let text = "this node has not received the cluster time yet; nothing was done. Try again, or use another node";
+            let text = "this node has not received the cluster time from the leader yet; nothing was done. Try \
+                again, or use another node";
             CallError::new(ErrorKind::StoreUnavailable, text)
         })
     }
@@ -189,7 +190,8 @@ impl Proposer {
         let proposal = Proposal::new(command);
         if proposal.as_bytes().len() > COMMAND_BYTES_MAX {
             let text = format!(
-                "this change takes {} bytes, but the limit is {COMMAND_BYTES_MAX}; register fewer types at a time",
+                "this change to the cluster metadata takes {} bytes, but the limit is {COMMAND_BYTES_MAX}; \
+                 register fewer types at a time",
                 proposal.as_bytes().len()
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text));

@@ -27,10 +27,10 @@ use crate::{
     schedules::time_zones,
 };
 
-/// The maximum number of renewals in flight. At four renewals per second, sending this many takes longer than a lease
-/// lasts.
+/// The maximum number of renewals in flight. At four renewals per second, the limit is reached only when the oldest
+/// renewal is already too old to extend the lease.
 const IN_FLIGHT_MAX: usize = 16;
-/// A warning is logged if the system clock differs from the cluster time by more than this many milliseconds.
+/// How far the system clock may differ from the cluster time before a warning is logged, in milliseconds.
 const CLOCK_OFFSET_WARN_MS: i64 = 1_000;
 /// The pause between renewal attempts at startup, on a node that is the cluster's only voter.
 const STARTUP_RETRY_PAUSE: std::time::Duration = std::time::Duration::from_millis(1);
@@ -196,8 +196,8 @@ impl Renewals {
         }
         if answer.superseded {
             return Err(Fatal(format!(
-                "another process was started as node {}, so this process must stop: the data directory was \
-                     copied, or two processes were given the same one. Give each node its own data directory",
+                "another process was started as node {}, so this process must stop: the data directory was copied, \
+                 or two processes were given the same directory. Give each node its own data directory",
                 self.node
             )));
         }

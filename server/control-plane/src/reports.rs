@@ -83,7 +83,8 @@ impl PendingReports {
         self.released.retain(|shard, epoch| {
             find(view, shard).is_some_and(|(_, owner)| owner.node == node && owner.epoch == *epoch)
         });
-        // Drop the report if the shard has moved to another node. The higher stored epoch is then normally that node's.
+        // Drop the report if the shard has moved to another node. The higher stored epoch was then normally written by
+        // the new owner.
         self.too_low.retain(|shard, stored| {
             find(view, shard).is_some_and(|(_, owner)| owner.node == node && owner.epoch <= *stored)
         });

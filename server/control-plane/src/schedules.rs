@@ -136,7 +136,7 @@ impl Schedules {
         let spec = self.downgrade_spec(spec)?;
         if !self.proposer.cluster_supports(SETTING_VERSION) && self.get(system, name).is_some() {
             match self.update(system, name, spec.clone(), 0).await {
-                // The schedule was removed in the meantime, so create it.
+                // The schedule was removed before the update was applied, so create it.
                 Err(error) if error.kind == ErrorKind::UnknownSchedule => {}
                 updated => return updated.map(Some),
             }
@@ -366,7 +366,7 @@ impl Schedules {
             return Ok(spec);
         }
         if matches!(spec.when, When::Months { .. }) {
-            let what = "a schedule by calendar months";
+            let what = "a schedule that repeats by calendar months";
             self.proposer.check_version(what, CALENDAR_VERSION)?;
         }
         Ok(spec.with_fixed_window())
@@ -461,7 +461,7 @@ impl Schedules {
     /// Fires a schedule now. Repeating a non-empty request id does not fire it again.
     ///
     /// # Errors
-    /// The same as [`pause`](Self::pause), and `QuotaExceeded` if too many triggers are pending.
+    /// The same as [`pause`](Self::pause), and `QuotaExceeded` if too many manually triggered firings are pending.
     pub async fn trigger(
         &self,
         system: &str,

@@ -99,8 +99,8 @@ impl OpenedControlPlane {
     /// * The cluster's only voter is ready when this returns. Its cluster view includes every committed entry, and its
     ///   lease is valid.
     /// * Any other member catches up in the background. Watch the cluster view to follow its progress.
-    /// * A node that has no cluster yet waits indefinitely for one. The caller must serve the node's gRPC services in
-    ///   the meantime.
+    /// * A node that has no cluster yet waits indefinitely for one. The caller must serve the node's gRPC services
+    ///   during that wait.
     ///
     /// # Errors
     /// The cluster rejects the node, or the log or snapshot is damaged; see [`Error`]. No task is left running after an
@@ -397,7 +397,8 @@ fn watch_raft(tasks: &Tasks, proposer: &Proposer, fatal_sender: watch::Sender<Op
                 if let Err(error) = &metrics.running_state {
                     tracing::error!(%error, "consensus stopped; the node must exit");
                     fatal_sender.send_replace(Some(Fatal(format!(
-                        "{error}. Restart the node; if it stops again, check its log for the damaged file"
+                        "{error}. Restart the node; if it stops again, check the node's log output to see which \
+                         file is damaged"
                     ))));
                 }
             }

@@ -25,8 +25,8 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(100);
 /// The interval between greetings after a peer has replied, until the start is committed.
 const GREET_INTERVAL: Duration = Duration::from_secs(1);
-/// If a leader does not list this node as a member in this many consecutive rounds of greetings, the node concludes
-/// that it was removed.
+/// How many consecutive rounds of greetings must show that a leader does not list this node as a member. The node then
+/// concludes that it was removed.
 const UNKNOWN_MAX: u32 = 3;
 /// How long a node may take to reply to a greeting.
 const GREET_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,10 +34,10 @@ const GREET_TIMEOUT: Duration = Duration::from_secs(1);
 const LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Advice for a node that runs on an old copy of its data directory.
-const ADVICE: &str = "this data directory is an old copy of the node's directory. If another process is running as this node, \
-     leave it running and give this process its own data directory. If this same directory was used by an older \
-     version in the meantime and no other process is running as this node, delete control/lives.json and start \
-     again. Otherwise, remove the node, empty the directory and join again";
+const ADVICE: &str = "this data directory is an old copy of the node's directory. Check whether another process is \
+    running as this node. (1) If so, leave that process running, and give this process its own data directory. (2) \
+    If not, and the node last ran on this directory with an older version of callboard, delete control/lives.json \
+    and start again. (3) In any other case, remove the node from the cluster, empty the directory and join again";
 
 /// The startup of a new incarnation.
 pub(crate) struct Startup {
@@ -216,8 +216,8 @@ impl Startup {
         if answer.acknowledged > request.last_log_index && !self.reaches(answer.acknowledged).await
         {
             return Err(Fatal(format!(
-                "the log in this data directory ends at index {}, but node {} has already acknowledged index \
-                     {}: {}",
+                "the Raft log in this data directory ends at index {}, but this node (node {}) has already \
+                 acknowledged index {}: {}",
                 request.last_log_index,
                 self.node(),
                 answer.acknowledged,

@@ -104,7 +104,7 @@ impl Publisher {
     }
 }
 
-/// From this command version on, nodes fingerprint a turn's outgoing calls by their action names only. Older nodes
+/// The first command version in which nodes fingerprint a turn's outgoing calls by their action names only. Older nodes
 /// include the arguments.
 const ACTION_FINGERPRINT_VERSION: u32 = 6;
 

@@ -6,7 +6,7 @@ pub(crate) const REJECTED_TOTAL: &str = "callboard_store_rejected_total";
 pub(crate) const COMMIT_SECONDS: &str = "callboard_store_commit_seconds";
 /// Items written by commit transactions: actors, accepted calls and completed deliveries.
 pub(crate) const COMMIT_ITEMS_TOTAL: &str = "callboard_store_commit_items_total";
-/// Tables of expired outcomes that were emptied.
+/// The number of times that a spill table was emptied because its outcomes had expired.
 pub(crate) const SPILL_TABLES_EMPTIED_TOTAL: &str = "callboard_store_spill_tables_emptied_total";
 /// SQLite: the size of the write-ahead log.
 pub(crate) const LOG_BYTES: &str = "callboard_store_log_bytes";

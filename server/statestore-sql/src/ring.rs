@@ -19,7 +19,7 @@ use std::{
 use callboard_migrations::tables::SPILL_TABLES;
 use callboard_types::Millis;
 
-/// A pack whose calls span more than this many milliseconds is "wide". Any other pack is "narrow".
+/// The longest time span of the calls in a "narrow" pack, in milliseconds. A pack with a longer span is "wide".
 ///
 /// A narrow pack ends soon after each of its calls, so a lookup finds it with a short range scan. Busy actors produce
 /// narrow packs. A wide pack can end at any later time, so a lookup must scan all of the actor's later wide packs. An

@@ -63,8 +63,9 @@ impl<'a> HistoryChanges<'a> {
     }
 }
 
-/// Returns the actors whose `deleted` column must be set (true) or cleared (false). The column is valid for one
-/// revision only, so it has to be cleared only if the commit does not change the revision.
+/// Returns the actors whose `deleted` column must be set (true) or cleared (false). A deletion flag applies to one
+/// revision, so a new revision cancels the flag implicitly. Only a commit that keeps the revision has to clear the
+/// column.
 pub(crate) fn tombstones<'a>(actors: &[&'a ActorCommit]) -> Vec<(&'a ActorId, bool)> {
     let without_turn = |item: &&&ActorCommit| item.record.revision == item.previous;
     let changed = actors.iter().filter(|item| item.record.deleted || without_turn(item));

@@ -10,7 +10,8 @@
 //! - A read of one actor's rows is [rejected](Error::Rejected).
 //! - In a page with rows of many actors, a damaged row is returned still encrypted. It fails later when it is decoded,
 //!   and does not block the other rows.
-//! - If the node lacks the key, the whole page is rejected. Its rows are intact and must not be discarded as damaged.
+//! - If the node lacks the encryption key, the whole page is rejected. Its rows are intact and must not be discarded as
+//!   damaged.
 
 use std::sync::Arc;
 
@@ -34,7 +35,7 @@ mod value;
 pub use keys::Keys;
 use page::Page;
 
-/// A wrapper that encrypts values before they reach the inner store, provided that a key is configured.
+/// A wrapper that encrypts values before they reach the inner store, provided that an encryption key is configured.
 pub struct Encrypted {
     store: Arc<dyn StateStore>,
     keys: Keys,

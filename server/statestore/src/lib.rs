@@ -75,7 +75,7 @@ pub fn is_full_page(limit: usize, sizes: impl Iterator<Item = usize>) -> bool {
 /// Stores actors, their outcomes and their accepted calls.
 ///
 /// # Contract
-/// * Keys are compared byte for byte; two different [`ActorId`]s never share a row.
+/// * Actor keys are compared byte for byte; two different [`ActorId`]s never share a row.
 /// * [`commit`](Self::commit) is atomic over all items that it reports as [`CommitResult::Committed`]. They are durable
 ///   when it returns, even across a power loss. Items that fail the fence check or the revision check are skipped and
 ///   reported, and the rest of the batch is still committed.

@@ -39,9 +39,9 @@ pub struct ActorRecord {
 /// A group of one actor's older outcomes that were moved ("spilled") out of its row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpillPack {
-    /// The earliest creation time in the pack.
+    /// The creation time of the oldest call in the pack.
     pub from: Millis,
-    /// The latest creation time in the pack.
+    /// The creation time of the newest call in the pack.
     pub until: Millis,
     /// The outcomes, encoded.
     pub data: Bytes,
@@ -99,7 +99,7 @@ pub struct OutboxInsert {
 /// A stored side effect that has not been delivered yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutboxRow {
-    /// The key of the actor that triggered it.
+    /// The key of the actor that triggered the side effect.
     pub key: String,
     /// The row's sequence number within the shard.
     pub sequence: u64,
@@ -152,9 +152,9 @@ pub struct HistoryInsert {
 /// Selects the past states that a commit deletes. A state is deleted if it matches either field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryCutoff {
-    /// States with a lower revision are deleted.
+    /// The lowest revision to keep. States with a lower revision are deleted.
     pub below: Revision,
-    /// States with an earlier time are deleted.
+    /// The earliest timestamp to keep. Older states are deleted.
     pub before: Millis,
 }
 
@@ -330,7 +330,7 @@ pub enum CommitResult {
         /// The epoch in the row; zero if there is none.
         stored: Epoch,
     },
-    /// The stored row has another revision than expected. Nothing of the item was written.
+    /// The stored row does not have the expected revision. Nothing of the item was written.
     RevisionMismatch {
         /// The revision in the row; zero if there is none.
         stored: Revision,

@@ -73,7 +73,8 @@ impl AccessControl {
     async fn revoke(&self, auth: &AuthContext, name: String) -> Result<(), CallError> {
         if api_key::looks_like_key(&name) {
             let text =
-                "this is the key's secret; specify its name, as shown by `callboard keys list`";
+                "the value given as the name looks like an API key's secret; specify the key's name, as shown by \
+                 `callboard keys list`";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
         }
         check_name("key", &name)?;
@@ -148,7 +149,7 @@ impl AccessControl {
 fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     if rules.len() > limits::API_KEY_RULES_MAX {
         let text = format!(
-            "a key can be created with at most {} rules; add more afterwards",
+            "an API key can be created with at most {} access rules; add the other rules afterwards",
             limits::API_KEY_RULES_MAX
         );
         return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "rules"));
@@ -156,7 +157,8 @@ fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     let who = format!("{KEY}{name}");
     let rules = rules.into_iter().map(|mut rule| {
         if !rule.who.is_empty() && rule.who != who {
-            let text = format!("the rules of a new key can apply only to {who}");
+            let text = format!("the access rules of a new API key can apply only to that key: set \"who\" to \
+                {who}, or leave it empty");
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
         rule.who.clone_from(&who);
@@ -172,7 +174,7 @@ fn expiry_time(now: Millis, lasts_ms: u64) -> Result<Millis, CallError> {
         Ok(lasts) if lasts_ms <= limits::API_KEY_LASTS_MS_MAX => Ok(now.plus(lasts)),
         _ => {
             let days = limits::API_KEY_LASTS_MS_MAX / 86_400_000;
-            let text = format!("a key that expires can be valid for at most {days} days");
+            let text = format!("an API key's expiry time can be at most {days} days from now");
             Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "lasts_ms"))
         }
     }

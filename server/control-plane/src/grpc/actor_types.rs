@@ -27,7 +27,7 @@ use crate::machine::DEFAULT_SYSTEM;
 pub struct Activity {
     /// The number of host sessions that offer the type.
     pub hosts: u32,
-    /// The number of its actors in memory.
+    /// The number of the type's actors in memory.
     pub active: u64,
 }
 
@@ -211,7 +211,7 @@ pub(super) fn require_type<'a>(
     }
     view.type_of(system, name).ok_or_else(|| {
         let text = format!(
-            "no host ever registered type \"{}\" in system {system}; start a host that offers it",
+            "no host ever registered type \"{}\" in system {system}; start a host that offers the type",
             name.escape_debug()
         );
         CallError::new(ErrorKind::UnknownType, text)

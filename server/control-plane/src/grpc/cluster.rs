@@ -22,9 +22,9 @@ use tonic::{Request, Response, Status};
 
 use crate::Handle;
 
-/// The minimum interval between messages to one watcher. Changes within it are combined.
+/// The minimum interval between messages to one watcher. Changes within one interval are combined.
 const WATCH_PAUSE: Duration = Duration::from_millis(100);
-/// A status is sent at least this often, so that the leases in it are fresh.
+/// The maximum interval between messages to one watcher. Regular messages keep the watcher's lease data up to date.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 /// The size of one backup chunk, in bytes.
 const BACKUP_CHUNK_BYTES: usize = 1024 * 1024;

@@ -53,7 +53,8 @@ impl Membership {
             ));
         }
         if member.proposer.replicated.read().machine.cluster_id().is_empty() {
-            let text = "the cluster is still being created, or this node has not received its metadata yet; try again";
+            let text = "the cluster is still being created, or this node has not received the cluster metadata \
+                yet; try again";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
         }
         let data_dir_id = request.folder_id.clone();
@@ -68,7 +69,7 @@ impl Membership {
         let node = member.proposer.replicated.read().machine.node_of_data_dir(&data_dir_id);
         let (Some(node), Some(own)) = (node, self.peer_context.peers().identity()) else {
             // The node was removed immediately after it was added.
-            let text = "the node was removed while it joined; try again";
+            let text = "the node was removed from the cluster while it was joining; try again";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
         };
         Ok(JoinResponse {
@@ -103,7 +104,7 @@ impl MembershipService for Membership {
         let (_, extensions, request) = request.into_parts();
         let proved = extensions.get::<PeerNode>().map_or(NodeId::ZERO, |peer| peer.0);
         if proved != NodeId(request.node_id) {
-            let text = "the greeting's node id does not match the authenticated node";
+            let text = "the node id in the Greet request differs from the id that the sender authenticated with";
             return Err(to_status(&CallError::new(ErrorKind::PeerRefused, text)));
         }
         Ok(Response::new(self.peer_context.greet(&request, Tick::now())))

@@ -52,8 +52,9 @@ impl PeerService {
         let own = member.proposer.term();
         if vote.leader_id.term > own.saturating_add(TERMS_AHEAD_MAX) {
             let text = format!(
-                "term {} is too high to have been reached by elections: this node is at term {own}. The \
-                     sender's log is damaged; empty its data directory and join it again",
+                "the sending node's Raft term {} is too high to have been reached by elections; the receiving node \
+                 is at term {own}. The sending node has a damaged log: empty its data directory, and let it join \
+                 again",
                 vote.leader_id.term
             );
             return Err(to_status(&CallError::new(ErrorKind::InvalidArgument, text)));
@@ -73,20 +74,25 @@ pub(super) fn check<'a>(
         return refuse(ErrorKind::InvalidArgument, "the peer request has no envelope".into());
     };
     if u32::from(FORMAT) != envelope.format {
-        let text = format!("this node uses peer format {FORMAT}, not {}", envelope.format);
+        let text = format!(
+            "the receiving node uses peer format {FORMAT}, but the sending node uses format {}",
+            envelope.format
+        );
         return refuse(ErrorKind::ProtocolVersion, text);
     }
     let member = peer_context.member().map_err(|error| to_status(&error))?;
     let Some(own) = peer_context.peers().identity() else {
-        return refuse(ErrorKind::ShuttingDown, "this node has no identity yet".into());
+        return refuse(ErrorKind::ShuttingDown, "this node has not joined a cluster yet".into());
     };
     if envelope.cluster_id != own.cluster_id || envelope.group != own.group {
-        let text = "this node belongs to another cluster, or the control plane was recovered and one of the two nodes \
-            predates that. Check the peer addresses, or empty the sender's data directory and let it join again";
+        let text = "the request came from a node of another cluster. Check the peer addresses of the sending and \
+            receiving nodes. If you ran `callboard cluster recover`, either node may still have a data directory \
+            from before the recovery. In that case, find out which node has the old directory, and let only that \
+            node join again with a new, empty directory";
         return refuse(ErrorKind::PeerRefused, text.into());
     }
     if envelope.to_node != own.node_id {
-        let text = format!("this is node {}, not node {}", own.node_id, envelope.to_node);
+        let text = format!("the request reached node {}, but was addressed to node {}", own.node_id, envelope.to_node);
         return refuse(ErrorKind::PeerRefused, text);
     }
     let from = NodeId(envelope.from_node);

@@ -21,7 +21,7 @@ impl Handle {
         self.proposer.propose(&command).await.map(drop)
     }
 
-    /// Waits until this node's view has every key, rule and quota that the leader knows.
+    /// Waits until this node's view has every API key, access rule and quota that the leader knows.
     ///
     /// # Errors
     /// As [`change_access`](Self::change_access).

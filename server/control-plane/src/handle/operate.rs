@@ -21,7 +21,8 @@ use crate::{
     recover,
 };
 
-/// The timeout for querying the leader about leases. After it, the status is returned without lease data.
+/// The timeout for querying the leader about leases. If the query times out, the cluster status is returned without
+/// lease data.
 const LEASES_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a voter may take to respond before a stopping node counts it as unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -66,7 +67,8 @@ impl Handle {
     /// Starts or cancels the draining of a node.
     ///
     /// # Errors
-    /// There is no such node, or [`ErrorKind::StoreUnavailable`]; see [`Handle::register_types`].
+    /// Fails if there is no such node. Can also fail with [`ErrorKind::StoreUnavailable`]; see
+    /// [`Handle::register_types`].
     pub async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, CallError> {
         let command = SetNodeState { node, draining };
         self.proposer.propose(&Command::SetNodeState(command)).await
@@ -163,9 +165,10 @@ impl Handle {
             let drained = tokio::time::timeout(timeout, self.until_drained(node)).await;
             if drained != Ok(true) && view.nodes.len() > 1 {
                 let text = format!(
-                    "node {node} still owns {} shards: no other node can take them, or its calls have not \
-                         completed. The node continues to drain; try again when `callboard cluster status` shows \
-                         that it owns none, or stop it and try again when it is down",
+                    "node {node} still owns {} shards: no other node can take them, or calls on those shards are \
+                     still running. The node continues to drain. Try again when `callboard cluster status` shows \
+                     that the node owns no shards. Alternatively, stop the node and try again when it is shown as \
+                     down",
                     self.shards_of(node)
                 );
                 return Err(CallError::new(ErrorKind::StoreUnavailable, text));
@@ -231,7 +234,7 @@ impl Handle {
         let metrics = written.await.map_err(|error| {
             CallError::new(
                 ErrorKind::StoreUnavailable,
-                format!("the snapshot is not on disk yet: {error}; it may still be written"),
+                format!("the snapshot is not on disk yet: {error}. The write may still complete in the background"),
             )
         })?;
         Ok(metrics.snapshot.map_or(applied, |log_id| log_id.index))
@@ -282,7 +285,8 @@ impl Handle {
             changed = changed => changed.map_err(|_| stopped()),
             error = requests => Err(error),
             () = tokio::time::sleep(TRANSFER_TIMEOUT) => Err(unavailable(
-                "no other node has taken over yet; run `callboard cluster status` to see the current leader",
+                "no other node has taken over as the leader yet; run `callboard cluster status` to see the current \
+                 leader",
             )),
         }
     }

@@ -9,8 +9,9 @@ impl Handle {
     /// Sets or removes the quota of a system. On return, this node's view contains the change.
     ///
     /// # Errors
-    /// An invalid name, too many quotas, or [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if the
-    /// command was not committed in time or an older member does not support quotas.
+    /// Fails if the name is invalid or there are too many quotas. Fails with
+    /// [`StoreUnavailable`](callboard_types::ErrorKind::StoreUnavailable) if the command was not committed in time or
+    /// an older member does not support quotas.
     pub async fn change_quota(
         &self,
         system: &str,

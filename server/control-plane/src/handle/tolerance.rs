@@ -9,9 +9,10 @@ use callboard_types::{NodeState, NodeView, Tick};
 use super::Handle;
 use crate::{Tolerance, metrics};
 
-/// Renewals that a node may miss before it counts as unresponsive.
+/// The number of lease renewals that a node may miss before it counts as unresponsive.
 const RENEWALS_MISSED_MAX: u32 = 3;
-/// The minimum time without a renewal before a node is unresponsive, so that a busy machine is not reported.
+/// The minimum time without a renewal before a node counts as unresponsive. The minimum keeps a node that is merely
+/// busy from being reported.
 const UNRESPONSIVE_AFTER_MIN: Duration = Duration::from_secs(1);
 
 impl Handle {

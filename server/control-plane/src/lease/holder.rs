@@ -4,8 +4,8 @@ use callboard_types::Tick;
 
 use super::Timings;
 
-/// The maximum number of renewals awaiting a reply. At four renewals per second, sending this many takes longer than a
-/// lease lasts.
+/// The maximum number of renewals awaiting a reply. At four renewals per second, the limit is reached only when the
+/// oldest renewal is already too old to extend the lease.
 const IN_FLIGHT_MAX: usize = 64;
 /// The maximum number of confirmations that wait for the state machine to catch up.
 const PENDING_MAX: usize = 16;

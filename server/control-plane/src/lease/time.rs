@@ -2,10 +2,11 @@
 //! machines:
 //!
 //! * [`RoundTrips`] runs on each node and measures the round-trip time of its renewals.
-//! * [`Clocks`] runs on the leader. Each renewal carries the sender's wall-clock time. The leader records its offset
-//!   from the leader's monotonic clock on arrival, and replies with the median of the voters.
-//! * [`OffsetEstimator`] runs on each node. It records the offset of the leader's reply from the monotonic clock on
-//!   arrival.
+//! * [`Clocks`] runs on the leader. Each renewal carries the sender's wall-clock time. When a renewal arrives, the
+//!   leader records the difference between that time and its own monotonic clock. The leader replies with the median of
+//!   the voters' clocks.
+//! * [`OffsetEstimator`] runs on each node. When the leader's reply arrives, the estimator records the difference
+//!   between the time in the reply and the node's monotonic clock.
 //!
 //! Both sides treat a received timestamp as if it had been taken on arrival. It is really a little older, so network
 //! delay can put the estimate behind, but never ahead of the majority of the voters' clocks. The estimate is behind by

@@ -13,9 +13,9 @@ use super::Timings;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum RenewalResult {
-    /// The renewal may be confirmed, but first a majority must confirm that this node is still the leader. That quorum
-    /// round must start after the renewal arrived. The confirmation must carry a log index that is at least the commit
-    /// index at the time of the round.
+    /// The renewal may be confirmed, but first a majority must confirm that this node is still the leader. This
+    /// leadership check (a quorum round) must start after the renewal arrived. The confirmation must carry a log index
+    /// that is at least the commit index at the time of the round.
     Accepted,
     /// The leader has already decided to mark the node as down. The renewal must not be confirmed, or the node could
     /// keep serving after its shards are reassigned. Its renewals are accepted again after the decision is committed.

@@ -40,7 +40,7 @@ impl Member {
         &self.data_dir_id
     }
 
-    /// Returns the node's recorded incarnation, or 0 if the node has not started since it joined.
+    /// Returns the node's recorded incarnation id, or 0 if the node has not started since it joined.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.incarnation
@@ -105,7 +105,8 @@ pub(super) fn check_commands(commands: (u32, u32), cluster: u32) -> Result<(), C
     Err(CallError::new(
         ErrorKind::PeerRefused,
         format!(
-            "the cluster uses command version {cluster}, but this node supports {min} to {max}; {advice}"
+            "the cluster uses command version {cluster}, but this node supports only versions {min} to {max}; \
+             {advice}"
         ),
     )
     .with("cluster_version", cluster))
@@ -116,8 +117,8 @@ pub(super) fn no_such_node(node: NodeId) -> CallError {
     CallError::new(
         ErrorKind::InvalidArgument,
         format!(
-            "the cluster has no node {node}. If the node was removed, give it an empty data directory and \
-                 join it again"
+            "the cluster has no node {node}. If the node was removed, give it an empty data directory and let it \
+             join again"
         ),
     )
     .with("node", node)

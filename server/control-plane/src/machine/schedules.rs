@@ -41,8 +41,8 @@ const RECORD_BYTES: usize = 256;
 /// The number of recent batch ids that are kept for deduplication. It exceeds the number of batches that can be
 /// proposed while one batch is being retried.
 const RECENT_BATCHES_MAX: usize = 4_096;
-/// The maximum number of rejections that are stored for recent batches. Above it, the oldest batches are evicted early.
-/// If an evicted batch is retried, its rejected changes are either rejected again or applied once.
+/// The maximum number of rejections that are stored for recent batches. Above this limit, the oldest batches are
+/// evicted early. If an evicted batch is retried, its rejected changes are either rejected again or applied once.
 const RECENT_REFUSALS_MAX: usize = 64 * 1_024;
 
 /// Every schedule of a cluster.

@@ -16,8 +16,8 @@ pub(crate) const FORMAT: u8 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CodecError {
     #[error(
-        "the data has format {0}, which this version of callboard does not support. Start the version that \
-             wrote it, or a newer one"
+        "the data has format {0}, which this version of callboard does not support. Start the version that wrote \
+         the data, or a newer version"
     )]
     UnknownFormat(u8),
     #[error("the data is damaged, or was written by a newer version: {0}")]

@@ -12,7 +12,8 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub(super) struct File {
     database: Database,
-    /// Declared after the database, because fields are dropped in order.
+    /// The sender whose drop signals that the file is closed. It must be declared after the database, because fields
+    /// are dropped in order.
     open: watch::Sender<()>,
 }
 

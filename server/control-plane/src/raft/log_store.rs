@@ -31,7 +31,7 @@ pub(crate) use reader::LogReader;
 
 /// Entries by index.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// Single values by name.
+/// The table of log metadata, such as the vote, keyed by name.
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";

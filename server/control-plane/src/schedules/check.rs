@@ -48,7 +48,7 @@ pub(crate) fn spec(spec: &Spec) -> Result<(), CallError> {
     let is_ours = |name: &str| name.starts_with("callboard-") && name != PRINCIPAL_ENTRY;
     if spec.metadata.iter().any(|(name, _)| is_ours(name)) {
         return invalid(
-            "metadata names that begin with callboard- are reserved for Callboard".into(),
+            "metadata names that begin with \"callboard-\" are reserved for Callboard".into(),
         );
     }
     when(spec)
@@ -143,7 +143,7 @@ pub(crate) fn time_in_range(what: &str, time: Millis) -> Result<(), CallError> {
 fn one_shot_time(when: &When) -> Result<(), CallError> {
     match when {
         When::At(at) if *at <= Millis(0) || *at > LAST => {
-            invalid("the time is not within the years 1970 to 9999".into())
+            invalid("the scheduled time is not within the years 1970 to 9999".into())
         }
         When::After(delay) if *delay > INTERVAL_MAX_MS => {
             invalid("a delay must be at most a hundred years".into())
@@ -157,7 +157,8 @@ pub(crate) fn not_expired(spec: &Spec, now: Millis) -> Result<(), CallError> {
     let window = spec.window();
     match spec.when {
         When::At(at) if at.plus(window) < now => invalid(format!(
-            "the time is {} ms in the past, which is more than the catch-up window of {} ms; specify a later time",
+            "the scheduled time is {} ms in the past, but the catch-up window lets the call start at most {} ms \
+             late; specify a later time",
             now.0 - at.0,
             window
         )),
@@ -169,11 +170,11 @@ pub(crate) fn not_expired(spec: &Spec, now: Millis) -> Result<(), CallError> {
 pub(crate) fn never_fires(spec: &Spec) -> CallError {
     let text = match &spec.when {
         When::Cron { line, .. } => format!(
-            "\"{}\" never fires within the schedule's bounds: no such day exists, or the schedule ends \
-                 first; `callboard schedule preview` shows the times of a cron line",
+            "the cron line \"{}\" never fires: either it names a date that does not exist, or the schedule ends \
+             before the first match. Use `callboard schedule preview` to see when a cron line fires",
             line.escape_debug()
         ),
-        _ => "the schedule would never fire: its due time is before its start or after its end"
+        _ => "the schedule would never fire: its due time is before the schedule's start time or after its end time"
             .into(),
     };
     CallError::new(ErrorKind::InvalidArgument, text)

@@ -94,8 +94,8 @@ impl Times {
         let spec = schedule.spec();
         let mut times =
             Self::of(schedule.system(), schedule.name(), &spec, schedule.since()).ok()?;
-        // Align the rule with the stored due time. The first due time was computed shortly before `since`, so a rule
-        // based on `since` gives slightly later times, and the same occurrence would fire twice.
+        // Align the recurrence rule with the stored due time. The first due time was computed shortly before `since`,
+        // so a rule based on `since` gives slightly later times, and the same occurrence would fire twice.
         match (&mut times.rule, schedule.next()) {
             (Rule::Once(time) | Rule::Every { base: time, .. }, Some(next)) => *time = next.nominal,
             (Rule::Months(months), Some(next)) if spec.starts_at.is_none() => {

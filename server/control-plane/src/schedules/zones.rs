@@ -96,8 +96,8 @@ impl Zones {
         found.map(Zone).ok_or_else(|| {
             let shown: String = name.chars().take(100).flat_map(char::escape_debug).collect();
             let text = format!(
-                "there is no time zone \"{shown}\"; use a name from the IANA database, such as \
-                     Europe/Berlin, or omit it for UTC"
+                "there is no time zone \"{shown}\"; use a name from the IANA database, such as Europe/Berlin, or \
+                 omit the time zone to use UTC"
             );
             CallError::new(ErrorKind::InvalidArgument, text)
         })

@@ -39,8 +39,9 @@ impl Loader {
         let cluster = store.cluster_id().await?;
         let in_use = |whose: &str| {
             failed(format!(
-                "it holds the data of {whose}, and restoring a full backup needs an empty store. To keep \
-                     that data and rebuild only the control plane, use `callboard cluster recover --backup FILE`"
+                "the database already holds the data of {whose}, but restoring a full backup needs an empty store. \
+                 To keep that data and rebuild only the control plane, use `callboard cluster recover --backup \
+                 FILE`"
             ))
         };
         if let Some(cluster) = cluster.as_ref().filter(|cluster| *cluster != UNFINISHED) {
@@ -69,7 +70,8 @@ impl Loader {
         let piece: Chunk = postcard::from_bytes(piece).map_err(failed)?;
         let newer = |name: &str| {
             failed(format!(
-                "it has no table or column {name:?}; restore with the release that made the backup"
+                "this release has no table or column {name:?}, which the backup contains; restore with the release \
+                 that made the backup"
             ))
         };
         let table = self.tables.iter().find(|table| table.name.to_string() == piece.table);
@@ -107,7 +109,8 @@ impl Loader {
         let (stored, loaded) = (self.count().await?, self.loaded);
         if stored != loaded {
             return Err(failed(format!(
-                "it has {stored} rows after {loaded} were restored, so another process is writing to it"
+                "the database has {stored} rows, but the restore wrote {loaded} rows, so another process is \
+                 writing to the database"
             )));
         }
         self.pool.close().await.map_err(failed)
@@ -153,7 +156,8 @@ impl SqlStore {
     pub async fn check_restore_finished(&self) -> Result<(), Error> {
         match self.cluster_id().await?.as_deref() {
             Some(UNFINISHED) => Err(failed(
-                "a restore into it was not finished. Run `callboard restore` again, with an empty data directory",
+                "a restore into this database was not finished. Run `callboard restore` again, with an empty data \
+                 directory",
             )),
             _ => Ok(()),
         }

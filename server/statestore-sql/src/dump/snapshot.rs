@@ -136,7 +136,7 @@ impl Snapshot {
         match rows.try_concat().await.map_err(failed)?.as_slice() {
             [Cell::Bytes(version)] if *version == SCHEMA_VERSION.to_string() => Ok(()),
             _ => Err(failed(
-                "it has the schema of a newer release; take the backup from a node that runs that release",
+                "the database has the schema of a newer release; take the backup from a node that runs that release",
             )),
         }
     }

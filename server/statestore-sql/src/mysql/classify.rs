@@ -55,7 +55,7 @@ pub(super) fn connect_error(error: &sqlx::Error) -> ConnectError {
         )) => ConnectError::Refused(text),
         Some((_, text)) => ConnectError::Unavailable(text),
         None if needs_unsupported_plugin(error) => ConnectError::Refused(format!(
-            "the user's authentication plugin is not supported ({error}). Give the user a password with \
+            "the database user's authentication plugin is not supported ({error}). Give the user a password with \
              caching_sha2_password, sha256_password or mysql_native_password"
         )),
         None => ConnectError::from_driver_error(error),

@@ -88,17 +88,19 @@ fn check(
     let version = facts.get("version");
     let numbers = version.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
     let why = if numbers.lt(if is_mariadb { MARIADB_MIN } else { MYSQL_MIN }) {
-        format!("it is too old ({version}). Use MariaDB 10.6, MySQL 8.0.19, or newer")
+        format!("the server is too old ({version}). Use MariaDB 10.6, MySQL 8.0.19, or newer")
     } else if facts.get("read_only") != "OFF" || facts.get("innodb_read_only") == "ON" {
         return Err(ConnectError::Standby(
-            "it is a replica or read-only, and does not accept writes".into(),
+            "the server is a replica or read-only, and does not accept writes".into(),
         ));
     } else if packet_bytes < PACKET_BYTES_MIN {
         format!(
-            "its max_allowed_packet={packet_bytes} is too small for the largest state. Set it to 16M or more"
+            "the server's max_allowed_packet={packet_bytes} is too small for the largest allowed actor state. Set \
+             max_allowed_packet to 16M or more"
         )
     } else if facts.get("log_bin") == "ON" && facts.get("binlog_format") == "STATEMENT" {
-        "binlog_format=STATEMENT does not allow writes at READ COMMITTED. Set it to ROW".to_owned()
+        "binlog_format=STATEMENT does not allow writes at the READ COMMITTED isolation level, which the node uses. \
+         Set binlog_format to ROW".to_owned()
     } else if facts.get("group_replication_single_primary_mode") == "OFF" {
         "Group Replication with several primaries can return stale rows. Use single-primary mode"
             .to_owned()

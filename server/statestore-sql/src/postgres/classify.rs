@@ -40,7 +40,8 @@ pub(super) fn connect_error(error: &sqlx::Error) -> ConnectError {
 pub(super) fn migration_error(error: &sqlx::Error) -> Error {
     match server_error(error).map(|answer| (answer.code(), answer.message())) {
         Some(("42501" | "3F000", text)) => Error::Refused(format!(
-            "the role may not change the schema: {text}. Make it the database's owner, or grant it CREATE on the schema"
+            "the role may not change the schema: {text}. Make the role the database's owner, or grant it CREATE on \
+             the schema"
         )),
         _ => statement_error(error).into_error(),
     }

@@ -46,7 +46,7 @@ pub(super) async fn open(
     let facts = ServerSettings::new(&script(&mut connection, SETTINGS_QUERY).await?);
     if facts.get("transaction_read_only") == "on" {
         return Err(ConnectError::Standby(
-            "it is a standby or read-only, and does not accept writes".into(),
+            "the server is a standby or read-only, and does not accept writes".into(),
         ));
     }
     // These databases replicate by consensus, so they have no primary and no disk durability settings.
@@ -114,13 +114,14 @@ fn check(facts: &ServerSettings, storage_syncs: bool) -> Result<(), ConnectError
     if facts.get("server_version_num").parse().unwrap_or(0) < VERSION_MIN {
         let name = facts.get("version");
         return Err(ConnectError::Refused(format!(
-            "it is too old ({name}). Use PostgreSQL 12 or newer"
+            "the server is too old ({name}). Use PostgreSQL 12 or newer"
         )));
     }
     let encoding = facts.get("server_encoding");
     if encoding != "UTF8" {
         return Err(ConnectError::Refused(format!(
-            "its encoding is {encoding}, which cannot hold every key. Create it with ENCODING 'UTF8'"
+            "the database's encoding is {encoding}, which cannot represent every actor key. Create the database \
+             with ENCODING 'UTF8'"
         )));
     }
     if !storage_syncs {

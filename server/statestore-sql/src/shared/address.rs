@@ -65,12 +65,12 @@ impl Address {
 
     /// Parses a URL, reading libpq's environment variables through `env`.
     fn parse_with(url: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
-        let family = Family::of(url).ok_or("it must start with postgres:// or mysql://")?;
+        let family = Family::of(url).ok_or("the URL must start with postgres:// or mysql://")?;
         let parts = Parts::of(url)
-            .ok_or("it is not of the form user:password@host:port,host:port/database?name=value")?;
+            .ok_or("the URL is not of the form user:password@host:port,host:port/database?name=value")?;
         if parts.database.contains('=') {
             return Err(
-                "its parameters must follow the database's name as ?name=value&name=value".into()
+                "the URL's parameters must follow the database's name as ?name=value&name=value".into()
             );
         }
         let mut parameters = parts.parameters();
@@ -84,7 +84,7 @@ impl Address {
         };
         let database = take("dbname", parts.database);
         if family == Family::MySql && database.is_empty() {
-            return Err("it names no database: add /NAME after the host".into());
+            return Err("the URL names no database: add /NAME after the host".into());
         }
         let hosts = hosts(parts.hosts, &mut parameters)?;
         let (modes, ssl_mode) =
@@ -264,10 +264,10 @@ fn hosts(written: &str, parameters: &mut QueryParameters) -> Result<Vec<String>,
     let hosts: Vec<String> = names.split(',').zip(ports.split(',').cycle()).map(host).collect();
     match hosts.len() {
         count if count > HOSTS_MAX => {
-            Err(format!("it has {count} hosts; the maximum is {HOSTS_MAX}"))
+            Err(format!("the URL has {count} hosts; the maximum is {HOSTS_MAX}"))
         }
         2.. if hosts.iter().any(String::is_empty) => {
-            Err("its host list has an empty entry; remove the extra comma".into())
+            Err("the URL's host list has an empty entry; remove the extra comma".into())
         }
         _ => Ok(hosts),
     }
@@ -320,7 +320,7 @@ fn for_driver(
         }
         let advice = match name.as_str() {
             "schema" | "currentschema" => {
-                ": tables are in the first schema of the role's search_path"
+                ": Callboard keeps its tables in the first schema of the database role's search_path"
             }
             "pgbouncer" => ": a pooler in transaction mode needs pool_mode=transaction",
             _ => "",

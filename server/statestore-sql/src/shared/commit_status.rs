@@ -42,7 +42,7 @@ enum CommitStatus {
 }
 
 impl PartitionWriter {
-    /// Determines whether a batch was committed. No other request runs on this writer in the meantime.
+    /// Determines whether a batch was committed. No other request runs on this writer during the lookup.
     pub(super) async fn resolve_commit(
         &mut self,
         batch: &CommitBatch,
@@ -74,7 +74,8 @@ impl PartitionWriter {
             CommitStatus::Committed => Ok(results),
             CommitStatus::RolledBack => Err(why.into_retryable()),
             CommitStatus::Unknowable => {
-                Err(Error::OutcomeUnknown(format!("{why}; the commit's shards have a new owner"))
+                Err(Error::OutcomeUnknown(format!("{why}; the commit's status cannot be looked up, because its \
+                    shards have a new owner"))
                     .into())
             }
         }

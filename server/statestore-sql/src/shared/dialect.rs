@@ -96,13 +96,14 @@ const CERTIFICATE_ADVICE: [(&str, &str); 3] = [
     (
         "UnsupportedCertVersion",
         ". The server's certificate or the client certificate (sslcert) has X.509 version 1, but the node needs \
-         version 3. Sign it again with an extension: add -extfile FILE to `openssl x509 -req`, where FILE has the \
-         line subjectAltName=DNS:HOST",
+         version 3. Sign that certificate again with an extension: add -extfile FILE to `openssl x509 -req`, where \
+         FILE has the line subjectAltName=DNS:HOST",
     ),
     (
         "CaUsedAsEndEntity",
         ". The server's certificate is marked as a CA. Create it again with `openssl req -x509 -addext \
-         basicConstraints=critical,CA:FALSE -addext subjectAltName=DNS:HOST`, or sign a separate one for the server",
+         basicConstraints=critical,CA:FALSE -addext subjectAltName=DNS:HOST`, or sign a separate certificate for \
+         the server",
     ),
     (
         "UnknownIssuer",
@@ -267,8 +268,9 @@ impl ServerSettings {
             return Ok(());
         }
         Err(ConnectError::Refused(format!(
-            "the session's {name} is \"{found}\" after it was set to \"{value}\": a pooler or proxy drops \
-                 settings that the node relies on. Give each connection its own session; see docs/databases.md"
+            "the database session's setting {name} is \"{found}\" after it was set to \"{value}\": a pooler or \
+             proxy drops settings that the node relies on. Give each connection its own session; see \
+             docs/databases.md"
         )))
     }
 
@@ -285,14 +287,16 @@ impl ServerSettings {
             return Ok(());
         }
         Err(ConnectError::Refused(format!(
-            "it runs with {name}={found} and would lose acknowledged commits in a power failure. Set it to {}{or}",
+            "the server runs with {name}={found} and would lose acknowledged commits in a power failure. Set \
+             {name} to {}{or}",
             values[0]
         )))
     }
 }
 
 /// The alternative fix to suggest for a weak disk sync setting.
-pub(crate) const OR_STORAGE_SYNCS: &str = ", or, if the storage below the server makes every commit durable by itself, add storage_syncs=true to store.url";
+pub(crate) const OR_STORAGE_SYNCS: &str = ". Alternatively, if the server's storage makes every commit durable by \
+    itself, add storage_syncs=true to store.url";
 
 /// Creates the table that serves as the schema lock on databases without named locks. A session takes the lock by
 /// inserting the table's only row, and never commits it.

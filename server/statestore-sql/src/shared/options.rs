@@ -23,8 +23,8 @@ const LEASE_MIN: Duration = Duration::from_millis(250);
 /// The location and settings of a shared store, from the node's configuration.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SharedOptions {
-    /// `postgres://user:password@host:port/database`, or the same with `mysql://`. docs/databases.md describes multiple
-    /// hosts and the parameters. The password never appears in messages.
+    /// The database URL, such as `postgres://user:password@host:port/database`. The scheme can also be `mysql://`.
+    /// docs/databases.md describes multiple hosts and the parameters. The password never appears in messages.
     pub url: String,
     /// The number of write connections, from 1 to 64. Each shard is assigned to one of them.
     pub writers: usize,
@@ -80,8 +80,8 @@ impl SharedOptions {
         }
         if self.lease < LEASE_MIN {
             return refused(format!(
-                "a lease of {} ms is too short: statements time out within half of the lease, so it must be \
-                     at least {} ms",
+                "a lease of {} ms is too short: the timeout for database statements is less than half of the \
+                 lease, so the lease must be at least {} ms",
                 self.lease.as_millis(),
                 LEASE_MIN.as_millis()
             ));

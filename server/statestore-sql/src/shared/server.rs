@@ -153,7 +153,7 @@ impl Server {
         let attempt = async {
             let logged_in = timeout(wait, self.log_in(host, stage)).await;
             let (mut session, target) = logged_in
-                .map_err(|_| ConnectError::Unavailable("it does not respond".into()))??;
+                .map_err(|_| ConnectError::Unavailable("the server does not respond".into()))??;
             if stage != Stage::First {
                 let unconfirmed =
                     "a commit was not confirmed; check that the synchronous standby is connected";
@@ -180,7 +180,7 @@ impl Server {
                     Err(ConnectError::Tls(_)) => Err(first),
                     // Report both errors. If the server requires TLS, the TLS error is the real cause.
                     Err(ConnectError::Refused(why)) => Err(ConnectError::Refused(format!(
-                        "{why}. That attempt was in plain text, because the one with TLS failed: {}",
+                        "{why}. The node tried to connect in plain text, because connecting with TLS failed: {}",
                         first.why()
                     ))),
                     second => {
@@ -223,8 +223,8 @@ impl Server {
         match *latest {
             Some(used) if used.system == found.system && used.number > found.number => {
                 Err(ConnectError::Unavailable(format!(
-                    "it is a former primary: it is on timeline {}, but this node has already used timeline {}; make \
-                     it a standby",
+                    "the server is a former primary: it is on timeline {}, but this node has already used the \
+                     newer timeline {}. Reconfigure the server as a standby",
                     found.number, used.number
                 )))
             }
@@ -255,7 +255,7 @@ impl Server {
             }
             _ if !failed.iter().any(lasts) => Error::Unavailable(text),
             [(_, ConnectError::Standby(_))] => Error::Refused(format!(
-                "{text}. Put the primary in store.url, or list all hosts separated by commas"
+                "{text}. Put the primary server's address in store.url, or list all hosts separated by commas"
             )),
             _ => Error::Refused(text),
         }

@@ -19,7 +19,7 @@ const OPEN_FILES: &str = "/dev/fd";
 /// `timeout`. Called after each new connection.
 pub(crate) fn tune(port: u16, timeout: Duration) {
     for socket in sockets_connected_to(port) {
-        // The operating system takes these in whole seconds.
+        // The operating system takes the keepalive intervals in whole seconds.
         let pause = timeout.max(Duration::from_secs(1));
         let keepalive = TcpKeepalive::new().with_time(pause).with_interval(pause);
         let set = socket.set_tcp_keepalive(&keepalive);

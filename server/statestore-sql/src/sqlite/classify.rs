@@ -66,7 +66,7 @@ pub(crate) fn driver(error: &sqlx::Error) -> Error {
 fn sqlite(extended: i32, text: String) -> Error {
     match extended {
         code::READONLY_DBMOVED => {
-            return Error::Fatal(format!("the file was moved or deleted: {text}"));
+            return Error::Fatal(format!("the database file was moved or deleted: {text}"));
         }
         code::CONSTRAINT_PRIMARYKEY | code::CONSTRAINT_UNIQUE => {
             // Only a shard's owner assigns its sequence numbers, so a duplicate key means that there is a second
@@ -87,7 +87,7 @@ fn sqlite(extended: i32, text: String) -> Error {
         // For example, too many open files. The database file that is already open is unaffected.
         code::CANTOPEN => Error::Unavailable(format!("a file cannot be opened: {text}")),
         code::IOERR => Error::Fatal(format!("reading or writing failed: {text}")),
-        code::CORRUPT | code::NOTADB => Error::Fatal(format!("the file is damaged: {text}")),
+        code::CORRUPT | code::NOTADB => Error::Fatal(format!("the database file is damaged: {text}")),
         code::ERROR if text.contains("within a transaction") => {
             Error::Fatal(format!("an earlier transaction could not be ended: {text}"))
         }

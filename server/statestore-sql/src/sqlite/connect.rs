@@ -26,7 +26,7 @@ use crate::{
 /// checkpoint hold locks, and only briefly.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of each connection's prepared statement cache. Each spill table has its own statements, so the set in use
-/// changes over time. The cache holds all that `sql.rs` builds during one table's period (see `ring.rs`).
+/// changes over time. The cache holds all statements that `sql.rs` builds during one table's period (see `ring.rs`).
 const STATEMENTS: usize = 512;
 /// The pool size, which covers the writer, the readers and the checkpointer.
 const CONNECTIONS_MAX: u32 = 8;
@@ -118,8 +118,8 @@ fn pragmas(base: SqliteConnectOptions, options: &SqliteOptions) -> SqliteConnect
         .page_size(options.page_size)
         .pragma("journal_mode", options.journal_mode.clone())
         .pragma("synchronous", options.synchronous.clone())
-        // On systems where fsync leaves data in the drive's cache, these force a full flush. Elsewhere they have no
-        // effect.
+        // On systems where fsync leaves data in the drive's cache, these pragmas force a full flush. Elsewhere they
+        // have no effect.
         .pragma("fullfsync", "1")
         .pragma("checkpoint_fullfsync", "1")
         // Turn off automatic checkpoints, which would add ten milliseconds to a commit. A separate connection runs
@@ -150,9 +150,9 @@ pub(crate) async fn connection(
     let level = level.first().map_or(Ok(0), |row| row.number(0))?;
     if !mode.eq_ignore_ascii_case("wal") || level < 2 {
         return Err(Error::Refused(format!(
-            "the database runs with journal_mode={mode}, synchronous={level}; commits are only safe with wal \
-                 and 2 (full). Put the data directory on a local disk: shared memory does not work on some \
-                 network file systems"
+            "the database runs with journal_mode={mode}, synchronous={level}; commits are only safe with \
+             journal_mode=wal and synchronous=2 (full). Put the data directory on a local disk: WAL mode needs \
+             shared memory, which does not work on some network file systems"
         )));
     }
     Ok(connection)

@@ -80,8 +80,8 @@ fn in_use_error(path: &Path) -> Error {
         process => format!(" (process {process})"),
     };
     Error::Refused(format!(
-        "the data directory {} is in use by another Callboard node{holder}. Stop that node, or give this one \
-             another directory",
+        "the data directory {} is in use by another Callboard node{holder}. Stop that node, or give this node \
+         another directory",
         path.display()
     ))
 }

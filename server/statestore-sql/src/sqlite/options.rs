@@ -92,15 +92,15 @@ impl SqliteOptions {
     pub(crate) fn check(&self) -> Result<(), Error> {
         if !self.journal_mode.eq_ignore_ascii_case("wal") {
             return Err(Error::Refused(format!(
-                "journal_mode={} is not supported: the store needs wal. Remove the setting",
+                "journal_mode={} is not supported: the store needs journal_mode=wal. Remove the setting",
                 self.journal_mode
             )));
         }
         let synchronous = self.synchronous.to_ascii_lowercase();
         if !["full", "2", "extra", "3"].contains(&synchronous.as_str()) {
             return Err(Error::Refused(format!(
-                "synchronous={} would lose acknowledged commits in a power failure: the store needs full or \
-                     extra. Remove the setting",
+                "synchronous={} would lose acknowledged commits in a power failure: the store needs \
+                 synchronous=full or synchronous=extra. Remove the setting",
                 self.synchronous
             )));
         }

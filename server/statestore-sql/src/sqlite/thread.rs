@@ -165,7 +165,7 @@ async fn read_slots(
         let end = row.number(1)?;
         let Some(place) = slots.get_mut(slot) else {
             return Err(Error::Fatal(format!(
-                "spill_slot names table {slot}, which does not exist"
+                "the spill_slot table refers to spill table {slot}, which does not exist"
             )));
         };
         *place = end;

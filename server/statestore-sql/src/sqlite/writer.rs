@@ -45,7 +45,7 @@ pub(crate) async fn cluster_id(connection: &mut StoreConnection) -> Result<Optio
 /// How much was written since the last checkpoint.
 #[derive(Debug, Default)]
 pub(crate) struct WriteVolume {
-    /// An estimate in bytes.
+    /// The estimated number of bytes written.
     pub(crate) bytes: AtomicU64,
     /// Notified after each commit.
     pub(crate) more: Notify,
@@ -251,8 +251,9 @@ impl Writer {
             return Ok(());
         }
         Err(Error::Fatal(format!(
-            "another process opened the data directory (writer epoch {stored}, this process has {}). Its \
-                 LOCK file was removed, or the file system does not support locks",
+            "another process opened the data directory (the database has writer epoch {stored}, but this process \
+             has epoch {}). Either the directory's LOCK file was removed, or the file system does not support \
+             locks",
             self.epoch
         )))
     }

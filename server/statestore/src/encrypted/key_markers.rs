@@ -1,4 +1,5 @@
-//! Records in the store which keys it was written with, so that a node without those keys does not start.
+//! Records in the store which encryption keys the store was written with, so that a node without those keys does not
+//! start.
 //!
 //! Each key that was ever used to encrypt has a marker, stored as a dead letter under a system name that no actor can
 //! have. Dead letters are used because every store already gives them the two properties that a marker needs: they
@@ -76,14 +77,13 @@ fn verify_marker(keys: &Keys, mut row: DeadLetterRow) -> Result<(), Error> {
     let why = match opened {
         Ok(()) if row.payload == PROOF => return Ok(()),
         Err(DecryptError::NoKey(_)) => format!(
-            "it holds values that are encrypted with the key \"{name}\", which this node does not have. Add \
-                 that key to store.encryption_keys_file. The first key in the file encrypts new values, so if \
-                 this is an old key, add it below the first line"
+            "the database holds values that are encrypted with the key \"{name}\", which this node does not have. \
+             Add that key to store.encryption_keys_file. The first key in the file encrypts new values, so if \
+             \"{name}\" is an old key, add it below the first line"
         ),
         Ok(()) | Err(DecryptError::Damaged) => format!(
-            "it holds values that are encrypted with another key \"{name}\", which differs from this node's \
-                 key of that name. Put the original key into store.encryption_keys_file, and give any new key a \
-                 new name"
+            "the stored values were encrypted with another key \"{name}\": this node's key has the same name but a \
+             different secret. Put the original key into store.encryption_keys_file, and give any new key a new name"
         ),
     };
     Err(Error::Refused(why))

@@ -10,14 +10,14 @@ use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 
 use super::usage::Usage;
 
-/// The length of a key.
+/// The length of an encryption key, in bytes.
 const KEY_BYTES: usize = 32;
 /// The length of the key name that is stored with each value.
 pub(super) const NAME_BYTES: usize = 16;
 /// The maximum number of keys.
 const KEYS_MAX: usize = 256;
 
-/// Accepts keys with or without base64 padding.
+/// A base64 decoder that accepts input with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -57,10 +57,11 @@ impl Keys {
         }
         match keys.len() {
             0 => Err(
-                "there is no key; generate one with `echo \"first:$(openssl rand -base64 32)\"`"
+                "there is no key in the encryption keys file; generate one with `echo \"first:$(openssl rand \
+                 -base64 32)\"`"
                     .to_owned(),
             ),
-            count if count > KEYS_MAX => Err(format!("there are more than {KEYS_MAX} keys")),
+            count if count > KEYS_MAX => Err(format!("there are more than {KEYS_MAX} encryption keys")),
             _ => Ok(Self(keys.into())),
         }
     }

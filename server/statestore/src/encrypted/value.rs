@@ -41,8 +41,8 @@ impl From<DecryptError> for Error {
     fn from(why: DecryptError) -> Self {
         Self::Rejected(match why {
             DecryptError::NoKey(name) => format!(
-                "a value is encrypted with the key \"{name}\", which this node does not have; add it to the node's \
-                 store.encryption_keys_file and restart the node"
+                "a value is encrypted with the key \"{name}\", which this node does not have; add that key to the \
+                 node's store.encryption_keys_file and restart the node"
             ),
             DecryptError::Damaged => {
                 "an encrypted value is damaged, or was copied from another row".into()

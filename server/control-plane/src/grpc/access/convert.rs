@@ -50,7 +50,7 @@ pub(super) fn parsed(rule: Option<pb::Rule>) -> Result<Rule, CallError> {
     let rule = rule.unwrap_or_default();
     let role = match rule.role() {
         pb::Role::Unspecified => {
-            let text = "the rule's role is missing or not supported by this node";
+            let text = "the access rule's role is missing or not supported by this node";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "role"));
         }
         pb::Role::Caller => Role::Caller,
@@ -129,7 +129,7 @@ pub(super) fn target<'a>(
     let outer = [("system", system, "type", actor_type), ("type", actor_type, "key", key)];
     for (field, text, inner, within) in outer {
         if text.is_empty() && !within.is_empty() {
-            let text = format!("a {inner} is specified without a {field}");
+            let text = format!("the request sets \"{inner}\", so it must also set \"{field}\"");
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", field));
         }
     }
@@ -142,7 +142,8 @@ pub(super) fn target<'a>(
     let target = match (system.as_str(), actor_type.as_str(), key.as_str()) {
         ("", ..) => Target::CLUSTER,
         (_, "", _) => Target::system(system),
-        // An empty key means the whole type. For a type of kind `Named`, it means the type's only actor.
+        // An empty actor key means the whole type. For a type of kind `Named`, an empty key means the type's only
+        // actor.
         (.., "") if !is_named => Target::of_type(system, actor_type),
         _ => Target::actor(system, actor_type, key),
     };

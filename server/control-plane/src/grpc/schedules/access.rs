@@ -25,8 +25,8 @@ pub(super) fn check(
 ) -> Result<(), CallError> {
     let target = target(own, spec);
     auth.check(&target)?;
-    // The caller also needs access to the schedule's own system, which can differ from the target's. The schedule takes
-    // a name and quota there, and may even create that system.
+    // The caller also needs access to the schedule's own system, which can differ from the target's. The schedule
+    // occupies a name in its own system, counts toward that system's quota, and may even create that system.
     auth.check_within(own)?;
 
     // Only hosts and operators may schedule an internal action. Otherwise any caller could run it through a schedule.
@@ -37,7 +37,8 @@ pub(super) fn check(
         return Ok(());
     }
     let text = format!(
-        "action {} of type {} is internal, so only its hosts and operators may manage its schedules; nothing was done",
+        "action {} of type {} is internal, so only operators and the type's hosts may manage schedules that call \
+         the action; nothing was done",
         spec.action, spec.actor_type
     );
     let error = CallError::new(ErrorKind::PermissionDenied, text).with("action", &spec.action);

@@ -16,7 +16,7 @@ use crate::machine::schedules::{Argument, Overlap, Schedule, Spec, When};
 /// fits the duration type of every language.
 const WINDOW_SHOWN_MAX_MS: u64 = 100 * 365 * 24 * 3_600_000;
 
-/// Parses a spec. Its key may still be empty: see [`key`].
+/// Parses a spec. The target's actor key may still be empty: see [`key`].
 pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
     let target = from.target.unwrap_or_default();
     let mut metadata: Vec<(String, String)> = from.metadata.into_iter().collect();
@@ -34,7 +34,7 @@ pub(super) fn spec(from: pb::ScheduleSpec) -> Result<Spec, CallError> {
     let by_clock = matches!(from.when, Some(PbWhen::Cron(_) | PbWhen::IntervalMonths(_)));
     if !by_clock && !from.time_zone.is_empty() {
         return Err(invalid_argument(
-            "a time zone applies only to cron and monthly schedules; leave it out".into(),
+            "a time zone applies only to cron and monthly schedules; omit the time zone".into(),
         ));
     }
     let when = match from.when {
@@ -84,7 +84,7 @@ fn argument(from: Option<PbArgument>) -> Result<Argument, CallError> {
     })
 }
 
-/// Returns the default key of a target: the only actor of a NAMED type, or an instance of a pool.
+/// Returns the default actor key of a target: the only actor of a NAMED type, or an instance of a pool.
 pub(super) fn key(target: Option<&TypeDefinition>, spec: &Spec, name: &str) -> String {
     match target {
         Some(target) if target.kind == Kind::Pooled => {

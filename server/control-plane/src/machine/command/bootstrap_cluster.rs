@@ -60,8 +60,8 @@ impl Machine {
         Err(CallError::new(
             ErrorKind::InvalidArgument,
             format!(
-                "this cluster has id {} and cannot be bootstrapped as {cluster_id}; start the node with an \
-                     empty data directory",
+                "this cluster already has the id {} and cannot be bootstrapped again with the id {cluster_id}; \
+                 start the node with an empty data directory",
                 self.cluster_id
             ),
         ))

@@ -20,15 +20,15 @@ pub struct ChangeAccess {
 /// One change to API keys or access rules. This type is encoded in commands, so changing a field needs a new variant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessChange {
-    /// Adds a key together with its rules. If the key already exists, the rules are not added again, because they may
-    /// have been edited since.
+    /// Adds an API key together with its access rules. If the key already exists, the rules are not added again,
+    /// because they may have been edited since.
     AddKey {
         /// The key.
         key: ApiKey,
         /// The rules that define the key's permissions.
         rules: Vec<Rule>,
     },
-    /// Revokes a key and removes the rules that apply only to that key.
+    /// Revokes an API key and removes the access rules that apply only to that key.
     RevokeKey {
         /// The name of the key.
         name: String,

@@ -61,7 +61,8 @@ impl Machine {
     ) -> Result<(u32, Arc<Evolution>), CallError> {
         let Some(record) = self.systems.get(system).and_then(|types| types.get(name)) else {
             let text = format!(
-                "no host registered type {name} in system {system}; start one, or check the name"
+                "no host registered type {name} in system {system}; start a host of the type, or check the type's \
+                 name"
             );
             return Err(CallError::new(ErrorKind::UnknownType, text));
         };

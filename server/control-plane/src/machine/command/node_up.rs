@@ -11,7 +11,8 @@ use crate::machine::Machine;
 pub struct NodeUp {
     /// The node.
     pub node: NodeId,
-    /// The node's incarnation. The command has no effect if another incarnation has started or the node is already up.
+    /// The node's incarnation id. The command has no effect if another incarnation has started or the node is already
+    /// up.
     pub incarnation: u64,
 }
 

@@ -16,10 +16,11 @@ pub struct EpochRaise {
     pub type_id: u32,
     /// The shard.
     pub shard: u32,
-    /// The epoch recorded in the store. If the shard's epoch is lower, it is raised above this value.
+    /// The epoch recorded in the store. If the shard's epoch in the cluster metadata is lower, the command raises it
+    /// above the stored epoch.
     ///
     /// If the shard is at exactly this epoch, nothing changes. That normally means that the current owner wrote the
-    /// store's row, and that an earlier owner reported it.
+    /// store's row, and that an earlier owner saw that row and sent this request.
     ///
     /// This assumption does not hold when a lost control plane is rebuilt. In that case, pass the stored epoch plus
     /// one.
@@ -40,8 +41,8 @@ impl RaiseEpochs {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
                 format!(
-                    "the store has an impossibly high epoch {} for shard {} of type {}: the shard's fence \
-                         row is damaged",
+                    "the store has an impossibly high epoch {} for shard {} of the type with id {}: the shard's \
+                     row in the shard_fence table is damaged",
                     damaged.above, damaged.shard, damaged.type_id
                 ),
             ));

@@ -12,7 +12,7 @@ pub struct Release {
     pub type_id: u32,
     /// The shard.
     pub shard: u32,
-    /// The epoch at which the node owned it.
+    /// The epoch at which the node owned the shard.
     pub epoch: Epoch,
 }
 

@@ -24,8 +24,8 @@ impl RemoveNode {
             let shards = machine.shards_of(node);
             if shards > 0 {
                 let text = format!(
-                    "node {node} is up and owns {shards} shards; drain it and wait until it owns none, or stop it \
-                     and wait until it is down"
+                    "node {node} is up and owns {shards} shards, so it cannot be removed. Either drain the node \
+                     and wait until it owns no shards, or stop the node and wait until it is marked as down"
                 );
                 return Err(CallError::new(ErrorKind::InvalidArgument, text).with("shards", shards));
             }

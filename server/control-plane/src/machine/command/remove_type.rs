@@ -31,8 +31,8 @@ impl RemoveType {
         };
         if let Some(other) = record.eligible.iter().find(|other| **other != node) {
             let text = format!(
-                "node {other} has a host of type {name}, or was the last node to have one; nothing was \
-                     removed. Stop the hosts of the type, and send the request to that node"
+                "node {other} has a host of type {name}, or was the last node to have such a host; nothing was \
+                 removed. Stop the hosts of the type, and send the removal request to node {other}"
             );
             let address = machine.members.get(other).map(|member| member.address().to_string());
             let error = CallError::new(ErrorKind::IncompatibleType, text).with("node", other);

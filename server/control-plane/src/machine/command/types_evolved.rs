@@ -10,8 +10,8 @@ use super::TypesOfferedWith;
 use crate::machine::Machine;
 
 /// Several [`TypesOfferedWith`] registrations, applied atomically. The proposer has already checked and merged the
-/// descriptors. The state machine rejects the command if another registration has changed a schema history in the
-/// meantime.
+/// descriptors. The state machine rejects the command if another registration has changed a schema history since the
+/// proposer read that history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypesEvolved {
     /// The groups of types that share descriptors. Each group has one schema history per type, in the same order. A

@@ -146,7 +146,7 @@ pub struct ManualTrigger {
 pub struct Completion {
     /// The schedule's number.
     pub schedule: u64,
-    /// The generation that fired.
+    /// The generation that the schedule had when it fired.
     pub generation: u64,
     /// The occurrence's number.
     pub number: u64,
@@ -381,8 +381,8 @@ impl Update {
             }
             if if_generation != 0 && if_generation != schedule.generation {
                 let text = format!(
-                    "schedule \"{}\" has generation {}, not {if_generation}; read the schedule again before \
-                         you change it",
+                    "schedule \"{}\" has generation {}, but the update expected generation {if_generation}; read \
+                     the schedule again before you change it",
                     of.name.escape_debug(),
                     schedule.generation
                 );
@@ -437,8 +437,8 @@ impl ManualTrigger {
             }
             if schedule.details().triggers.len() >= TRIGGERS_MAX {
                 let text = format!(
-                    "the schedule already has {TRIGGERS_MAX} unfinished triggers; nothing was done. Try \
-                         again when they have completed"
+                    "the schedule already has {TRIGGERS_MAX} manually triggered runs that have not finished; \
+                     nothing was done. Trigger the schedule again after one of those runs finishes"
                 );
                 return Err(CallError::new(ErrorKind::QuotaExceeded, text));
             }
@@ -523,7 +523,8 @@ impl Schedule {
 
 fn name_conflict(name: &str) -> CallError {
     let text = format!(
-        "schedule \"{}\" already exists with a different definition; update it, or choose another name",
+        "schedule \"{}\" already exists with a different definition; update the existing schedule, or choose \
+         another name",
         name.escape_debug()
     );
     CallError::new(ErrorKind::ScheduleConflict, text)
@@ -541,8 +542,8 @@ fn size_limit_exceeded() -> CallError {
 /// Returns the error for a system that has reached its schedule limit.
 pub(crate) fn over_quota(system: &str, limit: u64) -> CallError {
     let text = format!(
-        "system {} has reached its limit of {limit} schedules; nothing was created. Delete some schedules, \
-             or raise the system's quota or limits.schedules_per_system",
+        "system {} has reached its limit of {limit} schedules; nothing was created. Delete some schedules, or \
+         raise the system's quota or the setting limits.schedules_per_system",
         system.escape_debug()
     );
     CallError::new(ErrorKind::QuotaExceeded, text).with("limit", limit)
@@ -550,7 +551,7 @@ pub(crate) fn over_quota(system: &str, limit: u64) -> CallError {
 
 /// Returns the error for a change whose times were computed from an outdated version of the schedule.
 fn concurrent_change() -> CallError {
-    let text = "the schedule was changed concurrently; nothing was done. Try again";
+    let text = "the schedule changed while this request was being processed; nothing was done. Try again";
     CallError::new(ErrorKind::ScheduleConflict, text).with(RACED, "true")
 }
 

@@ -3,7 +3,7 @@
 use callboard_types::{Millis, limits};
 use imbl::{OrdSet, Vector};
 
-/// The maximum number of hashes. Above it, the oldest hashes are evicted before they expire.
+/// The maximum number of hashes. Above this limit, the oldest hashes are evicted before they expire.
 pub(super) const DEDUP_ENTRIES_MAX: usize = 1_000_000;
 /// The number of hashes that are kept regardless of their age, so that a proposer whose clock is ahead cannot empty the
 /// set.

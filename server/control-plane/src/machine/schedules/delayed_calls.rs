@@ -2,7 +2,7 @@
 //! argument.
 //!
 //! A delayed call is a schedule whose name is derived from the request id. After the call has run, only a hash remains.
-//! Its upper half identifies the name, and its lower half identifies the action and argument.
+//! The hash's upper half identifies the schedule's name, and its lower half identifies the action and argument.
 
 use callboard_types::{CallError, DELAYED_CALL_ID_ENTRY, Millis, json_hash};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};

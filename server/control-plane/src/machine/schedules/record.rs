@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::spec::Spec;
 
-/// The maximum number of waiting or running triggers per schedule.
+/// The maximum number of manually triggered firings that may be waiting or running for one schedule.
 pub const TRIGGERS_MAX: usize = 16;
-/// The number of trigger request ids that a schedule keeps for deduplication.
+/// The number of request ids that a schedule keeps to deduplicate manual triggers.
 const RECENT_TRIGGERS_MAX: usize = 64;
 
 /// The approximate size of [`Details`] excluding its lists and error message, in bytes.

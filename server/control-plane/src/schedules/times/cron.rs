@@ -37,8 +37,8 @@ pub(super) fn parse(line: &str) -> Result<Line, CallError> {
         || !nickname && fields != 5 && fields != 6
     {
         let text = format!(
-            "\"{}\" is not a cron line: write five fields (minute, hour, day of month, month, day of week), six with \
-             seconds first, or one of @hourly, @daily, @weekly, @monthly, @yearly",
+            "\"{}\" is not a cron line: write five fields (minute, hour, day of month, month, day of week), six \
+             fields (seconds, then those five), or one of @hourly, @daily, @weekly, @monthly, @yearly",
             shown(line)
         );
         return Err(CallError::new(ErrorKind::InvalidArgument, text));

@@ -42,8 +42,9 @@ impl Months {
         }
     }
 
-    /// Shifts the start so that one occurrence falls exactly on `known`, the stored due time. The two can be slightly
-    /// apart, because the first due time is computed just before the schedule's creation time is recorded.
+    /// Shifts the start so that one occurrence falls exactly on `known`, the stored due time. The computed and stored
+    /// times can differ slightly, because the first due time is computed just before the schedule's creation time is
+    /// recorded.
     pub(super) fn align(&mut self, known: Millis) {
         let Some(before) = self.number_before(known) else { return };
         let off = (before..before + 3)

@@ -11,8 +11,8 @@ use tokio::time::MissedTickBehavior;
 use super::fixture::{Node, TIMEOUT};
 
 const TICK_MILLIS: u64 = 50;
-/// A gap between two ticks counts as a stall from this length on, because it can cause an election. It is the shortest
-/// election timeout minus one heartbeat interval.
+/// The shortest gap between two ticks that counts as a stall, because such a gap can cause an election. The value is
+/// the shortest election timeout minus one heartbeat interval.
 const STALL_MILLIS: u64 = 200;
 
 /// Measures the time for which processor and disk have been responsive.

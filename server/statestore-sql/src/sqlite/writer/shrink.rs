@@ -19,8 +19,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The minimum free space that triggers shrinking. Smaller amounts are left for later commits to reuse.
 const FREE_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
-/// The file is shrunk only if at least 1/`FREE_PARTS` of it is free. Some free space is normal, because expiry
-/// constantly frees pages that new outcomes then reuse.
+/// The divisor of the free space threshold: the file is shrunk only if at least 1/`FREE_PARTS` of it is free. Some free
+/// space is normal, because expiry constantly frees pages that new outcomes then reuse.
 const FREE_PARTS: u64 = 10;
 /// The target duration of a step, excluding its sync. Commits wait during a step.
 const STEP: Duration = Duration::from_millis(20);
@@ -49,7 +49,7 @@ impl Shrinker {
         }
     }
 
-    /// Waits for the writer's next request, and runs the shrink steps that become due in the meantime.
+    /// Waits for the writer's next request, and runs the shrink steps that become due during the wait.
     pub(super) async fn until_job(
         &mut self,
         writer: &mut Writer,
@@ -86,9 +86,9 @@ impl Shrinker {
             if !std::mem::replace(&mut self.has_advised, true) {
                 tracing::info!(
                     free_bytes,
-                    "this store was created by an earlier release, so it reuses free space but cannot return \
-                         it to the file system; to change that, stop the node and run `callboard vacuum` on its \
-                         data directory once"
+                    "this store was created by an earlier release, so it reuses free space but cannot return it to \
+                     the file system. To let the database file shrink, stop the node and run `callboard vacuum` on \
+                     its data directory once"
                 );
             }
             return Ok(CHECK_INTERVAL);

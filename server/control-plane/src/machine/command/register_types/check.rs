@@ -25,7 +25,7 @@ impl RegisterTypes {
             return Err(CallError::new(
                 ErrorKind::UnknownSystem,
                 format!(
-                    "there is no system \"{}\"; create it first, or register in another one",
+                    "there is no system \"{}\"; create it first, or register the types in an existing system",
                     self.system.escape_debug()
                 ),
             ));
@@ -80,8 +80,8 @@ impl RegisterTypes {
         if machine.descriptors.get(set.hash.as_str()).is_some_and(|known| **known != *set.bytes) {
             return Err(CallError::new(
                 ErrorKind::InvalidArgument,
-                "a different descriptor set has the same hash; change a comment in one of the .proto files \
-                     and register again",
+                "this protobuf descriptor set has the same hash as a different set that is already registered; \
+                 change a comment in one of the .proto files and register again",
             ));
         }
         Ok(())
