@@ -32,7 +32,8 @@ pub(crate) struct Global {
     )]
     pub(crate) server: String,
 
-    /// Connection profile to use instead of the current one (see `callboard context add`)
+    /// Name of the context (saved connection profile) to use instead of the current context (see
+    /// `callboard context add`)
     #[arg(
         long,
         global = true,
@@ -46,7 +47,7 @@ pub(crate) struct Global {
     #[command(flatten)]
     pub(crate) security: Security,
 
-    /// System that the actors and types belong to
+    /// Name of the system (a named group of actors and their types) to work in
     #[arg(long, global = true, default_value = "default", value_name = "NAME")]
     pub(crate) system: String,
 

@@ -68,7 +68,7 @@ pub(crate) enum Command {
     Top(top::TopArgs),
     /// Show recently failed turns (executions of an action) with their stack traces
     Failures(failures::FailuresArgs),
-    /// Trace, record and replay the turns of actors
+    /// Trace, record and replay turns (executions of an action)
     Trace(trace::TraceArgs),
     /// Manage schedules
     #[command(subcommand)]
@@ -117,7 +117,7 @@ pub(crate) enum Command {
     Vacuum(vacuum::VacuumArgs),
     /// Create certificates for nodes and clients
     Certs(certs::CertsArgs),
-    /// Manage connection profiles (saved node addresses and credentials)
+    /// Manage contexts (connection profiles that store a node's address and credentials)
     #[command(subcommand)]
     Context(context::ContextCommand),
     /// Check the health of a node

@@ -266,10 +266,10 @@ impl Connection {
         match &self.route {
             _ if !is_broken => failure,
             Route { tls: None, address, .. } => failure.advice(format!(
-                "if the node uses TLS, use https://{address}, or set its CA with --ca or CALLBOARD_CA"
+                "if the node uses TLS, use https://{address}, or set the node's CA with --ca or CALLBOARD_CA"
             )),
             Route { identity: Some(_), .. } => failure.advice(
-                "check the node's log; its listen.tls_client_ca must contain the CA that signed --cert",
+                "check the node's log; the node's listen.tls_client_ca must contain the CA that signed --cert",
             ),
             Route { .. } => failure,
         }

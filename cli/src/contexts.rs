@@ -103,7 +103,7 @@ fn is_set(matches: &ArgMatches, flag: &str) -> bool {
 /// Applies the selected context: its settings fill in the global flags that the user did not set.
 ///
 /// If the user sets a server but no context, no context is applied, so the server never receives a token meant for
-/// another node. If the user names a context, its settings take precedence over environment variables.
+/// another node. If the user names a context, the context's settings take precedence over environment variables.
 pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Failure> {
     let is_named = !global.context.is_empty();
     if !is_named && is_set(matches, "server") {
@@ -134,13 +134,14 @@ pub(crate) fn apply(global: &mut Global, matches: &ArgMatches) -> Result<(), Fai
 
 /// Guards against sending `CALLBOARD_TOKEN` to the wrong node, by dropping the token or printing a warning.
 ///
-/// A context without credentials falls back to `CALLBOARD_TOKEN`, so that it can be used with short-lived tokens. But
-/// if `CALLBOARD_SERVER` names a different node than the context does, the token is assumed to be for that other node.
+/// A context without credentials falls back to `CALLBOARD_TOKEN`, so that the context can be used with short-lived
+/// tokens. But if `CALLBOARD_SERVER` names a different node than the context does, the token is assumed to be for that
+/// other node.
 fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     let exported = env::var("CALLBOARD_SERVER").unwrap_or_default();
     let what = match host_and_port(&exported) {
         "" if is_context_typed => {
-            "CALLBOARD_TOKEN is sent instead; unset it if it belongs to another cluster"
+            "CALLBOARD_TOKEN is sent instead; unset the variable if the token belongs to another cluster"
         }
         "" => return,
         address if address.eq_ignore_ascii_case(host_and_port(&global.server)) => return,
@@ -152,7 +153,8 @@ fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     };
     // With JSON output, scripts parse stderr as one error document if the command fails, so print no warning.
     if !matches!(global.output, Format::Json | Format::Jsonl) {
-        global.reporter().warn(&format!("the context {:?} has no key, and {what}", global.context));
+        global.reporter().warn(&format!("the context {:?} has no key to authenticate with, and \
+            {what}", global.context));
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The calendar units, each with its length in months. They have no fixed duration. Note that `M` means a month,
-/// although users may mean a minute.
+/// The calendar units, each with its length in months. They have no fixed duration. `M` is ambiguous: it stands for a
+/// month, but users may type it for a minute.
 const CALENDAR: [(&str, u32); 7] =
     [("M", 1), ("month", 1), ("months", 1), ("y", 12), ("yr", 12), ("year", 12), ("years", 12)];
 

@@ -345,16 +345,16 @@ fn advice_for(reason: &str) -> Option<&'static str> {
         }
         "UNKNOWN_SCHEDULE" => "list the schedules with `callboard schedule list`",
         "UNKNOWN_ACCESS" => {
-            "list keys with `callboard keys list` and rules with `callboard access rules`"
+            "list API keys with `callboard keys list` and access rules with `callboard access rules`"
         }
         "SYSTEM_OVER_QUOTA" => "wait and retry; `callboard quotas list` shows the current usage",
         "UNKNOWN_QUOTA" => "list the quotas with `callboard quotas list`",
         "UNKNOWN_ACTION" => "list the type's actions with `callboard types describe TYPE`",
         "NO_HOST" => "start a host for the type; `callboard hosts list` shows the connected hosts",
         "MAILBOX_FULL" => "wait and retry, or call this actor less often",
-        "REQUEST_ID_REUSED" => "use a different --key, or repeat the original call exactly",
+        "REQUEST_ID_REUSED" => "use a different request id (--key), or repeat the original call exactly",
         "REQUEST_EXPIRED" => {
-            "read the actor's state to check whether the call ran, then use a new --key"
+            "read the actor's state to check whether the call ran, then use a new request id (--key)"
         }
         "DEADLINE_EXCEEDED" => "increase --timeout",
         "INIT_FAILED" => "the actor's init action failed; check the host's log",

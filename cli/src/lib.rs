@@ -41,8 +41,8 @@ struct Cli {
 
 /// Runs the command given by the process's arguments and returns its exit code.
 pub fn main() -> ExitCode {
-    // Disable transparent huge pages. They cost an idle node 30 MiB, because it touches memory sparsely. A failure is
-    // ignored, since its only consequence is that extra memory.
+    // Disable transparent huge pages. They cost an idle node 30 MiB, because the node touches memory sparsely. If
+    // disabling them fails, the node only uses more memory, so the error is ignored.
     let _ = nix::sys::prctl::set_thp_disable(true);
     let matches = parse(&std::env::args_os().map(name::decode).collect::<Vec<_>>());
     let Cli { mut global, command } = Cli::from_arg_matches(&matches)

@@ -25,8 +25,9 @@ pub(crate) fn decode(argument: OsString) -> OsString {
     name.map_or(argument, Into::into)
 }
 
-/// Returns true if the name has a hidden character, such as a control character. Also returns true if the name only
-/// looks like the encoded form of such a name, because it would otherwise be decoded by mistake.
+/// Returns true if the name has a hidden character, such as a control character. Also returns true for a name that
+/// looks encoded already, such as `%Box/a%0Ab`. If that name were printed unchanged, a later command would decode it by
+/// mistake.
 fn needs_encoding(name: &str) -> bool {
     let meanings = std::iter::successors(Some(name.to_owned()), |name| decoded(name));
     meanings.take(ROUNDS_MAX).any(|name| name.contains(is_hidden))

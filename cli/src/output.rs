@@ -39,7 +39,7 @@ pub(crate) enum Format {
 /// When to use colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
-    /// On a terminal, unless NO_COLOR is set.
+    /// Use colour on a terminal, unless NO_COLOR is set.
     #[default]
     Auto,
     /// Always.
@@ -232,8 +232,8 @@ impl Reporter {
         self.paragraph(&visible(text));
     }
 
-    /// Like [`note`](Self::note), but for several lines. Line breaks are not escaped, so none may come from untrusted
-    /// data.
+    /// Like [`note`](Self::note), but for several lines. Line breaks are not escaped, so `text` must not contain line
+    /// breaks from untrusted data.
     pub(crate) fn paragraph(self, text: &str) {
         if self.level >= 0 {
             print_stderr(text);

@@ -38,7 +38,7 @@ pub(crate) struct Security {
     #[arg(long, global = true, env = "CALLBOARD_CERT", value_name = "FILE")]
     cert: Option<OsString>,
 
-    /// Private key for --cert, if it is not in the same file
+    /// PEM file of the private key for --cert. Omit it if the certificate's file also contains the key
     #[arg(long, global = true, env = "CALLBOARD_CERT_KEY", value_name = "FILE")]
     cert_key: Option<OsString>,
 }
@@ -158,7 +158,8 @@ impl Security {
     /// Copies a context's settings into these flags. A flag keeps its current value if `stays` returns true for its
     /// name.
     ///
-    /// The token, certificate and key are treated as a unit: if the user set any of them, none is copied.
+    /// The token, the certificate and its private key are treated as a unit: if the user set any of the three, none is
+    /// copied.
     pub(crate) fn fill(&mut self, saved: &SavedSecurity, stays: impl Fn(&str) -> bool) {
         let path = |saved: &Option<String>| saved.as_ref().map(OsString::from);
         if saved.ca.is_some() && !stays("ca") {

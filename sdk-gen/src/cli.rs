@@ -36,10 +36,11 @@ pub struct GenArgs {
     /// Language-specific option as NAME=VALUE, repeatable.
     #[arg(long = "plugin-opt", value_name = "NAME=VALUE")]
     pub plugin_opt: Vec<String>,
-    /// Read a serialised FileDescriptorSet instead of proto files. PROTO then names files in the set.
+    /// File with a serialised FileDescriptorSet to read instead of proto files. PROTO then names files in the set.
     #[arg(long, value_name = "FILE", conflicts_with = "include")]
     pub descriptor_set: Option<PathBuf>,
-    /// Check the output directory without writing to it. Fail and list the differences if it is out of date.
+    /// Check that the generated code is up to date, without writing files. If the code is out of date, the command
+    /// lists the differences and fails.
     #[arg(long)]
     pub check: bool,
     /// Proto files to generate code for, or directories to search for proto files.

@@ -64,8 +64,8 @@ impl Model {
         self
     }
 
-    /// Returns the imports of the target files for which no code exists: they are not targets themselves, and no
-    /// runtime or SDK provides their code.
+    /// Returns the imported files that have no generated code. A target imports them, but they are not targets
+    /// themselves, and no runtime or SDK provides their code.
     pub fn missing_imports(&self) -> impl Iterator<Item = &File> {
         let imports: BTreeSet<&String> =
             self.targets().flat_map(|file| &file.descriptor_dependencies).collect();
@@ -302,17 +302,17 @@ pub struct Field {
     /// The cardinality and value type.
     pub shape: Shape,
     /// True if "not set" differs from "set to the default". This applies to messages, `optional` fields, oneof members,
-    /// proto2 fields and explicit presence.
+    /// proto2 fields and edition fields with explicit presence.
     pub has_presence: bool,
     /// True if the field has the `optional` label, in proto2 or proto3.
     pub is_optional: bool,
-    /// proto2 `required`, or `LEGACY_REQUIRED`.
+    /// True if the field has the proto2 label `required`, or the edition feature `LEGACY_REQUIRED`.
     pub is_required: bool,
-    /// Index into [`Message::oneofs`], if it is a member of one.
+    /// The index of the field's oneof in [`Message::oneofs`], or `None` if the field is not in a oneof.
     pub oneof: Option<usize>,
     /// The proto2 default value, exactly as it appears in the descriptor.
     pub default: Option<String>,
-    /// Marked with `(callboard.options.v1.actor_id)` or `(spawn.actors.actor_id)`.
+    /// True if the field is marked with `(callboard.options.v1.actor_id)` or `(spawn.actors.actor_id)`.
     pub actor_id: bool,
     /// `deprecated = true`.
     pub deprecated: bool,
@@ -477,7 +477,7 @@ pub struct ActorSettings {
     pub kind: ActorKind,
     /// How actor state is persisted.
     pub durability: Durability,
-    /// Full name of the message that holds the state; `None` if it is JSON.
+    /// Full name of the message that holds the state; `None` if the state is JSON.
     pub state_type: Option<String>,
     /// Milliseconds without a call before an actor is deactivated.
     pub idle_timeout_ms: u64,
@@ -487,7 +487,7 @@ pub struct ActorSettings {
     pub turn_timeout_ms: u64,
     /// The maximum number of calls that may wait for one actor.
     pub mailbox_limit: u32,
-    /// The number of shards that the keys are spread over.
+    /// The number of shards that the type's actors are spread over.
     pub shards: u32,
     /// If true, actions run only on committed state.
     pub speculation_off: bool,
@@ -550,9 +550,9 @@ pub struct Method {
     pub input: String,
     /// Full name of the reply message.
     pub output: String,
-    /// The request is a stream. Never true for actor services.
+    /// True if the request is a stream. Never true for actor services.
     pub client_streaming: bool,
-    /// The reply is a stream.
+    /// True if the reply is a stream.
     pub server_streaming: bool,
     /// The standard option `idempotency_level`.
     pub idempotency: Idempotency,

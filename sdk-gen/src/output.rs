@@ -30,7 +30,7 @@ const MARK: &str = "@generated";
 /// The number of bytes at the start of a file that are searched for the marker.
 const MARK_WITHIN: usize = 512;
 
-/// The changes that a run made, or would make.
+/// The changes that a run of the generator made to the output directory, or would make.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     /// Files that were new or different.
@@ -146,7 +146,8 @@ pub fn check(
         });
     }
     differences.extend(plan.report.removed.iter().map(|path| format!("  stale    {path}")));
-    // Compare only the file lists, because the proto roots may differ between machines.
+    // Compare only the file lists, because the recorded include directories and descriptor sets may differ between
+    // machines.
     if differences.is_empty() && Manifest::read(folder)?.files != plan.manifest.files {
         differences.push(format!("  changed  {MANIFEST}"));
     }
@@ -164,7 +165,7 @@ struct Plan {
     report: Report,
     /// Existing files that are in the way of the output, and do not have the marker of a generated file.
     foreign: Vec<String>,
-    /// The new manifest, without this run's proto roots.
+    /// The new manifest, without the include directories and descriptor sets of this run.
     manifest: Manifest,
 }
 
@@ -176,7 +177,7 @@ impl Manifest {
         };
         serde_json::from_str(&text).map_err(|error| {
             Error::Usage(format!(
-                "{} is not a valid manifest ({error}); remove it and run again",
+                "{} is not a valid manifest ({error}); delete the file and run the command again",
                 path.display()
             ))
         })

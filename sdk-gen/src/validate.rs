@@ -144,7 +144,7 @@ fn check_actor(
         diagnostics.push(Diagnostic::new(
             position,
             format!("actor service {} has no methods", service.name),
-            "add at least one rpc; each is an action",
+            "add at least one rpc; each rpc defines an action",
         ));
     }
     if let Some(state) = &settings.state_type

@@ -39,7 +39,7 @@ pub(crate) fn bind(address: SocketAddr) -> std::io::Result<std::net::TcpListener
     Ok(listener)
 }
 
-/// Serves until the token is cancelled.
+/// Serves until the cancellation token is cancelled.
 pub(crate) async fn serve(
     listener: std::net::TcpListener,
     ready: watch::Receiver<Readiness>,

@@ -32,7 +32,7 @@ pub async fn restore(config: &Config, path: &Path) -> Result<Recovered, Error> {
     let loaded = load(&store, rows).await;
     store.close().await;
     loaded?;
-    // Reopening the store also checks that the node has every key that the rows were encrypted with.
+    // Reopening the store also checks that the node has every encryption key that the rows were encrypted with.
     let store = node::open_store(config).await?;
     let finish = async {
         let recovered =

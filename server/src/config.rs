@@ -1,8 +1,8 @@
 //! A node's settings. Flags override the environment, which overrides the file, which overrides the defaults. Settings
 //! are validated before any port is bound.
 //!
-//! Environment variables are named `CALLBOARD__SECTION__KEY`, for example `CALLBOARD__LISTEN__GATEWAY`. An unknown key
-//! is an error in every layer, so that a misspelt setting never silently falls back to its default.
+//! Environment variables are named `CALLBOARD__SECTION__KEY`, for example `CALLBOARD__LISTEN__GATEWAY`. An unknown
+//! setting name is an error in every source, so that a misspelt setting never silently falls back to its default.
 
 mod access;
 mod cluster;
@@ -90,8 +90,8 @@ pub struct ListenConfig {
     /// A PEM file with the gateway's certificate, followed by any intermediate certificates. If set, callers and hosts
     /// must use TLS.
     pub tls_cert: PathBuf,
-    /// A PEM file with the private key of `tls_cert`. Leave it empty if the key is in the certificate's file. The file
-    /// must not be world-readable.
+    /// A PEM file with the private key of `tls_cert`. Leave this setting empty if the key is in the certificate's file.
+    /// The file that contains the key must not be world-readable.
     pub tls_key: PathBuf,
     /// A PEM file with the CAs that issue client certificates for callers and hosts. If empty, the node does not
     /// request client certificates.
@@ -114,7 +114,8 @@ pub struct LimitsConfig {
     pub schedules_per_system: u64,
     /// The memory budget for calls, actor state, commits and messages. Give a size such as 600MB, or a percentage of
     /// the available memory. The available memory is the smallest of the machine's memory, the cgroup limit and the
-    /// process's resource limits. Near the budget, the node first deactivates idle actors and then rejects new work.
+    /// process's resource limits. When memory use approaches the budget, the node first deactivates idle actors and
+    /// then rejects new work.
     pub memory: Memory,
 }
 
@@ -207,7 +208,7 @@ impl Config {
         let has_tls = !listen.tls_cert.as_os_str().is_empty();
         if is_exposed && !(self.access.required && has_tls) {
             let what = if self.access.required {
-                "keys would be sent in plain text. Set listen.tls_cert"
+                "API keys would be sent in plain text. Set listen.tls_cert"
             } else {
                 "authentication is off. Set access.required and listen.tls_cert"
             };

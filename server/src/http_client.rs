@@ -19,7 +19,7 @@ use hyper_util::{
 };
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-/// Some web application firewalls refuse requests without a `User-Agent`.
+/// The value of the `User-Agent` header. Some web application firewalls refuse requests without this header.
 const AGENT: &str = concat!("callboard/", env!("CARGO_PKG_VERSION"));
 
 /// An HTTP client. Cheap to clone.

@@ -48,8 +48,8 @@ use readiness::ReadinessMonitor;
 /// How long a stopping node keeps trying to move its shards after its lease has expired. It then checks whether it is
 /// isolated from the cluster, and gives up if so.
 const SHARDS_GRACE: Duration = Duration::from_millis(100);
-/// How long a stopping, isolated node waits for its calls after its lease has expired, before it cancels them. Some
-/// calls can complete without other nodes.
+/// How long a stopping node that is isolated from the cluster waits before it cancels its calls, counted from the
+/// expiry of its lease. The node waits because some calls can complete without other nodes.
 const CALLS_GRACE: Duration = Duration::from_millis(300);
 
 /// A running node.
@@ -66,7 +66,8 @@ pub struct Node {
     background: Background,
     readiness_monitor: tokio::task::JoinHandle<()>,
     observers: Monitoring,
-    /// Cancelled to send callers to other nodes. The gateway stops accepting connections and new requests.
+    /// The token that closes the gateway. Once it is cancelled, the gateway accepts no new connections or requests, so
+    /// callers move to other nodes.
     closing: CancellationToken,
     /// Cancelled at the start of shutdown, when the node stops reporting that it is ready.
     leaving: CancellationToken,
@@ -251,8 +252,8 @@ impl Node {
         self.control_handle.node().0
     }
 
-    /// Waits until an essential component fails or a newer incarnation of the node has started. The process must then
-    /// exit without draining, because its in-memory state can no longer be made durable.
+    /// Waits until an essential component fails or a newer process has started with this node's id. This process must
+    /// then exit without draining, because its in-memory state can no longer be made durable.
     pub async fn failed(&mut self) -> Error {
         let mut data = self.data.clone();
         let why = tokio::select! {
@@ -370,7 +371,7 @@ impl Parts {
 /// Tries to open the SQLite store, and returns the error if that fails.
 ///
 /// If a second node is started with the same settings, its first error is that the admin port is in use. The store's
-/// error, that another node has locked it, explains the mistake better.
+/// error explains the mistake better, because it says that another node has locked the store.
 async fn data_directory_error(config: &Config) -> Option<Error> {
     if config.store.is_shared() || !config.node.data.exists() {
         return None;

@@ -1,4 +1,4 @@
-//! Implements the data plane's ports on top of the control plane.
+//! Implements the traits through which the data plane uses the control plane.
 
 use std::sync::Arc;
 

@@ -70,13 +70,13 @@ pub(crate) fn open_backup(config: &Config, sealed: Vec<u8>) -> Result<(Vec<u8>, 
     Ok((backup, made_of))
 }
 
-/// Rejects a data directory that another node may have used. Unless `must_be_empty` is set, it may contain the node's
-/// own SQLite database.
+/// Rejects a data directory that another node may have used. Unless `must_be_empty` is set, the directory may contain
+/// the node's own SQLite database.
 pub(crate) fn check_data_directory(data: &Path, must_be_empty: bool) -> Result<(), Error> {
     let shown = data.display();
     if data.join("control/identity.json").exists() {
         return Err(Error::Cluster(format!(
-            "{shown} already has a control plane; start it with `callboard serve`, or use an empty directory"
+            "{shown} already has a control plane; start the node with `callboard serve`, or use an empty directory"
         )));
     }
     let unreadable = |error| Error::Cluster(format!("{shown} cannot be read: {error}"));
@@ -135,7 +135,8 @@ async fn rebuild(
     let Some(cluster_id) = store.cluster_id().await? else {
         return Err(Error::Cluster(
             "the store does not belong to a cluster, so there is nothing to recover. Restore the database \
-                 first and set store.url to it; a backup includes the store only if it was created with --full"
+                 first and set store.url to the restored database; a backup includes the store only if it was created \
+                 with --full"
                 .to_owned(),
         ));
     };

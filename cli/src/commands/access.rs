@@ -13,16 +13,16 @@ use crate::{args::Global, failure::Failure};
 /// The subcommands of `callboard access`.
 #[derive(Subcommand)]
 pub(crate) enum AccessCommand {
-    /// Grant a role to a principal
+    /// Grant a role to a principal (an API key, certificate, user or group)
     Allow(rule::RuleArgs),
     /// Deny a principal the permissions of a role, overriding all allow rules
     Deny(rule::RuleArgs),
-    /// Remove a rule, given the same arguments that created it
+    /// Remove an access rule. Pass the same arguments that created the rule
     #[command(subcommand)]
     Remove(rule::RemoveCommand),
-    /// List the rules of all systems
+    /// List the access rules of all systems
     Rules,
-    /// Check whether a principal has a permission, and show the deciding rule
+    /// Check whether a principal has a permission, and show which access rule allows or denies it
     Explain(explain::ExplainArgs),
     /// Show the identity that the node authenticates you as
     Whoami,

@@ -14,15 +14,15 @@ use crate::{args::Global, failure::Failure};
 /// The subcommands of `callboard actors`.
 #[derive(Subcommand)]
 pub(crate) enum ActorsCommand {
-    /// List actors by key, or only the busy, stuck, failing or largest actors
+    /// List actors in key order. Flags can select only the busy, stuck, failing or largest actors
     List(list::ListArgs),
     /// Show an actor's location, current activity and queued calls
     Get(get::GetArgs),
-    /// Save the state of an actor with snapshot durability now, without waiting for its next periodic save
+    /// Save an actor's state now. Use this for types with snapshot durability, which otherwise save periodically
     Checkpoint(manage::ActorArgs),
     /// Remove an actor from memory once its mailbox is empty
     Deactivate(manage::ActorArgs),
-    /// Cancel a running or queued call, a named timer or a delayed one-way call. It is not retried
+    /// Cancel a running or queued call, a named timer or a delayed one-way call. A cancelled call is not retried
     Cancel(manage::CancelArgs),
     /// Delete an actor's state, tags and history
     Delete(manage::ActorArgs),

@@ -14,17 +14,18 @@ use crate::{args::Global, connection::Connection, failure::Failure, new_file};
 /// The arguments of `callboard backup`.
 #[derive(Args)]
 #[command(
-    after_help = "The backup contains the cluster metadata: the cluster's name, systems, actor types, schedules, keys and \
-         rules.\nWith --full it also contains a consistent snapshot of the state store. The cluster keeps \
-         serving during the backup.\nWithout --full, back up the state store with the database's own tools. \
-         `callboard restore FILE` accepts both kinds."
+    after_help = "The backup contains the cluster metadata: the cluster's name, systems, actor types, schedules, API \
+                  keys and access rules.\nWith --full it also contains a consistent snapshot of the state store. The \
+                  cluster keeps serving during the backup.\nWithout --full, back up the state store with the \
+                  database's own tools. `callboard restore FILE` accepts both kinds."
 )]
 pub(crate) struct BackupArgs {
     /// File to write; it must not exist
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Include the state store: actors, history, outcomes, accepted calls, outboxes and dead letters
+    /// Also back up the state store: actors, their history, stored call results, accepted asynchronous calls,
+    /// undelivered side effects and dead letters
     #[arg(long)]
     full: bool,
 }
@@ -71,7 +72,7 @@ impl BackupArgs {
         }
         new_file::finish(part.path(), path)?;
         let holds =
-            if self.full { "" } else { "; it contains no actors, use --full to include them" };
+            if self.full { "" } else { "; the backup contains no actors, so use --full to include them" };
         global
             .reporter()
             .note(&format!("wrote {} ({bytes} bytes, with a checksum){holds}", path.display()));

@@ -83,7 +83,7 @@ impl Printable for Certificates {
         if let Some(host) = self.hosts.last() {
             let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
             writeln!(out, "\nThe node's certificate is valid for {}.", self.hosts.join(", "))?;
-            writeln!(out, "Start the node with it:")?;
+            writeln!(out, "Start the node with this certificate:")?;
             writeln!(out, "  callboard serve --tls-cert {cert} --tls-key {key}")?;
             writeln!(out, "Configure callers, hosts and this CLI with:")?;
             writeln!(out, "  CALLBOARD_SERVER=https://{host}:7070 CALLBOARD_CA={ca}")?;

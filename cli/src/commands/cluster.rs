@@ -33,13 +33,13 @@ pub(crate) enum ClusterCommand {
     Remove(node::RemoveArgs),
     /// Spread the shards evenly over the nodes
     Rebalance,
-    /// Take a control plane snapshot on the connected node and truncate its Raft log
+    /// Take a snapshot of the cluster metadata on the connected node, and truncate that node's Raft log
     Snapshot,
-    /// Transfer leadership of the control plane to another voter
+    /// Transfer leadership of the control plane to another voting node
     TransferLeader(leader::TransferArgs),
     /// Show or change the log filter of the connected node
     Log(log::LogArgs),
-    /// Rebuild a lost control plane from the state store and a backup
+    /// Rebuild lost cluster metadata from the state store and an optional backup
     Recover(recover::RecoverArgs),
 }
 

@@ -23,7 +23,7 @@ const LOG_LEVELS: [&str; 4] = ["error", "warn,openraft=error", "info,openraft=er
     callboard dev\n  \
     callboard dev --ephemeral --port 0 -- node build/main.js")]
 pub(crate) struct DevArgs {
-    /// Gateway port on loopback; 0 picks a free port [default: 7070]
+    /// Port for callers and hosts on loopback; 0 picks a free port [default: 7070]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
 
@@ -39,7 +39,8 @@ pub(crate) struct DevArgs {
     #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
 
-    /// Command to run alongside the node, with CALLBOARD_SERVER set. The node stops when the command exits
+    /// Command to run alongside the node, usually a host. The command receives the node's address in CALLBOARD_SERVER.
+    /// The node stops when the command exits
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }

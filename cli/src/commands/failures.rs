@@ -49,7 +49,7 @@ impl FailuresArgs {
             connection.check_system(&global.system).await?;
             global.reporter().note(match self.request_id.as_str() {
                 "" => "no recent failures",
-                _ => "no recent failure has this request id; search the nodes' logs for it",
+                _ => "no recent failure has this request id; search the nodes' logs for the id",
             });
         }
         let mut printer = global.printer();

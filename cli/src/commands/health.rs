@@ -13,7 +13,8 @@ use crate::{
 /// The arguments of `callboard health`.
 #[derive(Args)]
 pub(crate) struct HealthArgs {
-    /// grpc.health.v1 service to check: "liveness", "readiness", or a gRPC service name. Default: the whole node
+    /// Name of the service to check with the gRPC health protocol: "liveness", "readiness", or a gRPC service name.
+    /// Default: the whole node
     #[arg(long, default_value = "", hide_default_value = true, value_name = "NAME")]
     service: String,
 }
@@ -59,7 +60,8 @@ impl HealthArgs {
         }
         let message = format!("{} is {}", connection.address(), status.as_str_name());
         Err(Failure::new(Exit::Unavailable, "NOT_SERVING", message).retry(Retry::Safe).advice(
-            "the node is starting, draining, or cannot reach its database or cluster; check /readyz and its log",
+            "the node is starting, draining, or cannot reach its database or cluster; check the node's log, and \
+             /readyz on its admin port",
         ))
     }
 }

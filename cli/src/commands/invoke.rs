@@ -47,7 +47,7 @@ pub(crate) struct InvokeArgs {
     /// Name of the action, exactly as the actor defines it
     action: String,
 
-    /// The argument as JSON; @FILE reads a file, - reads stdin
+    /// The action's argument as JSON. Use @FILE to read it from a file, or - to read it from stdin
     #[arg(short, long, value_name = "JSON|@FILE|-", allow_negative_numbers = true)]
     data: Option<String>,
 
@@ -59,8 +59,8 @@ pub(crate) struct InvokeArgs {
     #[arg(long, conflicts_with = "asynchronous")]
     stream: bool,
 
-    /// Request id (idempotency key): calls with the same id are applied once. Prefer a UUIDv7, which records the time
-    /// of the first attempt. Default: a new id
+    /// Request id (idempotency key): calls with the same id are applied once. Prefer a UUIDv7, because its timestamp
+    /// tells the node when the first attempt was made. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 
@@ -195,7 +195,8 @@ impl InvokeArgs {
 /// Returns the timestamp in a UUIDv7 request id. Returns 0 for any other id, which makes the server use the current
 /// time.
 ///
-/// A retry must carry the time of the first attempt. With a UUIDv7, repeating `--key` repeats that time too.
+/// A retry must carry the timestamp of the first attempt. A UUIDv7 contains that timestamp, so the user only has to
+/// pass the same `--key` again.
 pub(super) fn created_at_ms(request_id: &str) -> i64 {
     Millis::of_uuid_v7(request_id).unwrap_or_default().0
 }

@@ -15,7 +15,7 @@ pub(crate) enum KeysCommand {
     Create(create::CreateArgs),
     /// List the API keys by name
     List,
-    /// Revoke an API key and remove its rules
+    /// Revoke an API key and remove its access rules
     Revoke(revoke::RevokeArgs),
 }
 

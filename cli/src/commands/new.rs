@@ -24,7 +24,7 @@ pub(crate) struct NewArgs {
     #[arg(value_enum, ignore_case = true)]
     language: Language,
 
-    /// Project directory, which must be new or empty. The project is named after it
+    /// Project directory, which must be new or empty. The project is named after the directory
     #[arg(value_name = "NAME")]
     folder: PathBuf,
 }

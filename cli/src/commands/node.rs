@@ -60,8 +60,8 @@ pub(super) enum Role<'a> {
     Service,
 }
 
-/// Runs a node until it receives a signal, fails, or its child command exits. In the last case, returns the child's
-/// exit code.
+/// Runs a node until it receives a signal, fails, or its child command exits. If the child command exits, returns the
+/// child's exit code.
 ///
 /// With table output, `announce` is called once the node is ready. Other formats print a document on stdout instead.
 pub(super) fn run(
@@ -181,7 +181,7 @@ fn not_started(config: &Config, error: &Error) -> Failure {
     let message = format!("the node cannot start: {error}");
     let (reason, advice) = match error {
         Error::Listen { .. } => {
-            ("LISTEN", "choose another port, or stop the process that uses this one")
+            ("LISTEN", "choose another port, or stop the process that uses this port")
         }
         Error::Store(_) if config.store.is_shared() => (
             "STORE",
@@ -190,21 +190,22 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Store(_)
             if !config.store.url.is_empty() && !config.store.url.starts_with("sqlite:") =>
         {
-            ("STORE", "set store.url to only the URL, as in postgres://user:password@host/database")
+            ("STORE", "store.url must contain only a URL, as in postgres://user:password@host/database")
         }
         Error::Store(_) => (
             "STORE",
-            "check that the data directory is writable and that no other node uses it, or choose another with --data",
+            "check that the data directory is writable and that no other node uses it, or choose another directory \
+             with --data",
         ),
         Error::Certificate(_) => {
             ("CERTIFICATE", "create a CA and certificates with `callboard certs`")
         }
         Error::Cluster(_) => {
-            ("CLUSTER", "compare cluster.* and store.url with those of the other nodes")
+            ("CLUSTER", "compare this node's cluster.* and store.url settings with those of the other nodes")
         }
         Error::Control(_) => (
             "CONTROL",
-            "check that the data directory is this node's and is compatible with this version",
+            "check that the data directory belongs to this node and is compatible with this version of Callboard",
         ),
         Error::Thread(_) | Error::Failed(_) => ("INTERNAL", "check the log above"),
     };

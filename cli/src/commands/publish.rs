@@ -24,12 +24,12 @@ pub(crate) struct PublishArgs {
     /// Name of the channel. Channels do not need to be created first
     channel: String,
 
-    /// The message as JSON; @FILE reads a file, - reads stdin
+    /// The message as JSON. Use @FILE to read it from a file, or - to read it from stdin
     #[arg(short, long, value_name = "JSON|@FILE|-", allow_negative_numbers = true)]
     data: Option<String>,
 
-    /// Request id (idempotency key): messages with the same id are published once. Prefer a UUIDv7, which records the
-    /// time of the first attempt. Default: a new id
+    /// Request id (idempotency key): messages with the same id are published once. Prefer a UUIDv7, because its
+    /// timestamp tells the node when the first attempt was made. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 

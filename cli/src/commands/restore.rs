@@ -19,9 +19,10 @@ use crate::{
                   serve` and the same settings.\n  4. Let the other nodes join with empty data directories.\n\nA \
                   --full backup also restores the state store at store.url. That store must be empty, and can be any \
                   supported database.\n\nA backup made without --full contains no actors, so first restore the \
-                  database with its own tools. The database's backup may be older or newer than FILE. Shards get \
-                  epochs higher than any in the store, and types that FILE lacks are recreated when hosts register \
-                  them.\n\nIf you have no backup, use `callboard cluster recover`."
+                  database with its own tools. The database's backup may be older or newer than FILE. Each shard is \
+                  reassigned with a higher epoch, so that its previous owner can no longer write to the store. Actor \
+                  types that are missing from FILE are recreated when hosts register them.\n\nIf you have no backup, \
+                  use `callboard cluster recover`."
 )]
 pub(crate) struct RestoreArgs {
     /// File written by `callboard backup`

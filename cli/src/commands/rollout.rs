@@ -26,27 +26,27 @@ pub(crate) enum RolloutCommand {
         /// Name of the type
         #[arg(value_name = "TYPE")]
         actor_type: String,
-        /// New weights, which replace the current ones
+        /// Weight (percentage of actors) of each host version. These weights replace all current weights
         #[arg(value_name = "VERSION=PERCENT", required = true, value_parser = weight)]
         weights: Vec<(String, u32)>,
     },
-    /// Pin actors to one host version, overriding the weights
+    /// Pin actors to one host version, regardless of the percentages given to `rollout set`
     Pin {
         #[command(flatten)]
         actors: Actors,
-        /// The host version
+        /// Host version to run the actors on
         #[arg(value_name = "VERSION")]
         to: String,
     },
-    /// Remove a pin
+    /// Remove a pin that `rollout pin` created
     Unpin(Actors),
-    /// Show weights, pins and the hosts of each version
+    /// Show each host version's weight (percentage of actors), pinned actors and connected hosts
     Status {
         /// Name of the type. Default: all types that have a rollout
         #[arg(value_name = "TYPE")]
         actor_type: Option<String>,
     },
-    /// Remove all weights and pins, so that any host can run any actor
+    /// Remove a type's rollout, including its pins, so that any host can run any actor
     Clear {
         /// Name of the type
         #[arg(value_name = "TYPE")]
@@ -95,7 +95,7 @@ impl RolloutCommand {
             Self::Set { actor_type, weights } => {
                 let percents: HashMap<String, u32> = weights.iter().cloned().collect();
                 if percents.len() < weights.len() {
-                    return Err(Failure::usage("a version is named twice; give each one weight"));
+                    return Err(Failure::usage("a version is named twice; give each version only one weight"));
                 }
                 (Change::Weights(RolloutWeights { percents }), actor_type)
             }

@@ -24,7 +24,8 @@ pub(crate) enum ScheduleCommand {
     /// Create a schedule that calls an action once or repeatedly
     // Boxed because these arguments are much larger than those of the other variants.
     Create(Box<create::CreateArgs>),
-    /// Change the timing or the call of a schedule. Its counters, and any options that you omit, stay unchanged
+    /// Change when a schedule fires or which action it calls. The schedule's run counters, and any options that you
+    /// omit, stay unchanged
     Update(Box<update::UpdateArgs>),
     /// List the schedules of the system by name
     List(list::ListArgs),
@@ -86,5 +87,5 @@ async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleS
     };
     global
         .reporter()
-        .warn(&format!("{problem}; the scheduled calls fail until a host registers it"));
+        .warn(&format!("{problem}; the scheduled calls fail until a host registers the action"));
 }

@@ -33,7 +33,7 @@ pub(crate) struct ServeArgs {
     #[command(flatten)]
     settings: Settings,
 
-    /// Join the cluster of the node at this peer address, repeatable (cluster.peers)
+    /// Peer address of a node in the cluster to join, repeatable (cluster.peers)
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["peers", "bootstrap_expect"])]
     join: Vec<String>,
 
@@ -41,7 +41,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "PLACES")]
     peers: Option<String>,
 
-    /// Form a new cluster once this many nodes can reach each other; 1 forms it immediately (cluster.bootstrap_expect)
+    /// Number of nodes that must reach each other before they form a new cluster. With 1, this node forms the cluster
+    /// immediately (cluster.bootstrap_expect)
     #[arg(long, value_name = "NODES")]
     bootstrap_expect: Option<u16>,
 }
@@ -65,11 +66,13 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "IP:PORT")]
     peer_listen: Option<String>,
 
-    /// TLS certificate of the gateway. Callers and hosts must then use TLS; see `callboard certs` (listen.tls_cert)
+    /// PEM file of the gateway's TLS certificate. If set, callers and hosts must use TLS; see `callboard certs`
+    /// (listen.tls_cert)
     #[arg(long, value_name = "FILE")]
     tls_cert: Option<String>,
 
-    /// Private key of the certificate, if it is in a separate file (listen.tls_key)
+    /// PEM file of the private key for --tls-cert. Omit it if the certificate's file also contains the key
+    /// (listen.tls_key)
     #[arg(long, value_name = "FILE")]
     tls_key: Option<String>,
 
@@ -77,7 +80,8 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "FILE")]
     tls_client_ca: Option<String>,
 
-    /// Require authentication, and grant full access to the key in this file (access.required, access.admin_key_file)
+    /// File that contains the admin key, which has all permissions. This flag also turns on authentication
+    /// (access.required, access.admin_key_file)
     #[arg(long, value_name = "FILE")]
     admin_key_file: Option<String>,
 
@@ -85,7 +89,8 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "TOKEN")]
     join_token: Option<String>,
 
-    /// File that contains the join token, which keeps the token out of the process list (cluster.join_token_file)
+    /// File that contains the join token. Unlike --join-token, this flag keeps the token out of the process list
+    /// (cluster.join_token_file)
     #[arg(long, value_name = "FILE", conflicts_with = "join_token")]
     join_token_file: Option<String>,
 

@@ -33,7 +33,8 @@ pub(crate) struct SubscribeArgs {
     #[arg(value_name = "CHANNEL", required = true)]
     channels: Vec<String>,
 
-    /// Resume after the message with this resume token
+    /// Resume token of the last message that you received (`resumeToken` in JSON output). The subscription continues
+    /// after that message
     #[arg(long, value_name = "TOKEN")]
     resume: Option<String>,
 

@@ -26,8 +26,8 @@ const ROWS_MAX: usize = 20;
 /// The arguments of `callboard top`.
 #[derive(Args)]
 #[command(
-    after_help = "WAIT is the time spent in the mailbox, HOST in your code, and COMMIT in the store. Each shows\np50/p99 \
-         for the last interval. TURNS and FAILED are totals since the nodes started."
+    after_help = "WAIT, HOST and COMMIT show how long calls spent in the mailbox, in your code and in the store,\nas \
+                  p50/p99 for the last refresh interval. TURNS and FAILED are totals since the nodes started."
 )]
 pub(crate) struct TopArgs {
     /// Show only this type. Default: all types in the system
@@ -38,7 +38,7 @@ pub(crate) struct TopArgs {
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = crate::duration::parse)]
     every: Duration,
 
-    /// Exit after this many intervals [default: unlimited on a terminal, otherwise 1]
+    /// Number of refresh intervals after which to exit [default: unlimited on a terminal, otherwise 1]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     count: Option<u64>,
 }
@@ -114,8 +114,8 @@ impl TopArgs {
                 Exit::Unavailable => node_gone(&connection),
                 _ => failure,
             })?;
-            // Two samples are comparable only if the same nodes responded to both. Otherwise all that a returning node
-            // has counted since its start would appear as the activity of one interval.
+            // Two samples are comparable only if the same nodes responded to both. If a node responded only to the
+            // second sample, its totals since startup would appear as the activity of one interval.
             let comparable = before.0.silent_nodes == now.0.silent_nodes;
             let then = if comparable { &before.0 } else { &now.0 };
             let mut activity = Activity::between(then, &now.0, (now.1 - before.1).as_secs_f64());

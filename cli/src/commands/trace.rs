@@ -49,16 +49,16 @@ pub(crate) struct TraceArgs {
     #[arg(value_name = "TYPE[/KEY]", required = true)]
     actor: Option<ActorRef>,
 
-    /// Only turns of this action
+    /// Show only turns of this action
     #[arg(long, value_name = "NAME")]
     action: Option<String>,
 
-    /// Only turns that failed
+    /// Show only turns that failed
     #[arg(long)]
     errors: bool,
 
-    /// Only turns that took at least this long, for example 50ms. The time includes the wait in the mailbox, the host
-    /// and the commit
+    /// Minimum duration of the turns to show, for example 50ms. The duration includes waiting in the mailbox, running
+    /// on the host, and committing
     #[arg(long, value_name = "TIME", value_parser = crate::duration::parse)]
     slower_than: Option<Duration>,
 
@@ -66,23 +66,24 @@ pub(crate) struct TraceArgs {
     #[arg(long)]
     values: bool,
 
-    /// End after this many turns
+    /// Number of turns after which the trace ends
     #[arg(long, value_name = "N", default_value_t = limits::TRACE_TURNS_DEFAULT, value_parser = up_to(limits::TRACE_TURNS_MAX))]
     count: u32,
 
-    /// Maximum turns per second from each node; additional turns are dropped
+    /// Maximum number of turns per second that each node reports. Additional turns run, but are left out of the trace
     #[arg(long, value_name = "N", default_value_t = limits::TRACE_RATE_DEFAULT, value_parser = up_to(limits::TRACE_RATE_MAX))]
     rate: u32,
 
-    /// End after this time, an hour at most
+    /// How long to trace, for example 10m. The maximum is 1h
     #[arg(long = "for", value_name = "TIME", default_value = "1m", value_parser = crate::duration::parse)]
     lasts: Duration,
 
-    /// Omit values larger than this many bytes [default: 4096, with --record 65536]
+    /// Maximum size in bytes of an argument, reply or state in the trace. Larger values are omitted [default: 4096, or
+    /// 65536 with --record]
     #[arg(long, value_name = "N", value_parser = up_to(limits::TRACE_VALUE_BYTES_MAX))]
     value_bytes: Option<u32>,
 
-    /// Also write the turns and their values to this new file, for `trace play`
+    /// New file in which to record the turns, with their arguments, replies and states. `trace play` replays the file
     #[arg(long, value_name = "FILE")]
     record: Option<PathBuf>,
 }
@@ -177,8 +178,8 @@ fn recording(path: &Path) -> Result<Printer<std::io::BufWriter<File>>, Failure> 
     Ok(Printer::new(Format::Jsonl, std::io::BufWriter::new(file)))
 }
 
-/// Returns the names of the type's actions, for a warning, if the requested action is not among them. An unknown action
-/// is not an error, because a host of another version may implement it.
+/// If the type lacks the requested action, returns the names of the actions that it does have, for use in a warning. An
+/// unknown action is not an error, because a host of another version may implement it.
 async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Option<String> {
     if asked.action.is_empty() {
         return None;

@@ -24,7 +24,7 @@ pub(crate) enum TypesCommand {
     Check(check::CheckArgs),
     /// List the breaking changes between two versions of protos
     Diff(diff::DiffArgs),
-    /// Show or set a type's compatibility policy, which determines the schema changes that are rejected as breaking
+    /// Show or set a type's compatibility policy. The policy determines which schema changes the cluster rejects
     Policy(evolution::PolicyArgs),
     /// Remove old fields and actions from a type's schema, if no connected host defines them any more
     Prune(evolution::PruneArgs),

@@ -13,8 +13,8 @@ use crate::{
 #[derive(Args)]
 #[command(
     after_help = "A store normally reclaims free space automatically while its node runs. If the store was created by \
-                  release 0.1.0-rc.1, run this command once to enable that.\nThe command needs disk space for one \
-                  copy of the data in DIR and another in TMPDIR."
+                  release 0.1.0-rc.1, run this command once to enable automatic reclaiming.\nThe command needs disk \
+                  space for one copy of the data in DIR and another in TMPDIR."
 )]
 pub(crate) struct VacuumArgs {
     /// Directory that contains store.db

@@ -77,8 +77,8 @@ fn identity(certificate: &Path, key: &Path) -> Result<Identity, Failure> {
     if chain.iter().any(is_version_1) {
         let reason = "has an X.509 version 1 certificate, and only version 3 is supported";
         return Err(unusable(CERT, certificate, reason).advice(
-            "create a certificate with `callboard certs DIR --client NAME`, or sign this one again with an \
-                 extension: pass `openssl x509 -req` an -extfile that contains the line \
+            "create a certificate with `callboard certs DIR --client NAME`, or sign the existing certificate again \
+             with an extension: pass `openssl x509 -req` an -extfile that contains the line \
                  extendedKeyUsage=clientAuth",
         ));
     }

@@ -1,6 +1,6 @@
 //! Parses edition 2023 source with a parser that does not support editions. The grammar differs from proto2 only in the
-//! first line, in labels and in reserved names. This module rewrites those to proto2, then maps positions back to the
-//! original text.
+//! first line, in labels and in reserved names. This module rewrites those three parts as proto2, then maps positions
+//! back to the original text.
 
 use callboard_schema::editions;
 use prost_types::{DescriptorProto, FileDescriptorProto};

@@ -97,8 +97,8 @@ impl Pool {
         Ok(())
     }
 
-    /// Adds the files that define Callboard's options if any file uses the options of the Spawn actor framework. The
-    /// generator needs them to translate Spawn's options.
+    /// If any file uses the options of the Spawn actor framework, adds the files that define Callboard's options. The
+    /// generator needs those definitions to translate Spawn's options.
     pub(crate) fn complete(&mut self) -> Result<(), Error> {
         if self.descriptors.get_extension_by_name("spawn.actors.actor").is_some() {
             for file in embedded::option_files()? {

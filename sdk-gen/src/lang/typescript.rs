@@ -2,8 +2,8 @@
 //!
 //! `acme/v1/shop.proto` becomes `acme/v1/shop_pb.ts` and, if it has actor services, `acme/v1/shop_actor.ts`. The first
 //! file contains the messages, enums and service descriptors. It is equivalent to the output of protoc-gen-es
-//! (protobuf-es v2), so the actor file works with either. The output uses only erasable syntax: no `enum` and no
-//! parameter properties.
+//! (protobuf-es v2), so the actor file works with the output of either generator. The output uses only erasable syntax:
+//! no `enum` and no parameter properties.
 
 mod actors;
 mod embedded;

@@ -15,7 +15,7 @@ const COMMENTS_BYTES_MAX: usize = 128 * 1024;
 
 impl Model {
     /// Returns the comments of an actor service, its methods, and all types reachable from the methods and the state,
-    /// keyed by full name. If a limit is exceeded, the comments farthest from the service are omitted.
+    /// keyed by full name. If a limit is exceeded, the comments of the most indirectly referenced types are omitted.
     pub fn actor_comments(
         &self,
         service: &Service,

@@ -1,8 +1,8 @@
 //! Converts file descriptors to a canonical form.
 //!
 //! protoc, buf and protox encode the same file differently: with or without default JSON names, and with custom options
-//! in one record or several. Generated code embeds descriptors, so without a canonical form it would depend on the
-//! compiler.
+//! in one record or several. Generated code embeds descriptors, so without a canonical form the generated code would
+//! depend on the compiler.
 
 use callboard_schema::editions;
 use prost::Message as _;
@@ -78,7 +78,8 @@ impl Canonicalizer {
         if built.syntax == Syntax::Edition2023 {
             message.set_field_by_name("syntax", Value::String(editions::SYNTAX.to_owned()));
             message.try_set_field_by_name("edition", Value::EnumNumber(editions::EDITION_2023)).map_err(|_| {
-                Error::Descriptors("your copy of google/protobuf/descriptor.proto is too old for editions; remove it".to_owned())
+                Error::Descriptors("your copy of google/protobuf/descriptor.proto is too old for editions; remove \
+                    that copy".to_owned())
             })?;
         }
         if self.spawn_file.as_deref() != Some(file.name()) {
@@ -93,8 +94,8 @@ impl Canonicalizer {
     /// Removes default JSON names, extension range options and empty option messages, and translates Spawn's
     /// `actor_id`. Empty method options are kept, as protoc keeps them.
     ///
-    /// The result must equal the descriptor in protoc's own module for the file. Otherwise a process that loads both
-    /// modules rejects the second.
+    /// The result must equal the descriptor in the code that protoc generates for the same file. Otherwise, a process
+    /// that loads the output of both generators rejects the descriptor that it loads second.
     fn normalize(&self, message: &mut DynamicMessage) {
         match message.descriptor().full_name() {
             "google.protobuf.FieldDescriptorProto" => normalize_names(message),

@@ -76,7 +76,7 @@ pub(super) fn check(pool: &Pool, file: &FileDescriptor, source: &Source) -> Vec<
         checker.report(
             &[8],
             "features.field_presence = LEGACY_REQUIRED cannot be set for a whole file",
-            "set it on each required field instead",
+            "set the feature on each required field instead",
         );
     }
     file.messages().for_each(|message| checker.message(&message));
@@ -119,7 +119,7 @@ impl Checker<'_> {
             self.report(
                 path,
                 &message,
-                "set it on the file, or on a declaration that it applies to",
+                "set the feature on the file, or on a kind of declaration that supports the feature",
             );
         }
     }

@@ -43,7 +43,7 @@ pub(super) fn service_kind(
         diagnostics.push(Diagnostic::new(
             position,
             format!("service {} has both ({ACTOR}) and ({SPAWN_ACTOR})", service.name()),
-            "remove one of them; they are equivalent",
+            "remove one of the two options; they are equivalent",
         ));
     }
     let settings = match (own, spawn) {

@@ -36,7 +36,8 @@ impl Source {
         self.locations.get(path).map(|(_, _, comments)| comments.clone()).unwrap_or_default()
     }
 
-    /// Returns the comment above `syntax` (path 12), or the comment above `package` (path 2) if there is none.
+    /// Returns the comment above `syntax` (descriptor path 12). If `syntax` has no comment, returns the comment above
+    /// `package` (descriptor path 2).
     pub(crate) fn file_comments(&self) -> Comments {
         let syntax = self.comments(&[12]);
         if syntax.lines().is_empty() { self.comments(&[2]) } else { syntax }

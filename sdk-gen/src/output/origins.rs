@@ -35,7 +35,8 @@ impl Origins {
             || !self.roots.iter().cloned().chain(earlier).any(|root| contains_proto(&root, proto))
     }
 
-    /// Returns the roots that contain generated protos, relative to `folder`.
+    /// Returns the include directories and descriptor sets that contain this run's protos, as paths relative to
+    /// `folder`.
     pub(super) fn roots_relative_to(&self, folder: &Path) -> BTreeSet<String> {
         let used = |root: &&PathBuf| self.generated.iter().any(|proto| contains_proto(root, proto));
         self.roots.iter().filter(used).filter_map(|root| relative(folder, root)).collect()

@@ -61,8 +61,8 @@ impl Backups {
         out.frame(&[]).await
     }
 
-    /// Reads the cluster metadata, takes the store snapshot, and reads the metadata again. Returns the second copy,
-    /// because it includes every type that has rows in the snapshot.
+    /// Reads the cluster metadata, takes the store snapshot, and reads the metadata again. Returns the second copy of
+    /// the metadata, because that copy includes every type that has rows in the snapshot.
     ///
     /// If the schedules differ between the two copies, they may not match the snapshot, so the steps are repeated. If
     /// they still differ in the last attempt, a warning is returned too.
@@ -84,7 +84,7 @@ impl Backups {
                 let ms = Tick::now().micros_since(begun).div_ceil(1_000);
                 after.rewind_schedules(&before);
                 let warning = format!(
-                    "schedules changed continuously during the backup; those that fired or were deleted \
+                    "schedules changed continuously during the backup; schedules that fired or were deleted \
                          within {ms} ms of the snapshot may fire again after a restore"
                 );
                 return Ok((after, warning));

@@ -12,11 +12,11 @@ use super::{Error, Secret, secret};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AccessConfig {
-    /// Requires callers and hosts to authenticate, and limits them to the operations that access rules allow. Use the
-    /// same value on every node.
+    /// Whether callers and hosts must authenticate. If true, they can perform only the operations that access rules
+    /// allow. Use the same value on every node.
     pub required: bool,
-    /// A key with all permissions, for creating the first API keys and rules. It must be at least 16 bytes long. Shown
-    /// as "redacted".
+    /// An authentication key with all permissions, for creating the first API keys and access rules. It must be at
+    /// least 16 bytes long. Printed settings show "redacted" in place of the value.
     pub admin_key: Secret,
     /// A file that contains the admin key, as an alternative to `admin_key`. Surrounding white space is ignored. The
     /// file must not be world-readable.

@@ -17,11 +17,11 @@ pub struct ClusterConfig {
     /// that it finds at these addresses.
     pub peers: Vec<String>,
     /// The number of new nodes that must discover each other before one of them creates the cluster. With 1, this node
-    /// creates the cluster immediately. With 0, it can only join an existing cluster. Ignored once the node is a
-    /// member.
+    /// creates the cluster immediately. With 0, it can only join an existing cluster. The setting is ignored once the
+    /// node is a member of a cluster.
     pub bootstrap_expect: usize,
-    /// The shared secret with which nodes authenticate each other. It must be at least 16 bytes long. Shown as
-    /// "redacted".
+    /// The shared secret with which nodes authenticate each other. It must be at least 16 bytes long. Printed settings
+    /// show "redacted" in place of the value.
     pub secret: Secret,
     /// A file that contains the secret, as an alternative to `secret`. Surrounding white space is ignored. The file
     /// must not be world-readable.
@@ -32,7 +32,7 @@ pub struct ClusterConfig {
     /// rotation is in progress.
     pub previous_secret_file: PathBuf,
     /// A token from `callboard cluster token`. A node without a secret exchanges the token for the secret, and stores
-    /// the secret in its data directory. Shown as "redacted".
+    /// the secret in its data directory. Printed settings show "redacted" in place of the value.
     pub join_token: Secret,
     /// A file that contains the token, as an alternative to `join_token`. The file must not be world-readable. It is
     /// not needed after the node has joined.
@@ -40,8 +40,8 @@ pub struct ClusterConfig {
     /// A PEM file with the certificate that this node presents to other nodes, followed by any intermediate
     /// certificates. If set, other nodes must present a certificate too.
     pub tls_cert: PathBuf,
-    /// A PEM file with the private key of `tls_cert`. Leave it empty if the key is in the certificate's file. The file
-    /// must not be world-readable.
+    /// A PEM file with the private key of `tls_cert`. Leave this setting empty if the key is in the certificate's file.
+    /// The file that contains the key must not be world-readable.
     pub tls_key: PathBuf,
     /// A PEM file with the CAs that issue the nodes' certificates.
     pub tls_ca: PathBuf,
@@ -64,8 +64,8 @@ pub struct ClusterConfig {
     pub lease_margin_ms: u64,
     /// The interval between a node's lease renewals, in milliseconds. 0 derives the interval from the lease duration.
     pub renewal_ms: u64,
-    /// How long a node may still own shards of an actor type after the node's last host for that type disconnects, in
-    /// milliseconds.
+    /// The grace period after a node loses its last host of an actor type, in milliseconds. During this period, the
+    /// node may keep its shards of that type.
     pub host_grace_ms: u64,
     /// How long a node may be down before it is permanently removed from the cluster, in seconds. 0 disables automatic
     /// removal.
@@ -168,7 +168,7 @@ impl ClusterConfig {
             return invalid(format!(
                 "cluster.lease_ms ({}) minus lease_margin_ms ({}) and renewal_ms ({}) must be more than \
                      twice election_max_ms ({}), or all leases would expire during an election; make the lease \
-                     longer, or elections shorter",
+                     longer, or lower election_max_ms",
                 self.lease_ms,
                 self.lease_margin_ms,
                 self.renewal(),
@@ -184,8 +184,8 @@ impl ClusterConfig {
         if self.election_max_ms <= self.election_min_ms {
             return invalid("cluster.election_max_ms must be greater than election_min_ms");
         }
-        // A node stops serving one margin before its lease ends, and the leader waits one margin after the end. Two
-        // margins of 5% each tolerate clock rates that differ by 10%.
+        // A node stops serving one margin before its lease ends, and the leader waits one margin after the end. If the
+        // margin is 5% of the lease, the two margins together tolerate clock rates that differ by 10%.
         if self.lease_margin_ms * 20 < self.lease_ms {
             return invalid("cluster.lease_margin_ms must be at least a twentieth of lease_ms");
         }
@@ -194,7 +194,7 @@ impl ClusterConfig {
         }
         if self.bootstrap_expect > 1 && self.peers.is_empty() {
             return invalid(format!(
-                "cluster.bootstrap_expect is {}, but cluster.peers is empty; set it to the addresses of the \
+                "cluster.bootstrap_expect is {}, but cluster.peers is empty; set cluster.peers to the addresses of the \
                      other nodes",
                 self.bootstrap_expect
             ));

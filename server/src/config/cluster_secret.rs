@@ -1,5 +1,5 @@
-//! Finds a node's cluster secret. It is taken from the settings, or else from the data directory. If neither has it,
-//! the node exchanges a join token for it.
+//! Finds a node's cluster secret. The node looks in its settings first, and then in its data directory. If neither has
+//! the secret, the node obtains it from another node with a join token.
 
 use std::path::{Path, PathBuf};
 
@@ -52,8 +52,8 @@ impl Config {
             }
         }
         let secret = cluster.read_secret()?;
-        // Some tools keep the quotes from an env file and others strip them, so a node with a quoted secret accepts
-        // both forms.
+        // Some tools keep the quotes from an env file and others strip them, so a node with a quoted secret accepts the
+        // secret both with and without the quotes.
         let unquoted = env_file::clean(&secret);
         let unquoted =
             (unquoted != secret && unquoted.len() >= SECRET_BYTES_MIN).then(|| unquoted.to_owned());

@@ -46,7 +46,7 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     if CLUSTER_SECRETS.contains(&key) && !text.is_empty() && text != raw.trim() {
         return keep(Some(format!(
             "{key} is surrounded by quotes or a byte order mark, which are treated as part of the secret. \
-                 Remove them, one node at a time, while cluster.previous_secret is not set"
+                 Remove these characters on one node at a time. Do so only while cluster.previous_secret is not set"
         )));
     }
     if key == ADMIN_KEY && !text.is_empty() {
@@ -55,8 +55,7 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     if text != raw && Path::new(path_in(key, raw)).exists() {
         return keep(Some(format!(
             "{key} has stray quotes or invisible characters, but is used unchanged, because the path {:?} exists. To \
-             use {:?} instead, rename that path \
-                 and correct the value",
+             use {:?} instead, rename the existing file or directory, and correct the setting",
             path_in(key, raw),
             path_in(key, text)
         )));
@@ -69,7 +68,7 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     if let Some(flaw) =
         flaw(text).filter(|_| key.starts_with("access.jwt_") && !Path::new(text).exists())
     {
-        return Err(format!("{key} {text:?} contains {flaw}; remove it"));
+        return Err(format!("the value {text:?} of {key} contains {flaw}; remove the stray characters from the value"));
     }
     Ok(Cleaned { text, warning: None })
 }
@@ -106,7 +105,8 @@ fn check_directory(folder: &str) -> Result<(), String> {
     match Path::new(folder).exists() {
         true => Ok(()),
         false => Err(format!(
-            "{folder:?} contains {flaw}; remove it, or create the directory if the name is correct"
+            "{folder:?} contains {flaw}; remove the stray characters from the path, or create the directory if the \
+             path is correct"
         )),
     }
 }

@@ -59,10 +59,10 @@ pub enum Error {
         /// The cause.
         error: String,
     },
-    /// A layer contains an unknown key.
+    /// The file, the environment or a flag names an unknown setting.
     #[error("{origin}: unknown setting {key}{hint}")]
     Unknown {
-        /// The layer that contains the key.
+        /// The layer that names the unknown setting.
         origin: Origin,
         /// The unknown key.
         key: String,
@@ -185,7 +185,8 @@ impl Layers {
         let invalid = |why: String| Error::Invalid(format!("{origin}: {why}"));
         let env_file::Cleaned { text, warning } = env_file::setting(key, raw).map_err(invalid)?;
         self.warnings.extend(warning.map(|warning| format!("{origin}: {warning}")));
-        // It is safe to quote the value in this error. Secret settings accept any text, so they never cause it.
+        // It is safe to quote the value in this error. Secret settings accept any text, so a secret never appears in
+        // this error.
         let wrong = |why: &str| match text {
             "" => {
                 invalid(format!("{key} is empty; give it a value, or remove the setting ({why})"))

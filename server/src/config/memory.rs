@@ -165,7 +165,8 @@ fn group_limit(root: &Path, own: &str) -> Option<u64> {
             "memory" => (root.join("memory"), &["memory.limit_in_bytes"]),
             _ => continue,
         };
-        // Inside a container the path may be that of the host, and the container's own group is the root.
+        // Inside a container, `path` may refer to the host machine's cgroup tree. The container's own cgroup is then
+        // mounted at `root`.
         let inner = root.join(path.trim_start_matches('/'));
         let folders = inner.ancestors().take_while(|folder| folder.starts_with(&root));
         for file in folders.flat_map(|folder| files.iter().map(|file| folder.join(file))) {

@@ -57,7 +57,7 @@ pub fn otlp_endpoint_ignored(env: &[(String, String)]) -> Option<&'static str> {
 }
 
 /// Translates the variables. `own` holds the node's own settings, and `is_set` reports whether the operator set a given
-/// key.
+/// setting.
 pub(super) fn read(
     env: &[(String, String)],
     own: &OtlpConfig,
@@ -78,8 +78,8 @@ pub(super) fn read(
     let mut is_sending = [&own.endpoint, &own.traces_endpoint, &own.metrics_endpoint]
         .iter()
         .any(|url| !url.is_empty());
-    // If the node's own settings name a collector, ignore the headers in `OTEL_*` variables. They contain credentials
-    // that are meant for the collector that those variables name.
+    // If the node's own settings name a collector, ignore the headers in `OTEL_*` variables. Those headers contain
+    // credentials for the collector in `OTEL_*`, which may be a different collector.
     if ["otlp.endpoint", "otlp.traces_endpoint", "otlp.metrics_endpoint"].into_iter().any(is_set) {
         reader.ignore_all(
             |name| name.starts_with(EXPORTER),
@@ -96,7 +96,7 @@ pub(super) fn read(
     );
     reader.ignore_all(
         |name| RELEVANT.iter().any(|prefix| name.starts_with(prefix)),
-        "nodes do not support it",
+        "nodes do not support this variable",
     );
     if !is_sending {
         // Without a collector, the other variables must be meant for other programs, so do not warn about them.
@@ -248,7 +248,7 @@ impl<'a> Reader<'a> {
                 self.set(key, name, off);
             } else if OTHER_EXPORTERS.into_iter().any(has) {
                 self.warn(format!(
-                    "{name} does not include otlp, so the node does not send this signal"
+                    "{name} does not include otlp, so the node does not send this kind of telemetry"
                 ));
                 self.set(key, name, off);
             } else {

@@ -20,19 +20,20 @@ pub struct OtlpConfig {
     pub traces_endpoint: String,
     /// The complete URL for metrics. Overrides `endpoint`.
     pub metrics_endpoint: String,
-    /// Headers to send with each request, as `name=value,name=value` with percent-encoding. Shown as "redacted".
+    /// Headers to send with each request, as `name=value,name=value` with percent-encoding. Printed settings show
+    /// "redacted" in place of the value.
     pub headers: Secret,
-    /// Headers for traces. Overrides `headers`. Shown as "redacted".
+    /// Headers for traces. Overrides `headers`. Printed settings show "redacted" in place of the value.
     pub traces_headers: Secret,
-    /// Headers for metrics. Overrides `headers`. Shown as "redacted".
+    /// Headers for metrics. Overrides `headers`. Printed settings show "redacted" in place of the value.
     pub metrics_headers: Secret,
     /// A PEM file with the CAs for verifying the collector's certificate. If empty, the operating system's CAs are
     /// used.
     pub ca: PathBuf,
     /// Whether to send traces.
     pub traces: bool,
-    /// The fraction of calls without a `traceparent` that start a trace: a number from 0 to 1, or a percentage such as
-    /// `1%`. A call with a `traceparent` is traced if its sampled flag is set.
+    /// The fraction of calls to trace: a number from 0 to 1, or a percentage such as `1%`. It applies only to calls
+    /// without a `traceparent`. A call with a `traceparent` is traced if its sampled flag is set.
     pub sample: Share,
     /// The interval between metric exports, in milliseconds. 0 disables the export of metrics.
     pub metrics_ms: u64,

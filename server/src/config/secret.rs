@@ -29,8 +29,8 @@ impl Secret {
     }
 }
 
-/// Reads the secret `key` from its inline value or from the file in the setting `{key}_file`. Returns `None` if neither
-/// is set.
+/// Reads the secret setting named `key`, either from its inline value or from the file in the setting `{key}_file`.
+/// Returns `None` if neither is set.
 pub(super) fn read(
     key: &str,
     inline: &Secret,

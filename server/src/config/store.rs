@@ -12,16 +12,17 @@ use super::{Error, Secret, secret};
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StoreConfig {
-    /// The database URL. Use `postgres://user:password@host:port/database` or the same form with `mysql://` for a
-    /// database that nodes can share (docs/databases.md), or `sqlite:FOLDER?setting=value`. If empty, the node uses
-    /// SQLite in its data directory. Shown without the password.
+    /// The database URL. For a database that nodes can share, use `postgres://user:password@host:port/database`, or the
+    /// same form with `mysql://` (see docs/databases.md). For SQLite, use `sqlite:FOLDER?setting=value`. If empty, the
+    /// node uses SQLite in its data directory. The password is hidden when the settings are printed.
     #[serde(serialize_with = "for_people")]
     pub url: String,
     /// The keys for encrypting stored actor data, one `NAME:KEY` per line. Each key is 32 bytes in base64 or
-    /// hexadecimal. The first key encrypts new data, and all keys can decrypt. Use the same keys on every node. Shown
-    /// as "redacted".
+    /// hexadecimal. The first key encrypts new data, and all keys can decrypt. Use the same keys on every node. Printed
+    /// settings show "redacted" in place of the value.
     pub encryption_keys: Secret,
-    /// A file that contains the keys, as an alternative to `encryption_keys`. The file must not be world-readable.
+    /// A file that contains the encryption keys, as an alternative to `encryption_keys`. The file must not be
+    /// world-readable.
     pub encryption_keys_file: PathBuf,
 }
 

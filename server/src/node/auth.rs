@@ -18,8 +18,8 @@ pub(super) async fn build_authenticator(
     if !config.access.required {
         if rules.get().keys().next().is_some() {
             tracing::warn!(
-                "the cluster has API keys, but authentication is off on this node, so anyone who can reach \
-                     it has full access; set access.required or access.admin_key_file"
+                "the cluster has API keys, but authentication is off on this node, so anyone who can reach the node \
+                 has full access; set access.required or access.admin_key_file"
             );
         }
         return Ok(Authenticator::disabled());
@@ -27,13 +27,15 @@ pub(super) async fn build_authenticator(
     let root = config.access.read_admin_key().map_err(|error| config_error(&error))?;
     if root.is_none() && rules.get().rules().next().is_none() {
         tracing::warn!(
-            "no access rule exists, and there is no admin key to create one with; set access.admin_key_file"
+            "no access rule exists, and there is no admin key with which to create the first rule; set \
+             access.admin_key_file"
         );
     }
     let issuer = jwks_fetch::of(&config.access)?;
     let tokens = issuer.as_ref().map(|issuer| Arc::clone(&issuer.tokens));
     if let Some(issuer) = issuer {
-        // Fetch the keys before serving, because callers do not retry a call whose token was rejected.
+        // Fetch the JWT issuer's public keys before serving, because callers do not retry a call whose token was
+        // rejected.
         issuer.refresh().await;
         background.spawn(issuer.refresh_periodically());
     }

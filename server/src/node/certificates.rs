@@ -27,8 +27,8 @@ pub(super) struct Expiry {
 }
 
 const DAY_MS: i64 = 24 * 3_600_000;
-/// A certificate should be renewed this long before it expires. For a short-lived certificate, a quarter of its
-/// validity period is used instead, if that is shorter.
+/// How long before its expiry a certificate should be renewed, in milliseconds. For a short-lived certificate, a
+/// quarter of its validity period is used instead, if that is shorter.
 const RENEW_WITHIN_MS: i64 = 14 * DAY_MS;
 
 /// Returns true if the certificate should already have been renewed.

@@ -7,14 +7,16 @@ use callboard_types::{Lease, Tick};
 /// How often the lease is checked.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Detects that a stopping node is isolated: its lease has expired, and a probe shows that it will not be renewed.
+/// Detects that a stopping node is isolated: its lease has expired, and a probe shows that the lease will not be
+/// renewed.
 ///
 /// An expired lease alone does not show isolation. On slow machines an election can outlast the lease, and the cluster
 /// then takes over the shards and calls a moment later.
 pub(super) struct Isolation<Probe> {
     lease: Lease,
     can_renew: Probe,
-    /// True if the last probe failed. A probe can take seconds, so it is not repeated unless the lease returns.
+    /// True if the last probe failed. A probe can take seconds, so it is not repeated unless the lease becomes valid
+    /// again.
     confirmed: bool,
 }
 

@@ -85,7 +85,7 @@ fn require_https(url: &str) -> Result<(), Error> {
 }
 
 impl Issuer {
-    /// Refreshes the keys for as long as the node runs.
+    /// Refreshes the issuer's public keys for as long as the node runs.
     pub(super) async fn refresh_periodically(self) {
         loop {
             tokio::time::sleep(PAUSE).await;
@@ -94,7 +94,7 @@ impl Issuer {
         }
     }
 
-    /// Fetches the keys again. Keeps the current keys if that fails.
+    /// Fetches the issuer's public keys again. Keeps the current keys if that fails.
     pub(super) async fn refresh(&self) {
         let issuer = &self.name;
         match self.fetch().await {

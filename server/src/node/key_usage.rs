@@ -1,7 +1,7 @@
 //! Keeps count of how many values this node has encrypted with each key, across restarts.
 //!
-//! With random nonces, AES-GCM allows 2^32 encryptions per key (NIST SP 800-38D, section 8.3). That can take months,
-//! which is longer than Prometheus keeps samples by default, so the count is saved in the data folder.
+//! With random nonces, AES-GCM allows 2^32 encryptions per key (NIST SP 800-38D, section 8.3). Reaching that limit can
+//! take months, which is longer than Prometheus keeps samples by default, so the count is saved in the data folder.
 
 use std::{collections::BTreeMap, fs, io, path::PathBuf, time::Duration};
 
@@ -22,14 +22,15 @@ const WARNING_COUNT: u64 = 1 << 31;
 pub(super) struct KeyUsage {
     keys: Keys,
     path: PathBuf,
-    /// The count for each key name. Counts of earlier keys are kept, because an operator can switch back to one.
+    /// The count for each key name. Counts of earlier keys are kept, because an operator can switch back to an earlier
+    /// key.
     counts: BTreeMap<String, u64>,
     has_warned: bool,
     is_failing: bool,
 }
 
 impl KeyUsage {
-    /// Reads the saved counts and publishes the current key's.
+    /// Reads the saved counts and publishes the count of the current encryption key as a metric.
     pub(super) fn load(keys: Keys, folder: &std::path::Path) -> Self {
         let path = folder.join(FILE);
         let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));

@@ -133,8 +133,8 @@ pub(super) fn peer_sources(config: &Config) -> Result<Vec<PeerSource>, Error> {
     config.cluster.peers.iter().map(|peer| peer.parse().map_err(Error::Failed)).collect()
 }
 
-/// Decides whether a node with an empty data directory creates a cluster or joins one. It never creates a cluster on a
-/// store that already belongs to one.
+/// Decides whether a node with an empty data directory creates a cluster or joins one. The node never creates a cluster
+/// if its store already belongs to a cluster.
 async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Error> {
     let taken = retry_while_unavailable(|| store.cluster_id()).await?;
     // The control plane writes this file only after the node has become a member.
@@ -173,7 +173,7 @@ async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Er
 /// Checks that the store belongs to the cluster. The first node writes the cluster id to the store. Later nodes must
 /// find it there, or they would store their actors in a separate database.
 ///
-/// Returns the store for the data plane, which encrypts data if the node has keys.
+/// Returns the store for the data plane, which encrypts data if the node has encryption keys.
 pub(super) async fn bind_store(
     config: &Config,
     store: &Arc<SqlStore>,
@@ -183,8 +183,8 @@ pub(super) async fn bind_store(
     /// The id of the node that created the cluster.
     const FOUNDER: NodeId = NodeId(1);
 
-    // If the cluster has any types, its id is already in its store, because hosts can register types only at a node
-    // that has passed this check.
+    // If the cluster has any actor types, the cluster id must already be in the store. The reason is that hosts can
+    // register types only at a node that has passed this check.
     let has_served = !control.view().borrow().types.is_empty();
     let may_name = control.node() == FOUNDER && !has_served;
     // Time during which the database is unavailable does not count towards the timeout. Otherwise an outage would be
@@ -193,10 +193,10 @@ pub(super) async fn bind_store(
     while !may_name && retry_while_unavailable(|| store.cluster_id()).await?.is_none() {
         if has_served || waited >= CLUSTER_ID_TIMEOUT {
             return Err(Error::Cluster(format!(
-                "this node belongs to cluster {cluster}, but its store does not have that cluster's id and \
-                     so does not contain its actors; set store.url to the cluster's store. To move to another \
-                     store, use `callboard backup --full` and `callboard restore`. To create a new cluster, use \
-                     an empty data directory"
+                "this node belongs to cluster {cluster}, but its store does not have that cluster's id, so the store \
+                 does not contain the cluster's actors; set store.url to the cluster's store. To move to another \
+                 store, use `callboard backup --full` and `callboard restore`. To create a new cluster, use an empty \
+                 data directory"
             )));
         }
         tokio::time::sleep(STORE_PAUSE).await;

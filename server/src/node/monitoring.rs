@@ -82,7 +82,7 @@ impl Monitoring {
         background: &mut Background,
     ) {
         self.scraper.open(data.clone(), control.lease(), Arc::clone(store));
-        // Start counting only here, because the data directory is not locked earlier.
+        // Start counting encryptions only here, because the data directory is not locked earlier.
         self.counting = self.keys.take().map(|(keys, folder)| {
             AbortOnDropHandle::new(tokio::spawn(
                 KeyUsage::load(keys, &folder).run(self.closing.clone()),
@@ -90,7 +90,8 @@ impl Monitoring {
         });
         let Some((exporter, share)) = self.exporter.take() else { return };
         let turns = if exporter.sends_traces() { Some(data.sample(share).await) } else { None };
-        // Include the cluster id, because every cluster has a node 1 and their series must stay separate.
+        // Include the cluster id, because every cluster has a node 1 and the metrics of different clusters must stay
+        // separate.
         let instance = format!("{cluster}/{}", control.node().0);
         let running = exporter.run(instance, turns, self.scraper.clone(), self.closing.clone());
         let closed = self.closed.insert(CancellationToken::new()).clone();

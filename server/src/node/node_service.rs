@@ -29,7 +29,7 @@ struct Filter {
 pub(super) struct NodeControl {
     settings: Arc<str>,
     filter: Arc<Mutex<Filter>>,
-    /// `None` on a standalone node.
+    /// The node's peer credentials, which are needed to issue join tokens. `None` on a standalone node.
     identity: Option<PeerIdentity>,
 }
 
@@ -99,8 +99,8 @@ impl NodeService for NodeControl {
     ) -> Result<Response<CreateJoinTokenResponse>, Status> {
         self.authorize(&request)?;
         let Some(identity) = &self.identity else {
-            let text = "this node is standalone, so other nodes cannot join it; to create a cluster, start it with \
-                 --bootstrap-expect, cluster.secret and a store.url for a shared database";
+            let text = "this node is standalone, so other nodes cannot join it; to create a cluster, start the node \
+                with --bootstrap-expect, cluster.secret and a store.url for a shared database";
             return Err(to_status(&CallError::new(ErrorKind::InvalidArgument, text)));
         };
         let issued = identity.issue_join_token(request.get_ref().lasts_ms);

@@ -13,8 +13,8 @@ use crate::admin::Readiness;
 
 /// The interval between readiness checks and metrics upkeep.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause between queries for the cluster's fault tolerance grows by this much for each node, because the leader's
-/// response grows with the cluster.
+/// The extra pause, per node in the cluster, between queries for the cluster's fault tolerance. A larger cluster is
+/// queried less often, because the leader's response is larger.
 const TOLERANCE_PAUSE_PER_NODE: Duration = Duration::from_millis(20);
 /// The number of consecutive checks that must see a change in fault tolerance before it is logged.
 const CHECKS_BEFORE_LOGGING: u32 = 5;
@@ -115,7 +115,7 @@ struct ToleranceLog {
 
 impl ToleranceLog {
     /// Returns true if a lasting change should be logged. Loss of the majority is ignored, because every election
-    /// briefly looks like one.
+    /// briefly looks like such a loss.
     fn should_log(&mut self, now: &Tolerance) -> bool {
         let differs = now.outlook != Outlook::NoMajority && now.advice != self.advice;
         self.differed = if differs { self.differed + 1 } else { 0 };

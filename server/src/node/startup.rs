@@ -10,7 +10,7 @@ tokio::task_local! {
     static READINESS: watch::Sender<Readiness>;
 }
 
-/// Runs the start of a node. Calls of [`report`] within it go to `readiness`.
+/// Runs a node's startup future. When that future calls [`report`], the reason is sent to `readiness`.
 pub(super) async fn reporting_to<T>(
     readiness: watch::Sender<Readiness>,
     start: impl Future<Output = T>,

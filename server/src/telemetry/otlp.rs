@@ -39,7 +39,7 @@ const BATCH_DELAY: Duration = Duration::from_millis(250);
 /// accept.
 const BATCH_TURNS_MAX: usize = limits::SPANS_WAITING_MAX / 16;
 
-/// Exports the signals that have an endpoint.
+/// Exports the signals (traces and metrics) that have an endpoint.
 pub(crate) struct Exporter {
     traces: Option<Sender>,
     metrics: Option<Sender>,
@@ -97,7 +97,7 @@ impl Exporter {
             },
             exemplars: Mutex::default(),
         };
-        // Concurrent, so that retries of one signal do not delay the other.
+        // Export traces and metrics concurrently, so that retrying one export does not delay the other.
         let traces = async {
             if let Some((sender, turns)) = self.traces.zip(turns) {
                 source.export_traces(sender, turns, &stop).await;

@@ -54,7 +54,8 @@ impl Storage<Key> for Atomics {
 
     fn histogram(&self, key: &Key) -> Self::Histogram {
         let bounds = if key.name().ends_with("_seconds") { SECONDS } else { COUNTS };
-        // The snapshot takes the name and the help text from the registry, so these two are never shown.
+        // The snapshot takes the name and the help text from the registry, so the two "unnamed" placeholders are never
+        // shown.
         let options = HistogramOpts::new("unnamed", "unnamed").buckets(bounds.to_vec());
         Arc::new(Buckets(prometheus::Histogram::with_opts(options).expect("the bounds ascend")))
     }

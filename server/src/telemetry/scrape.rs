@@ -50,12 +50,14 @@ const STORE_SIZE_BYTES: &str = "callboard_store_size_bytes";
 
 /// The minimum interval between queries of the database size, in milliseconds.
 const SIZE_INTERVAL_MS: u64 = 60_000;
-/// The interval after a failed query. Some PostgreSQL-compatible databases do not support the query.
+/// How long to wait after a failed query of the database size, in milliseconds. Some PostgreSQL-compatible databases do
+/// not support the query.
 const SIZE_RETRY_MS: u64 = 3_600_000;
 /// How long a scrape waits for the database size.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Collects a node's metrics. Until [`open`](Self::open) is called, it returns only the recorder's. Cheap to clone.
+/// Collects a node's metrics. Until [`open`](Self::open) is called, it returns only the metrics in the recorder. Cheap
+/// to clone.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scraper(Arc<OnceLock<Parts>>);
 

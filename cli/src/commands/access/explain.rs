@@ -53,11 +53,11 @@ pub(crate) struct ExplainArgs {
     #[arg(default_value = "", hide_default_value = true, value_name = "ACTION")]
     action: String,
 
-    /// Assume that the principal is in this group, given as group:NAME, repeatable
+    /// Group that the principal is assumed to belong to, as group:NAME, repeatable
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
 
-    /// Assume that the principal's token has this claim, repeatable
+    /// Claim that the principal's JWT is assumed to contain, repeatable
     #[arg(long = "claim", value_name = "NAME=VALUE", value_parser = claim)]
     claims: Vec<ExplainedClaim>,
 
@@ -114,7 +114,7 @@ impl ExplainArgs {
         if !self.action.is_empty()
             && ![PermissionArg::Invoke, PermissionArg::Schedule].contains(&self.what)
         {
-            return Err(Failure::usage("only `invoke` and `schedule` take an action"));
+            return Err(Failure::usage("only the permissions `invoke` and `schedule` take an action"));
         }
         let (actor_type, key) = self.on.as_ref().map(|on| on.parts(false)).unwrap_or_default();
         let request = ExplainAccessRequest {

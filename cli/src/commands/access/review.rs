@@ -1,4 +1,4 @@
-//! Warns about key and rule changes that are valid but often unintended.
+//! Warns about changes to API keys and access rules that are valid but often unintended.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use callboard_types::{
 use super::rule;
 use crate::connection::Connection;
 
-/// A change to keys or rules that is about to be made.
+/// A pending change to API keys or access rules.
 #[derive(Clone, Copy)]
 pub(crate) enum Change<'a> {
     AddRule(&'a control::Rule),
@@ -48,18 +48,19 @@ pub(crate) async fn warning(connection: &Connection, change: Change<'_>) -> Opti
         Change::RevokeKey(name) => keys.retain(|key| key.name != name),
     }
     let text = "this change removed the last admin of the cluster: only the key in access.admin_key or \
-         access.admin_key_file can still change keys and rules";
+         access.admin_key_file can still change API keys and access rules";
     if had_admin && !has_admin(&keys, &rules) {
         return Some(text.to_owned());
     }
     let Change::AddRule(added) = change else { return None };
-    let text = "this rule also denies every channel, because its type is *; to keep channels usable, replace it with \
-                a rule that names the actor type";
+    let text = "this rule also denies every channel, because its actor type is *; to keep channels usable, replace \
+                the rule with a rule that names the actor type";
     denies_channels_too(&rule::parse(added)?).then(|| text.to_owned())
 }
 
-/// Returns true if a deny rule looks limited to some keys or actions, but also denies all channels. This happens when
-/// its type is `*`: channels have no keys or actions, so those limits do not exclude them.
+/// Returns true if a deny rule looks limited to some actor keys or actions, but also denies all channels. This happens
+/// when the rule's type is `*`. A channel has no actor key or action, so the rule's key and action are ignored for
+/// channels.
 fn denies_channels_too(rule: &Rule) -> bool {
     let any = Pattern::any();
     rule.effect == Effect::Deny

@@ -46,7 +46,8 @@ pub(crate) enum Role {
     callboard access allow 'cert:*' host --everywhere\n  \
     callboard access deny group:trainees caller 'Bank/vip-*' --action withdraw --system shop")]
 pub(crate) struct RuleArgs {
-    /// Principal: key:NAME, cert:NAME, jwt:SUBJECT, group:NAME or anonymous. A trailing * matches any suffix
+    /// Principal that the rule applies to: key:NAME (an API key), cert:NAME, jwt:SUBJECT, group:NAME or anonymous. A
+    /// trailing * matches any suffix
     #[arg(value_name = "WHO")]
     who: String,
 
@@ -54,8 +55,9 @@ pub(crate) struct RuleArgs {
     #[arg(value_enum, value_name = "ROLE")]
     role: Role,
 
-    /// Scope: TYPE, TYPE/KEY or #CHANNEL. A trailing * matches any suffix, {subject} matches the caller's name, and
-    /// {claim:NAME} matches a claim in the caller's token. Default: the whole system
+    /// Actors or channels that the rule applies to: TYPE, TYPE/KEY or #CHANNEL. A trailing * matches any suffix. The
+    /// placeholder {subject} matches the caller's name, and {claim:NAME} matches a claim in the caller's token.
+    /// Default: the whole system
     #[arg(value_name = "TYPE/KEY")]
     on: Option<Scope>,
 

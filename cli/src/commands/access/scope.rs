@@ -11,11 +11,11 @@ use crate::actor_ref::ActorRef;
 pub(crate) struct Scope(String);
 
 impl Scope {
-    /// Splits the scope into type and key.
+    /// Splits the scope into the actor type and the actor key.
     ///
     /// Normally, a slash inside a channel name or a placeholder does not start the key. With `literal`, the first slash
-    /// always does. Earlier releases split that way, and users must still be able to remove the rules that they
-    /// created.
+    /// always does. Earlier releases split that way, and users must still be able to remove the rules that were created
+    /// with those releases.
     pub(super) fn parts(&self, literal: bool) -> (&str, &str) {
         let text = self.0.as_str();
         let starts_key = |before: &str| {

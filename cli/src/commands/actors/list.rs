@@ -48,11 +48,11 @@ pub(crate) struct ListArgs {
     #[arg(long, group = "only")]
     failing: bool,
 
-    /// Sort by mailbox or state size, largest first. Sorting by state scans every stored actor
+    /// Size to sort the actors by, largest first. Sorting by state size scans every stored actor
     #[arg(long, value_enum, value_name = "WHAT")]
     largest: Option<Largest>,
 
-    /// Maximum number of actors to list. 0 means no limit, except with --largest, where it means 1000
+    /// Maximum number of actors to list. 0 means no limit. With --largest, 0 means 1000 actors
     #[arg(long, default_value_t = 100, value_name = "N")]
     limit: usize,
 }

@@ -24,14 +24,14 @@ pub(crate) struct ActorArgs {
 /// The arguments of `callboard actors cancel`.
 #[derive(Args)]
 pub(crate) struct CancelArgs {
-    /// Actor that receives the call. For a timer or a delayed one-way call, the actor that created it. Give TYPE/KEY,
-    /// or only TYPE for a single-actor (NAMED) type
+    /// Actor that receives the call, as TYPE/KEY, or only TYPE for a single-actor (NAMED) type. To cancel a timer or a
+    /// delayed one-way call, give the actor that created the timer or call instead
     #[arg(value_name = "TYPE/KEY")]
     actor: ActorRef,
     /// Request id of the call to cancel. Default: the running call
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     request_id: String,
-    /// Cancel the timer with this name
+    /// Name of the timer to cancel
     #[arg(long, value_name = "NAME", conflicts_with = "request_id", value_parser = NonEmptyStringValueParser::new())]
     timer: Option<String>,
 }
@@ -54,7 +54,7 @@ pub(crate) struct AtArgs {
     /// Select the state at this revision
     #[arg(long, value_name = "N")]
     pub(super) revision: Option<u64>,
-    /// Select the latest state at or before this time, in Unix milliseconds
+    /// Timestamp in Unix milliseconds. Selects the state that the actor had at that moment
     #[arg(long, value_name = "MS")]
     pub(super) time: Option<i64>,
 }
@@ -106,13 +106,13 @@ impl CancelArgs {
         let answer = connection.call(connection.actors().cancel_call(request)).await?;
         if !answer.cancelled && !is_named {
             let advice =
-                "select a queued call with --request-id; `callboard actors get` lists them";
+                "select a queued call with --request-id; `callboard actors get` lists the queued calls";
             let text = format!("{} has no running call", self.actor);
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text).advice(advice));
         }
         if !answer.cancelled {
             let text = format!(
-                "{} has no queued or running call with this request id; it may have completed",
+                "{} has no queued or running call with this request id; the call may have completed",
                 self.actor
             );
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text));

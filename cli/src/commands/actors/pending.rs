@@ -1,4 +1,4 @@
-//! The output form of a named timer, tell or broadcast that an actor has committed but that is not yet delivered.
+//! The output form of a pending side effect: a named timer, tell or broadcast that is committed but not yet delivered.
 
 use callboard_proto::control::v1 as control;
 use serde::Serialize;

@@ -8,7 +8,7 @@ use crate::{args::Global, failure::Failure};
 /// The arguments of `callboard cluster transfer-leader`.
 #[derive(Args)]
 pub(crate) struct TransferArgs {
-    /// Id of the voter that becomes the leader. Default: any voter other than the current leader
+    /// Id of the voting node that becomes the leader. Default: any voting node other than the current leader
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
 }

@@ -31,14 +31,14 @@ impl Printable for LogFilter {
 /// The arguments of `callboard cluster log`.
 #[derive(Args)]
 pub(crate) struct LogArgs {
-    /// New filter, in the format of the `log.filter` setting, for example debug or info,callboard_data_plane=debug.
-    /// Omit it to show the current filter
+    /// New filter, in the format of the `log.filter` setting, for example `debug` or `info,callboard_data_plane=debug`.
+    /// Omit the argument to show the current filter
     #[arg(value_name = "FILTER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     filter: Option<String>,
-    /// Restore the filter from the node's settings
+    /// Return to the node's configured filter (`log.filter`)
     #[arg(long, conflicts_with = "filter")]
     reset: bool,
-    /// Restore the filter from the node's settings after this time, for example 10m
+    /// How long to use the new filter, for example 10m. The node then returns to its configured filter (`log.filter`)
     #[arg(long = "for", value_name = "TIME", value_parser = crate::duration::parse, requires = "filter")]
     lasts: Option<Duration>,
 }

@@ -16,7 +16,7 @@ pub(crate) struct DrainArgs {
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     node: u64,
 
-    /// Wait until the node owns no shards, for at most --timeout
+    /// Wait until the node owns no shards. --timeout limits the wait
     #[arg(long)]
     wait: bool,
 }
@@ -32,7 +32,7 @@ pub(crate) struct UndrainArgs {
 /// The arguments of `callboard cluster remove`.
 #[derive(Args)]
 pub(crate) struct RemoveArgs {
-    /// Node id, as shown by `callboard cluster status`. The id is never reused
+    /// Node id, as shown by `callboard cluster status`. The cluster never reuses the id of a removed node
     #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
     node: u64,
 }

@@ -20,12 +20,13 @@ use crate::{
 #[command(
     after_help = "Use this when a majority of the voting nodes have lost their data directories:\n  1. Stop all nodes \
                   and give each an empty data directory.\n  2. Run this command on one node.\n  3. Start that node \
-                  with `callboard serve`, and let the others join it.\n\nThe state store keeps its actors. Shards are \
-                  reassigned with epochs higher than any in the store.\nIf you pass a backup, only its cluster \
-                  metadata is used. Without a backup, actor types are recreated when hosts register them."
+                  with `callboard serve`, and let the others join it.\n\nThe state store keeps its actors. Each shard \
+                  is reassigned with a higher epoch, so that its previous owner can no longer write to the store.\nIf \
+                  you pass a backup, only its cluster metadata is used. Without a backup, actor types are recreated \
+                  when hosts register them."
 )]
 pub(crate) struct RecoverArgs {
-    /// File written by `callboard backup`. Without it, types and systems are recreated when hosts register them
+    /// File written by `callboard backup`. Without a backup, types and systems are recreated when hosts register them
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
 
@@ -67,7 +68,7 @@ pub(in crate::commands) fn rebuild(
 /// Prints the result of a recovery and the next steps.
 pub(in crate::commands) fn report(recovered: &Recovered, config: &Config, global: &Global) {
     global.reporter().paragraph(&format!(
-        "recovered cluster {} with node {} in {}; read the epochs of {} shards from the store.\nStart the \
+        "recovered cluster {} with node {} in {}; the epochs of {} shards were read from the store.\nStart the \
              node with `callboard serve` and the same settings. For a multi-node cluster, add --bootstrap-expect \
              1, then start the other nodes with --join and empty data directories",
         recovered.cluster_id,

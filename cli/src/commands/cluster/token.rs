@@ -18,7 +18,7 @@ use crate::{
     TOKEN=$(callboard cluster token --for 10m -o name)\n  \
     callboard serve --join 10.0.0.1:7072 --join-token \"$TOKEN\" --config callboard.toml")]
 pub(crate) struct TokenArgs {
-    /// How long the token is valid, at most 7d
+    /// How long the token is valid. The maximum is 7d (seven days)
     #[arg(long = "for", default_value = "1h", value_name = "TIME", value_parser = crate::duration::parse)]
     lasts: Duration,
 }

@@ -37,7 +37,7 @@ pub(crate) struct ExportArgs {
     #[arg(long)]
     all_systems: bool,
 
-    /// Resume an interrupted export after the last complete line of FILE.part, if it exists
+    /// Resume an interrupted export. If FILE.part exists, the export continues after that file's last complete line
     #[arg(long, requires = "file")]
     resume: bool,
 }
@@ -109,7 +109,7 @@ impl ExportArgs {
             fs::write(options, asked).map_err(wrong)?;
         } else if !self.resume {
             return Err(Failure::usage(format!("{shown} is an unfinished export"))
-                .advice("add --resume to continue it, or delete the file"));
+                .advice("add --resume to continue the export, or delete the file"));
         } else if fs::read_to_string(options).ok() != Some(asked) {
             return Err(Failure::usage(format!("{shown} was started with different options"))
                 .advice(format!(

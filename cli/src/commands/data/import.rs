@@ -18,10 +18,10 @@ use crate::{
 /// The arguments of `callboard import`.
 #[derive(Args)]
 #[command(
-    after_help = "The actor types must be registered, so start their hosts once first. A file is fully validated before \
-         anything is imported.\nAn interrupted import can be run again: actors that already have the imported \
-         state are left unchanged.\n\nExamples:\n  callboard import actors.jsonl\n  callboard --context old \
-         export | callboard --context new import - --on-conflict skip"
+    after_help = "The actor types must be registered, so a host of each type must have connected at least once. A \
+                  file is fully validated before anything is imported.\nAn interrupted import can be run again: \
+                  actors that already have the imported state are left unchanged.\n\nExamples:\n  callboard import \
+                  actors.jsonl\n  callboard --context old export | callboard --context new import - --on-conflict skip"
 )]
 pub(crate) struct ImportArgs {
     #[command(flatten)]

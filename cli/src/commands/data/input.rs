@@ -27,11 +27,11 @@ pub(super) struct Input {
     #[command(flatten)]
     selection: Selection,
 
-    /// Import all actors into this system, ignoring the system in each line
+    /// System to import all actors into. Overrides the system that each input line names
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     into_system: Option<String>,
 
-    /// Start at this line number
+    /// Number of the first input line to import
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(super) from_line: u64,
 }
@@ -70,7 +70,7 @@ impl Input {
         batches
     }
 
-    /// Passes each full batch to `send` until that returns false, and returns the final batch.
+    /// Passes each full batch to `send`, and stops early if `send` returns false. Returns the final batch.
     fn read(&self, system: &str, send: impl Fn(Batch) -> bool) -> Result<Batch, Failure> {
         self.selection.check()?;
         let unreadable = |error: io::Error| {
@@ -83,7 +83,7 @@ impl Input {
         let mut batch = Batch::default();
         for _ in 1..self.from_line {
             if reader.skip_until(b'\n').map_err(unreadable)? == 0 {
-                return Err(Failure::usage("the input ends before this line")
+                return Err(Failure::usage("the input ends before this line; pass a lower --from-line")
                     .at(&self.place(self.from_line)));
             }
         }

@@ -139,7 +139,7 @@ impl PurgeArgs {
                 let text =
                     format!("more than {ACTORS_MAX} actors are selected; nothing was deleted");
                 return Err(
-                    Failure::usage(text).advice("purge them in parts, by --type or --prefix")
+                    Failure::usage(text).advice("select fewer actors at a time with --type or --prefix")
                 );
             }
         }
@@ -219,8 +219,9 @@ impl PurgePlan {
             .collect()
     }
 
-    /// Deletes all items, and the actors last. A remaining schedule would recreate a deleted actor. Also, if the
-    /// command is interrupted and run again, it needs the actors' tags to find the remaining items.
+    /// Deletes the schedules and dead letters first, and then the actors. In the opposite order, a schedule could fire
+    /// and recreate a deleted actor. Also, if the command is interrupted and run again, it needs the actors' tags to
+    /// find the remaining items.
     async fn delete(
         self,
         connection: &Connection,
@@ -277,7 +278,7 @@ async fn purge(connection: &Connection, actors: &[ActorId]) -> Result<(), Failur
 async fn confirm(what: &str) -> Result<(), Failure> {
     if !io::stdin().is_terminal() {
         return Err(Failure::usage(format!("{what}, and there is no terminal to confirm it"))
-            .advice("see the list with --dry-run, then add --yes"));
+            .advice("list the affected items with --dry-run, then add --yes to confirm"));
     }
     output::print_stderr(&format!("{}. Type yes to continue:", output::visible(what)));
     // Read on a detached thread, so that Ctrl-C can end the command.

@@ -93,8 +93,8 @@ impl Selection {
         connection: &Connection,
         system: &str,
     ) -> Result<BTreeSet<(String, String)>, Failure> {
-        // The user named the types, so do not ask the node for the list. A user with access to only some keys of a type
-        // is not allowed to list that type.
+        // The user named the types, so do not ask the node for the list. A user with access to only some actors of a
+        // type is not allowed to list that type.
         if !system.is_empty() && !self.types.is_empty() {
             return Ok(self.types.iter().map(|name| (system.to_owned(), name.clone())).collect());
         }

@@ -65,7 +65,7 @@ impl BulkAction {
     ) -> Result<(), Failure> {
         if args.has_empty_source() {
             return Err(
-                Failure::usage("--source is empty").advice("use --all for every source type")
+                Failure::usage("--source is empty").advice("give an actor type, or use --all to select every type")
             );
         }
         let (mut client, mut summary) = (connection.dead_letters(), Summary::default());

@@ -12,22 +12,22 @@ pub(super) struct FilterArgs {
     /// Select only dead letters from actors of this type
     #[arg(long, value_name = "TYPE")]
     source: Option<String>,
-    /// Select only calls to actors of this type
+    /// Select only dead letters for calls to actors of this type
     #[arg(long, value_name = "TYPE", value_parser = type_name)]
     target: Option<String>,
-    /// Select only calls of this action
+    /// Select only dead letters for calls of this action
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     action: Option<String>,
-    /// Select only messages to this channel
+    /// Select only dead letters for messages to this channel
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     channel: Option<String>,
     /// Select only dead letters with this error reason, as shown in the REASON column of `list`
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     reason: Option<String>,
-    /// Select only dead letters that failed within this time, for example 2h
+    /// Maximum age of the dead letters to select. For example, 2h selects failures of the last two hours
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     since: Option<Duration>,
-    /// Select only dead letters that failed more than this time ago, for example 7d
+    /// Minimum age of the dead letters to select. For example, 7d selects failures that are more than seven days old
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     older_than: Option<Duration>,
 }

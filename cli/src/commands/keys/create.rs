@@ -23,22 +23,22 @@ use crate::{
     callboard keys create ops --role admin --everywhere --expires 90d\n  \
     export CALLBOARD_TOKEN=$(callboard keys create web --role caller -o name)")]
 pub(crate) struct CreateArgs {
-    /// Name of the key. Rules refer to it as key:NAME
+    /// Name of the API key. Access rules refer to the key as key:NAME
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// Role to grant to the key, repeatable
+    /// Role to grant to the API key, repeatable
     #[arg(long = "role", value_enum, required = true, value_name = "ROLE")]
     roles: Vec<Role>,
 
-    /// Scope of the roles: TYPE, TYPE/KEY or #CHANNEL. Default: the whole system
+    /// Actors or channels that the roles apply to: TYPE, TYPE/KEY or #CHANNEL. Default: the whole system
     #[arg(long, value_name = "TYPE/KEY")]
     on: Option<Scope>,
 
     #[command(flatten)]
     more: ScopeArgs,
 
-    /// How long the key is valid, for example 12h or 90d. Default: no expiry
+    /// How long the API key is valid, for example 12h or 90d. Default: no expiry
     #[arg(long, value_parser = crate::duration::parse, value_name = "TIME")]
     expires: Option<Duration>,
 }
@@ -70,7 +70,7 @@ impl Printable for NewKey {
 // === impl CreateArgs ===
 
 impl CreateArgs {
-    /// Creates the key and prints it.
+    /// Creates the API key and prints it.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let lasts_ms = match self.expires.map(|lasts| lasts.as_millis()) {
             None => 0,

@@ -12,7 +12,7 @@ use crate::{
 /// The arguments of `callboard keys revoke`.
 #[derive(Args)]
 pub(crate) struct RevokeArgs {
-    /// Name of the key
+    /// Name of the API key
     #[arg(value_name = "NAME")]
     name: String,
 }

@@ -56,7 +56,7 @@ fn size(text: &str) -> Result<u64, String> {
 }
 
 impl Limits {
-    /// Returns these limits, with unset ones taken from the existing limits in `there`.
+    /// Merges the flags into the system's current limits, `there`. A limit without a flag keeps its current value.
     fn over(self, there: Amounts) -> Amounts {
         Amounts {
             calls_per_second: self.calls_per_second.or(there.calls_per_second),

@@ -116,7 +116,7 @@ pub(super) async fn show(
         rollout.versions.iter().filter(|it| it.hosts == 0 && is_wanted(it))
     {
         global.reporter().note(&format!(
-            "no host of version {version} is connected: other versions run its actors"
+            "no host of version {version} is connected: hosts of other versions run the actors assigned to that version"
         ));
     }
     let mut connected = rollout.versions.iter().filter(|it| it.hosts > 0).peekable();

@@ -28,7 +28,8 @@ pub(crate) struct CreateArgs {
     #[command(flatten)]
     times: Times,
 
-    /// Replace an existing schedule with the same name. A delay given with --in starts again from now
+    /// Replace an existing schedule with the same name. With --in, the delay is counted from the moment of the
+    /// replacement
     #[arg(long)]
     replace: bool,
 
@@ -36,8 +37,8 @@ pub(crate) struct CreateArgs {
     #[arg(long)]
     paused: bool,
 
-    /// Request id (idempotency key). A retry with the same id does not create the schedule again, even if it has since
-    /// fired or been deleted. Default: a new id
+    /// Request id (idempotency key). A retry with the same id does not create the schedule again, even if the schedule
+    /// has since fired or been deleted. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }

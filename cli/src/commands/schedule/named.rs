@@ -25,8 +25,8 @@ pub(crate) struct DeleteArgs {
     #[arg(value_name = "NAME")]
     name: String,
 
-    /// Request id (idempotency key). A retry with the same id does not delete a schedule that has since been created
-    /// under the same name. Default: a new id
+    /// Request id (idempotency key). If a new schedule is created under the same name, a retry with the same id does
+    /// not delete the new schedule. Default: a new id
     #[arg(long, value_name = "REQUEST_ID")]
     key: Option<String>,
 }

@@ -24,7 +24,7 @@ pub(crate) struct PreviewArgs {
     #[arg(short, long, default_value_t = 5, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000))]
     count: u32,
 
-    /// Show firing times after this time. Default: now
+    /// Timestamp after which the preview starts, for example 2027-01-31T09:00:00Z. Default: now
     #[arg(long, value_name = "TIME", value_parser = time)]
     after: Option<i64>,
 }

@@ -16,20 +16,21 @@ use crate::{
 /// The flags that define when a schedule fires.
 #[derive(Args)]
 pub(super) struct Times {
-    /// Fire once at this time, for example 2027-01-31T09:00:00Z
+    /// Timestamp at which the schedule fires once, for example 2027-01-31T09:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time, group = "when")]
     at: Option<i64>,
 
-    /// Fire once after this delay, for example 90s or 2h
+    /// Delay after which the schedule fires once, for example 90s or 2h
     #[arg(long = "in", value_name = "DURATION", value_parser = crate::duration::parse, group = "when")]
     delay: Option<Duration>,
 
-    /// Fire repeatedly at this interval, for example 500ms, 15m or 1month. A monthly interval fires on the same day of
-    /// the month and at the same time. If a month lacks that day, it fires on the month's last day
+    /// Interval between runs, for example 500ms, 15m or 1month. A monthly schedule always fires on the same day of the
+    /// month, at the same time of day. If a month lacks that day, the schedule fires on the month's last day
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::interval, group = "when")]
     every: Option<Interval>,
 
-    /// Fire repeatedly by a cron expression: five fields, six with seconds first, or a shortcut such as @daily
+    /// Cron expression that defines when the schedule fires. Give five fields, six fields (the first is the seconds),
+    /// or a shortcut such as @daily
     #[arg(long, value_name = "LINE", group = "when")]
     cron: Option<String>,
 
@@ -37,19 +38,19 @@ pub(super) struct Times {
     #[arg(long, value_name = "ZONE", conflicts_with_all = ["at", "delay"], requires = "when")]
     zone: Option<String>,
 
-    /// Delay each run by a varying amount, up to this long
+    /// Maximum delay to add to each run, for example 30s. The actual delay varies from run to run
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     pub(super) jitter: Option<Duration>,
 
-    /// Do not fire before this time
+    /// Earliest timestamp at which the schedule may fire, for example 2027-01-31T09:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time)]
     from: Option<i64>,
 
-    /// Do not fire after this time
+    /// Latest timestamp at which the schedule may fire, for example 2027-12-31T23:00:00Z
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<i64>,
 
-    /// End after this many firings
+    /// Number of times that the schedule fires before it ends
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     times: Option<u64>,
 
@@ -57,8 +58,9 @@ pub(super) struct Times {
     #[arg(long, value_enum, value_name = "POLICY")]
     overlap: Option<OverlapFlag>,
 
-    /// How late a run may still start. A run that would start later is skipped and counted as missed. By default, a
-    /// late run starts unless the next run is already due, and a one-time schedule fires however late it is
+    /// How long after its due time a run may still start, for example 10m. After that, the run is skipped and counted
+    /// as missed. Without this flag, a late run is skipped only if the next run is already due, so a one-time schedule
+    /// always fires
     #[arg(long, value_name = "DURATION", value_parser = crate::duration::parse)]
     pub(super) catch_up: Option<Duration>,
 }
@@ -73,7 +75,7 @@ pub(super) struct Call {
     /// Name of the action, exactly as the actor defines it
     action: String,
 
-    /// The argument as JSON; @FILE reads a file, - reads stdin
+    /// The action's argument as JSON. Use @FILE to read it from a file, or - to read it from stdin
     #[arg(short, long, value_name = "JSON|@FILE|-", allow_negative_numbers = true)]
     data: Option<String>,
 
@@ -114,7 +116,7 @@ impl Times {
             (_, _, Some(Interval::Months(months)), _) => When::IntervalMonths(months),
             (.., Some(line)) => When::Cron(line.clone()),
             (None, None, None, None) => {
-                return Err(Failure::usage("a schedule needs a time".to_owned())
+                return Err(Failure::usage("the command does not specify when the schedule fires".to_owned())
                     .advice("pass one of --at, --in, --every or --cron"));
             }
         };

@@ -20,8 +20,8 @@ use crate::{
 #[derive(Args)]
 #[command(
     after_help = "Always specify the actor, the action and the timing, even if they do not change. Other options keep \
-                  their values if you omit them. --metadata adds to the current entries. If an --every schedule has \
-                  no start time (--from), a change restarts its interval from now.\n\n\
+                  their values if you omit them. --metadata adds entries to the schedule's current metadata. If an \
+                  --every schedule has no start time (--from), changing the schedule restarts the interval.\n\n\
     Examples:\n  \
     callboard schedule update report Report/daily Send --cron '0 7 * * *' --zone Europe/Berlin\n  \
     callboard schedule update poll Feed/news Refresh --every 5m --if-generation 2\n  \
@@ -38,11 +38,12 @@ pub(crate) struct UpdateArgs {
     #[command(flatten)]
     times: Times,
 
-    /// Remove the current values of these options, separated by commas
+    /// Comma-separated names of the options to remove from the schedule
     #[arg(long, value_enum, value_delimiter = ',', value_name = "OPTION")]
     clear: Vec<Part>,
 
-    /// Update only if the schedule still has this generation (version number), as shown by `callboard schedule get`
+    /// Expected generation (version number) of the schedule, as shown by `callboard schedule get`. The update fails if
+    /// the schedule has a different generation
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     if_generation: u64,
 }
@@ -95,7 +96,7 @@ impl UpdateArgs {
         }
         let kept = carried.kept.join(", ");
         let kept = (!kept.is_empty())
-            .then(|| format!("the schedule keeps its {kept}; --clear removes them"));
+            .then(|| format!("the schedule keeps its {kept}; use --clear to remove options"));
         let request =
             UpdateScheduleRequest { system, name, spec: Some(spec.clone()), if_generation };
         let answer = connection.call(connection.schedules().update_schedule(request)).await;
@@ -110,8 +111,8 @@ impl UpdateArgs {
         if is_unread {
             output::print_stderr(
                 "warning: you may not view this schedule, so its previous argument, metadata, time zone and limits \
-                 could not be kept. It now has only the options of this command. Add `--clear all` to silence this \
-                 warning",
+                 could not be kept. The schedule now has only the options given in this command. Add `--clear all` to \
+                 silence this warning",
             );
         }
         if let Some(zone) = carried.lost_zone {

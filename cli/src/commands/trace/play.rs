@@ -161,7 +161,7 @@ impl PlayArgs {
     }
 
     /// Fetches the actor types. Unless `--overwrite` is set, fails if a recorded actor already has state, which
-    /// suggests that this is the original cluster.
+    /// suggests that the user is connected to the cluster where the turns were recorded.
     async fn prepare(
         &self,
         connection: &Connection,
@@ -208,7 +208,7 @@ async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> 
             turn.r#type,
             connection.address()
         );
-        return Err(Failure::new(Exit::Unavailable, "NO_HOST", text).advice("start one there"));
+        return Err(Failure::new(Exit::Unavailable, "NO_HOST", text).advice("connect a host to that node"));
     }
     let definition = found.definition.unwrap_or_default();
     let stores = definition.durability() != Durability::Volatile;

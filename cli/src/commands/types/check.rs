@@ -34,7 +34,7 @@ pub(crate) struct CheckArgs {
     #[arg(value_name = "TYPE")]
     actor_type: String,
 
-    /// Number of states to check. Every run selects the same sample
+    /// Number of stored actor states to check. Repeating the command selects the same actors
     #[arg(long, value_name = "N", default_value_t = 1_000, conflicts_with = "all")]
     sample: usize,
 
@@ -124,7 +124,7 @@ impl CheckArgs {
         let mut session = connection
             .within_timeout(
                 port.session(&global.system, &self.actor_type),
-                "the program did not connect, or did not register this type; check that it reads the node's \
+                "the program did not connect, or did not register this type; check that the program reads the node's \
                      address from CALLBOARD_SERVER",
             )
             .await?;

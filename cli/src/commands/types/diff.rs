@@ -24,7 +24,7 @@ const REGISTERED: &str = "registered";
 #[command(after_help = "Examples:\n  \
     callboard types diff registered proto/\n  \
     callboard types diff released.binpb cart.proto --policy json -o json\n\n\
-    The exit code is 6 if the policy refuses a change.")]
+    The exit code is 6 if the compatibility policy refuses a change.")]
 pub(crate) struct DiffArgs {
     /// Old version: a proto file, a directory of proto files, a descriptor set, or the word `registered` for the
     /// version that is registered in the cluster
@@ -45,7 +45,8 @@ pub(crate) struct DiffArgs {
     #[arg(long, value_enum)]
     policy: Option<PolicyArg>,
 
-    /// Ignore changes to the state. Use this if the new hosts raise the state version and migrate the old state
+    /// Ignore changes to the schema of the actor state. Use this if the new hosts raise the state version and migrate
+    /// the old state
     #[arg(long)]
     migrates: bool,
 }

@@ -13,13 +13,13 @@ use crate::{args::Global, connection::Connection, failure::Failure, output::Prin
 /// A compatibility policy, which selects the breaking changes to reject.
 #[derive(Clone, Copy, ValueEnum)]
 pub(super) enum PolicyArg {
-    /// Reject nothing
+    /// Accept every schema change
     None,
     /// Reject changes that make encoded messages decode incorrectly
     Wire,
-    /// Also reject changes to names or the JSON form
+    /// Like `wire`, but also reject changes to names or the JSON form
     Json,
-    /// Also reject removals
+    /// Like `json`, but also reject removals from the schema
     Strict,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct PolicyArgs {
     /// Name of the type
     #[arg(value_name = "TYPE")]
     actor_type: String,
-    /// New policy. Omit it to show the current one
+    /// New compatibility policy. Omit it to show the current policy
     #[arg(value_enum)]
     policy: Option<PolicyArg>,
 }
@@ -114,7 +114,8 @@ impl PruneArgs {
     }
 }
 
-/// Fetches the policy and rollout of the type `name`. If `name` is empty, fetches them for every type that has them.
+/// Fetches the policy and rollout of the type `name`. If `name` is empty, the result covers every type that has a
+/// policy or a rollout.
 pub(crate) async fn list(
     connection: &Connection,
     system: &str,

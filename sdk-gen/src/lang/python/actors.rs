@@ -37,7 +37,8 @@ struct Actors<'a> {
 }
 
 impl Actors<'_> {
-    /// Reserves the names that this file declares, then the message names, so that only SDK names ever need an alias.
+    /// Reserves the names that this file declares, and then the names of messages. If one of these names collides with
+    /// an import from the SDK, the SDK's name gets the alias.
     fn reserve(&mut self) {
         let file = self.file;
         for (service, settings) in file.actors() {

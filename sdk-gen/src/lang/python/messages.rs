@@ -113,7 +113,7 @@ fn imports(p: &mut Printer, file: &File, model: &Model) {
     if !file.all_enums().is_empty() {
         p.line("from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper");
     }
-    // Importing a dependency registers its descriptor, which must happen before this one is added.
+    // Importing a dependency registers its descriptor, which must happen before this file's descriptor is added.
     let mut dependencies = file.descriptor_dependencies.clone();
     dependencies.sort();
     for dependency in &dependencies {

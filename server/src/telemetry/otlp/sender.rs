@@ -1,4 +1,5 @@
-//! Sends the export requests of one signal. Retries failures, counts dropped data, and logs when the outcome changes.
+//! Sends the export requests of one signal (traces or metrics). Retries failures, counts dropped data, and logs when
+//! the outcome changes.
 
 use std::{
     mem::{Discriminant, discriminant},
@@ -22,7 +23,7 @@ use crate::{
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest pause before a retry. With the timeout, it limits the number of attempts.
 const BACKOFF_MIN: Duration = Duration::from_millis(500);
-/// The longest pause that the node chooses itself.
+/// The longest pause before a retry, unless the collector requests a longer pause with `Retry-After`.
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// The longest `Retry-After` that is honoured, so that an excessive value cannot stop telemetry indefinitely.
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(5);

@@ -30,7 +30,8 @@ use crate::failure::{Exit, Failure};
 const CHECK: &str = "$check";
 /// The capacity of the queue of messages to the program.
 const QUEUE: usize = 16;
-/// The maximum number of states sent at once, regardless of the program's credits, because all are held in memory.
+/// The maximum number of states sent at once, even if the program would accept more. The limit exists because these
+/// states are all held in memory.
 const AT_A_TIME_MAX: usize = 64;
 /// How long the program may take for one state, in milliseconds.
 const TURN_TIMEOUT_MS: u32 = 30_000;
@@ -211,7 +212,7 @@ fn welcome(address: SocketAddr) -> Welcome {
         session_id: 1,
         node_id: 1,
         protocol_major: 1,
-        // Hosts with internal actions refuse an earlier version.
+        // Announce minor version 1, because a host with internal actions refuses earlier protocol versions.
         protocol_minor: 1,
         server_version: env!("CARGO_PKG_VERSION").to_owned(),
         nodes: vec![NodeAddress { node_id: 1, address: address.to_string() }],

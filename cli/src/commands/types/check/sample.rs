@@ -65,7 +65,7 @@ pub(super) async fn keys(
     }
 }
 
-/// Reads states. Actors that were deleted meanwhile are left out.
+/// Reads states. Actors that were deleted after their keys were listed are left out.
 pub(super) async fn states(
     connection: &Connection,
     system: &str,
