@@ -7,8 +7,8 @@
 const waiting = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**
- * Calls `run` once when the signal is aborted. Returns a function that unregisters the callback; the caller must call
- * it when the callback is not needed any more.
+ * Calls `run` once when the signal is aborted. Returns a function that unregisters the callback. The caller must call
+ * that function when the callback is not needed any more.
  */
 export function onAbort(signal: AbortSignal | undefined, run: () => void): () => void {
   if (signal === undefined) {

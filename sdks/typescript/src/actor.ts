@@ -52,7 +52,7 @@ export interface ReadonlyList<T> extends Array<T> {
 
 /** Orders an actor's writes to external systems. A later turn has a greater (epoch, revision) pair. */
 export interface FencingToken {
-  /** Increases each time the actor's shard moves to a new owner. */
+  /** The epoch of the actor's shard, which increases each time the shard moves to a new owner. */
   readonly epoch: bigint;
   /** The revision that the actor will have if this turn commits. */
   readonly revision: bigint;
@@ -67,8 +67,8 @@ export interface TurnFacts extends Invoker {
   /** The actor that made the call; undefined if an external client made it. */
   readonly caller: ActorAddress | undefined;
   /**
-   * The authenticated identity that made the original external call, such as `key:web`, `cert:cart` or `jwt:alice`. It
-   * propagates through calls between actors. Undefined if the identity is unknown.
+   * The authenticated identity that made the original external call, such as `key:web`, `cert:cart` or `jwt:alice`.
+   * Calls between actors pass the identity on. The value is undefined if the identity is unknown.
    */
   readonly principal: string | undefined;
   /** The caller's metadata. */
@@ -79,7 +79,7 @@ export interface TurnFacts extends Invoker {
   readonly requestId: string;
   /**
    * An idempotency key for requests to external systems. It usually equals `requestId`. Unlike `requestId`, it also
-   * stays the same across the attempts of a saga step, both in the step and in the actors that it calls.
+   * stays the same across the attempts of a saga step, both in the step and in the actors that the step calls.
    */
   readonly idempotencyKey: string;
   /** When the logical call was first made, by the caller's clock. */
@@ -90,10 +90,11 @@ export interface TurnFacts extends Invoker {
   readonly fencingToken: FencingToken;
   /** The time by which the turn must finish. */
   readonly deadline: Date;
-  /** Aborted when the call is cancelled, the turn times out, or the host loses its session. */
+  /** A signal that is aborted when the call is cancelled, the turn times out, or the host loses its session. */
   readonly signal: AbortSignal;
   /**
-   * Reports that the action is still making progress, which restarts the turn timeout. Cheap enough to call in a loop.
+   * Reports that the action is still making progress, which restarts the turn timeout. This method is cheap enough to
+   * call in a loop.
    */
   heartbeat(): void;
   /**
@@ -107,7 +108,7 @@ export interface TurnFacts extends Invoker {
   now(): Date;
   /**
    * Returns a reference for calling another actor from this turn. The request ids of these calls are derived from the
-   * turn's request id, so a turn that runs again does not apply them twice.
+   * turn's request id, so a turn that runs again does not apply the calls twice.
    */
   ref<Actions extends ActionMap>(def: Pick<ActorDef<Actions>, "type" | "actions">, key?: string): RefTo<Actions>;
 }
@@ -130,8 +131,9 @@ export interface Ctx<State> extends TurnFacts {
    */
   tell(call: Call, options?: TellOptions): void;
   /**
-   * Sets a named timer that calls this actor once: `ctx.setTimer("close", to(lot, ctx.self.key).close(), { at })`. It
-   * replaces any timer with the same name, and is committed with the turn. Only durable types support named timers.
+   * Sets a named timer that calls this actor once: `ctx.setTimer("close", to(lot, ctx.self.key).close(), { at })`. The
+   * timer replaces any timer with the same name, and is committed with the turn. Only durable types support named
+   * timers.
    */
   setTimer(name: string, call: Call, options?: TellOptions): void;
   /**
@@ -196,7 +198,7 @@ export interface ActorFactory<Def extends ActorDef = ActorDef> {
   readonly def: Def;
   /** Settings that override those of `def`. They refer to actions by method name. */
   readonly settings?: ActorSettings;
-  /** Creates the instance for one turn. Must be cheap. */
+  /** Creates the instance for one turn. It runs for every turn, so it must be cheap. */
   readonly create: () => Actor<unknown>;
 }
 

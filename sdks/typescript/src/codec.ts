@@ -14,7 +14,7 @@ import { writeJson } from "./json/write.js";
 export interface Codec<Value, Init = Value> {
   /** Full name of the protobuf message; empty for JSON. */
   readonly typeName: string;
-  /** The descriptor of that message; undefined for JSON. */
+  /** The descriptor of the protobuf message; undefined for JSON. */
   readonly schema: DescMessage | undefined;
   /** Encodes a value. Returns undefined for "no value". */
   encode(value: Init): Payload | undefined;

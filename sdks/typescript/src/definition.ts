@@ -28,8 +28,9 @@ export type Durability = "durable" | "snapshot" | "volatile";
 /**
  * Which actors of a type receive a channel's messages.
  *
- * - "active": the actors that are in memory, at most once.
- * - "every": every actor with a stored state, exactly once. The single actor of a named type is always included.
+ * - "active": the actors that are in memory receive each message at most once.
+ * - "every": every actor with a stored state receives each message exactly once. The single actor of a named type is
+ *   always included.
  */
 export type Deliver = "active" | "every";
 
@@ -42,8 +43,8 @@ export interface ChannelSettings<Names extends string = string> {
 }
 
 /**
- * The names that mark an action as the init action. A node runs it, without an argument, at the start of each
- * activation.
+ * The names that mark an action as the init action. A node runs the init action, without an argument, at the start of
+ * each activation.
  *
  * @internal
  */
@@ -71,15 +72,18 @@ export interface RetrySettings {
   readonly attempts?: number;
   /** The pause after the first attempt. It doubles after each further attempt. Default 1 s. */
   readonly pause?: Duration;
-  /** The longest pause, at most a day. Default 1 minute. */
+  /** The longest pause between attempts, which can be at most one day. Default 1 minute. */
   readonly maxPause?: Duration;
-  /** Reasons of `ActorError`s that are also retried. By default, an `ActorError` is the call's final result. */
+  /** The `ActorError` reasons to retry. By default, an `ActorError` is the call's final result. */
   readonly reasons?: readonly string[];
 }
 
 /** Settings of one action. */
 export interface ActionSettings {
-  /** True if only actors, timers, schedules and channel subscriptions may call it. Other callers get PERMISSION_DENIED. */
+  /**
+   * True if only actors, timers, schedules and channel subscriptions may call the action. Other callers get
+   * PERMISSION_DENIED.
+   */
   readonly internal?: boolean;
   /**
    * The retry policy for one-way calls. Default: up to ten attempts after an unexpected exception or an `ActorError`
@@ -88,9 +92,9 @@ export interface ActionSettings {
   readonly retry?: RetrySettings;
   /** How long one turn of this action may take. Default: the type's `turnTimeout`. */
   readonly turnTimeout?: Duration;
-  /** The codec that converts the argument to and from JSON. Only for actors without protos. */
+  /** The codec that converts the argument to and from JSON. Only actors without protos use this setting. */
   readonly argument?: ValueCodec<any>;
-  /** The codec that converts the reply to and from JSON. Only for actors without protos. */
+  /** The codec that converts the reply to and from JSON. Only actors without protos use this setting. */
   readonly reply?: ValueCodec<any>;
 }
 
@@ -104,15 +108,18 @@ export interface ActorSettings<Names extends string = string> {
   /** The channels that the type subscribes to, each with the action that receives its messages. */
   readonly channels?: Readonly<Record<string, Names | ChannelSettings<Names>>>;
   /**
-   * Makes the type pooled: it has no state and no keys, and many instances run concurrently. Replaces `kind` and
-   * `durability`.
+   * The size of the pool. Setting it makes the type pooled: the type has no state and no actor keys, and many instances
+   * run concurrently. This setting replaces `kind` and `durability`.
    */
   readonly pooled?: PoolSettings;
   /** How much state history to retain. Default: none. */
   readonly history?: HistorySettings;
-  /** One actor, or one per key. Default "keyed", which nodes report as "unnamed". Fixed once the type is registered. */
+  /**
+   * Whether the type has a single actor ("named") or one actor per key ("keyed"). The default is "keyed", which nodes
+   * report as "unnamed". The kind cannot change once the type is registered.
+   */
   readonly kind?: Kind;
-  /** Default "durable". Fixed once the type is registered. */
+  /** How the state is stored. The default is "durable". The durability cannot change once the type is registered. */
   readonly durability?: Durability;
   /** How long an actor may be idle before it is deactivated. Default 60 s. */
   readonly idleTimeout?: Duration;
@@ -122,7 +129,10 @@ export interface ActorSettings<Names extends string = string> {
   readonly turnTimeout?: Duration;
   /** How many calls may wait for one actor. Default 1,000. */
   readonly mailboxLimit?: number;
-  /** The number of shards that the keys are spread over. Fixed by the first registration. Default 64. */
+  /**
+   * The number of shards that the type's actors are spread over. The number cannot change once the type is registered.
+   * Default 64.
+   */
   readonly shards?: number;
   /**
    * If true, each turn waits until the previous turn has committed. By default a turn may start earlier, and only its
@@ -130,16 +140,16 @@ export interface ActorSettings<Names extends string = string> {
    */
   readonly speculationOff?: boolean;
   /**
-   * How long the results of calls are retained for deduplication, so that a retried call is applied once. From 10
-   * minutes (the default) to 7 days.
+   * How long the results of calls are retained for deduplication, so that a retried call is applied once. The duration
+   * must be between 10 minutes (the default) and 7 days.
    */
   readonly outcomes?: Duration;
   /** The version of the state's format. Increase it when older states need to go through `migrate`. */
   readonly stateVersion?: number;
   /**
-   * Converts a state from an older version, before any other code sees it. Receives the stored value (JSON, or the
-   * protobuf message) and its version, which is 0 if it had none. Returns the state in the current format. The result
-   * is stored by the next turn that changes the state.
+   * Converts a state from an older version, before any other code sees it. The function receives the stored value
+   * (JSON, or the protobuf message) and the stored version, which is 0 for an unversioned state. Returns the state in
+   * the current format. The result is stored by the next turn that changes the state.
    */
   readonly migrate?: (stored: any, fromVersion: number) => unknown;
   /**
@@ -152,7 +162,7 @@ export interface ActorSettings<Names extends string = string> {
   readonly schemas?: ActorSchemas;
   /**
    * The codec that converts the state to and from JSON. Required if the state contains a `Date`, `Map`, `Set`, bytes or
-   * class instances. Only for actors without protos.
+   * class instances. Only actors without protos use this setting.
    */
   readonly codec?: ValueCodec<any>;
   /** Settings of individual actions. */

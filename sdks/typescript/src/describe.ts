@@ -56,8 +56,8 @@ export type Described<Actions extends ActionMap> =
 /**
  * Describes calls to an actor without making them: `to(audit, "main").overflow({ id })`.
  *
- * @param key May be omitted for named and pooled types.
- * @param system Default: the system of the actor or client that makes the call.
+ * @param key The actor's key. It may be omitted for named and pooled types.
+ * @param system The target actor's system. Default: the system of the actor or client that makes the call.
  * @throws CallboardError INVALID_ACTOR_KEY if the key is undefined, or is required and omitted.
  */
 export function to<Actions extends ActionMap>(
@@ -78,7 +78,7 @@ export function to<Actions extends ActionMap>(
 declare const answersFor: unique symbol;
 
 /**
- * The result of `ctx.pipe` and `ctx.forward`. An action returns it to pass its call on to another actor.
+ * The result of `ctx.pipe` and `ctx.forward`. An action returns this value to pass its call on to another actor.
  *
  * - `Arg`: the type that the current action's argument must have, so that the other actor accepts it.
  * - `Reply`: the other actor's reply type.
@@ -88,7 +88,7 @@ export interface Next<in Arg, out Reply> {
   readonly [answersFor]: (argument: Arg) => Reply;
 }
 
-/** The result of forwarding to action `A`, which receives this action's argument and replies to its caller. */
+/** The result of forwarding to action `A`, which receives this action's argument and replies to the original caller. */
 export type ForwardTo<A extends AnyAction> = Next<ArgOf<A>, ReplyOf<A>>;
 
 /** The run-time value behind `Next`: a pipe or a forward. @internal */

@@ -80,7 +80,8 @@ export class CallboardError extends Error {
   /** True if an actor's own code raised the error; false if Callboard rejected the call or could not complete it. */
   readonly fromActor: boolean;
   /**
-   * True if the actor's code threw an unexpected exception. Any side effects that it had outside Callboard are unknown.
+   * True if the actor's code threw an unexpected exception. In that case, it is unknown which effects the action had
+   * outside Callboard.
    */
   readonly crashed: boolean;
   /** Machine-readable details as strings. */
@@ -110,8 +111,9 @@ export class CallboardError extends Error {
 }
 
 /**
- * An error that an action throws on purpose. It discards the action's changes to state and tags, and reaches the caller
- * unchanged. It is stored as the call's result, so a retry receives the same error, unless `tryAgain` is set.
+ * An error that an action throws on purpose. Throwing it discards the action's changes to state and tags. The caller
+ * receives the error unchanged. Unless `tryAgain` is set, the error is stored as the call's result, so a retry receives
+ * the same error.
  */
 export class ActorError extends CallboardError {
   override readonly name = "ActorError";

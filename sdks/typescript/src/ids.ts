@@ -16,7 +16,8 @@ let used = POOL_BYTES;
 /**
  * Returns the request id of a call: the caller's idempotency key, or a new id if there is none.
  *
- * @throws CallboardError INVALID_ARGUMENT if the key is empty. Replacing it would silently disable deduplication.
+ * @throws CallboardError INVALID_ARGUMENT if the idempotency key is empty. Generating an id instead would silently
+ *   disable deduplication.
  */
 export function requestIdOf(key: string | undefined, nowMs?: number): string {
   if (key === "") {

@@ -24,23 +24,24 @@ export interface CallOptions {
    */
   readonly timeout?: Duration;
   /**
-   * Deduplicates calls: two calls to one actor with the same key are applied once. 1 to 128 bytes. By default, each
-   * call gets a new id, which its retries share. Inside a turn, omit it: ids are derived from the turn's request id.
+   * A string of 1 to 128 bytes that is used as the call's request id. If an actor receives two calls with the same
+   * idempotency key, it applies only the first. By default, each call gets a new request id, which its retries reuse.
+   * Do not set this option inside a turn, where each call's request id is derived from the turn's request id.
    */
   readonly idempotencyKey?: string;
-  /** Metadata that is sent with the call. At most 64 entries and 8 KiB in total. */
+  /** Metadata that is sent with the call. The limit is 64 entries and 8 KiB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Cancels the call when aborted. The action may still have run. */
+  /** A signal that cancels the call. The action of a cancelled call may still have run. */
   readonly signal?: AbortSignal;
   /**
-   * Set to false to make only one attempt. Default true: retryable errors are retried with the same request id. Inside
-   * a turn, the server handles retries.
+   * Whether to retry the call, with the same request id, after a retryable error. The default is true. If false, the
+   * client makes only one attempt. Inside a turn, the server handles retries.
    */
   readonly retry?: boolean;
   /**
-   * A callback that receives the reply metadata, if the action set any, before the reply is returned. For a stream, it
-   * is called before the first message and at the end. If the call fails, the metadata is in the error's
-   * `replyMetadata`. Not supported inside a turn.
+   * A callback that receives the reply metadata, if the action set any, before the reply is returned. For a stream, the
+   * callback runs before the first message and at the end. If the call fails, the metadata is in the error's
+   * `replyMetadata`. This option is not supported inside a turn.
    */
   readonly onReplyMetadata?: (entries: Readonly<Record<string, string>>) => void;
 }
@@ -64,7 +65,10 @@ export interface Invoked<Reply> {
   readonly reply: Reply;
   /** The call's request id. */
   readonly requestId: string;
-  /** The state revision that the reply is based on. It is 0 if the actor has none, and for calls made inside a turn. */
+  /**
+   * The state revision that the reply is based on. The value is 0 if the actor has no revision, or if the call was made
+   * inside a turn.
+   */
   readonly revision: bigint;
   /** True if the call's changes are durably committed. */
   readonly durable: boolean;

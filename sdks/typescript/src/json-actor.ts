@@ -121,7 +121,7 @@ type Action<H, Argument = undefined, Reply = undefined> = ActionDef<
 > &
   (Yielded<H> extends undefined ? unknown : Streaming);
 
-/** The types in the state that JSON cannot represent; never if the state has a codec. */
+/** The types in the state that JSON cannot represent, or `never` if the state has a codec. */
 type NonJsonInState<State, StateCodec, Schemas> = Schemas extends { readonly state: infer S }
   ? NonJson<InputOf<S>>
   : [StateCodec] extends [undefined]
@@ -191,9 +191,9 @@ export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, Pe
    */
   readonly schemas?: Schemas & ActorSchemas;
   /**
-   * Converts a state from an older version, before any other code sees it. Receives the stored JSON and its version,
-   * which is 0 if it had none. Returns JSON in the current format, which `codec` then decodes. The result is stored by
-   * the next turn that changes the state.
+   * Converts a state from an older version, before any other code sees it. The function receives the stored JSON and
+   * the stored version, which is 0 for an unversioned state. Returns JSON in the current format, which `codec` then
+   * decodes. The result is stored by the next turn that changes the state.
    *
    * The return type is partial, because the compiler cannot see fields that are copied from the stored state:
    * `({ ...stored, title: stored.name })`.
@@ -209,8 +209,9 @@ export interface JsonActorSpec<State, Actions, Reads, StateCodec = undefined, Pe
     SettingsByAction<NameIn<NoInfer<Actions>, NoInfer<Reads>>> &
     ActionNameCheck<PerAction, NameIn<NoInfer<Actions>, NoInfer<Reads>>>;
   /**
-   * Runs at the start of each activation, before any call, as a separate turn with its own commit. Convert old states
-   * in `migrate`, not here: an actor can stay active across a deploy, and `init` does not run again in that case.
+   * A function that runs at the start of each activation, before any call. It runs as a separate turn with its own
+   * commit. Convert old states in `migrate`, not here: an actor can stay active across a deploy, and `init` does not
+   * run again in that case.
    */
   readonly init?: (ctx: Ctx<StateBy<Schemas, State>>) => Awaitable<void>;
   /** Actions that may change state. An async generator, here or in `reads`, is a streaming action. */

@@ -40,12 +40,15 @@ export interface ActorLog {
 
 const RANK: Record<LogLevel, number> = { debug: 0, info: 1, warn: 2, error: 3 };
 
-/** Control characters except the tab, Unicode's line separators, and its text direction overrides. */
+/**
+ * The characters to escape: Unicode line separators, text direction overrides, and all control characters except the
+ * tab.
+ */
 const UNSAFE = /[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]/g;
 
 /**
- * Escapes unsafe characters. Keys, action names and error messages come from callers, who could otherwise forge log
- * lines or send terminal escape sequences.
+ * Escapes unsafe characters. Actor keys, action names and error messages come from callers, who could otherwise forge
+ * log lines or send terminal escape sequences.
  */
 function escaped(text: string): string {
   return text.replace(UNSAFE, (found) => (found === "\n" ? "\\n" : `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`));

@@ -32,8 +32,8 @@ export interface SagaStep<State, Data> {
    */
   readonly action: (ctx: Ctx<State>, data: Data) => Awaitable<Data | void>;
   /**
-   * Undoes the step. It also runs for a step that used up its attempts and may never have taken effect, so it must
-   * check that there is something to undo.
+   * Undoes the step. The compensation also runs for a step that used up its attempts and may never have taken effect.
+   * The compensation must therefore check that there is something to undo.
    */
   readonly compensate?: (ctx: Ctx<State>, data: Data) => Awaitable<Data | void>;
 }
@@ -44,13 +44,16 @@ export interface SagaProgress<Data> {
   id: string;
   /** The saga's status. */
   status: SagaStatus;
-  /** The step to run or compensate next. When the saga has finished, the last step that was processed. */
+  /** The step to run or compensate next. When the saga has finished, this is the last step that was processed. */
   step: string;
   /** The sequence number of the most recently scheduled turn. */
   turn: number;
   /** The number of failed attempts of the current step or compensation. */
   attempt: number;
-  /** Always 0, except in sagas that an earlier SDK version started to compensate. */
+  /**
+   * The number of rejected compensation attempts. It is always 0, except in sagas that an earlier SDK version started
+   * to compensate.
+   */
   refused: number;
   /**
    * For each call of the current step, by call index: how many times it has needed a new request id. See
@@ -64,8 +67,8 @@ export interface SagaProgress<Data> {
 }
 
 /**
- * The argument of the calls that the coordinator sends to itself: run a step (`turn`), or check for a lost turn
- * (`watch`).
+ * The argument of the calls that the coordinator sends to itself. Such a call either runs a step (`turn`) or checks for
+ * a lost turn (`watch`).
  */
 export interface SagaTurn {
   readonly saga: string;
@@ -273,7 +276,7 @@ export class Saga<State, Data> {
   /**
    * Retries the current step or compensation. If no attempts are left:
    *
-   * - For a step, the saga starts compensating. It includes this step, which may have taken effect.
+   * - For a step, the saga starts compensating. The current step is compensated too, because it may have taken effect.
    * - For a compensation, the saga fails.
    */
   #retry(ctx: Ctx<State>, progress: SagaProgress<Data>, delayMs: number): void {

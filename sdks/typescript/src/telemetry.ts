@@ -21,7 +21,7 @@ interface Registered {
 export interface TurnSpan {
   /** Runs the action with the span as the active one. */
   around<T>(action: () => T): T;
-  /** Returns the trace context for outgoing calls: that of the active span, or else that of this span. */
+  /** Returns the trace context for outgoing calls. Uses the active span, or the turn's span if none is active. */
   entries(): Metadata | undefined;
   /** Ends the span. Call it once. `end` is undefined if the host lost its session during the turn. */
   end(end: TurnCompletion | undefined, thrown?: unknown): void;

@@ -49,7 +49,7 @@ Answer = Union[Forward[Req, Rep], Pipe[Rep], Rep]
 _FACTORY = "__callboard_factory__"
 _MIGRATIONS = ("migrate", "migrate_bytes")
 
-#: The host checks this many turns of each read-only action for state changes. It does not check
+#: How many turns of each read-only action are checked for state changes. The host does not check
 #: every turn, because a check costs as much as encoding the state.
 READS_CHECKED = 100
 

@@ -130,8 +130,10 @@ class ActorTools:
         revision: int | None = None,
         time: datetime | None = None,
     ) -> Past[S]:
-        """Returns an earlier state of an actor. Pass either `revision` or `time`. A time selects
-        the last revision that was committed at or before it.
+        """Returns an earlier state of an actor.
+
+        Pass either `revision` or `time`. `time` selects the last revision that was committed at or
+        before that instant.
         """
         request = pb.GetRevisionRequest(actor=self._actor(actor, key))
         _fill_at(request, revision, time)

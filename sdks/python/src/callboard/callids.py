@@ -70,7 +70,7 @@ def derived_id(key: str, caller: ActorId, number: int) -> str:
     """Returns the request id for a turn's outgoing call, based on the turn's idempotency `key`.
 
     The turn's own request id is unsuitable, because it can change when a saga retries the turn's
-    call. The key stays the same.
+    call. The idempotency key stays the same.
     """
     text = f"{caller.system}/{caller.type}/{caller.key}"
     return f"{key}/{number}-{hashlib.sha256(text.encode()).hexdigest()[:8]}"

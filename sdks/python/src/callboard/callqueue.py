@@ -105,15 +105,16 @@ class CallQueue:
         return call
 
     def refused(self, call: QueuedCall, delay: float) -> None:
-        """Schedules a rejected call to be resent after `delay`. Later calls wait for it."""
+        """Schedules a rejected call to be resent after `delay`. Later calls wait behind it."""
         call.probe = 0.0
         self._requeue(call, delay)
 
     def out_of_order(self, call: QueuedCall) -> None:
         """Requeues a call whose predecessor the node has not accepted.
 
-        The call is resent once the predecessor is resent or completes. It is also resent after a
-        growing delay, because it may just have overtaken the predecessor on the network.
+        The call is resent once the predecessor is resent or completes. The call is also resent
+        after a growing delay, because the call may just have overtaken the predecessor on the
+        network.
         """
         call.probe = min(PROBE_SECONDS_MAX, 2 * call.probe or PROBE_SECONDS)
         self._requeue(call, call.probe)
@@ -189,7 +190,7 @@ class CallQueue:
 
         This is the previous call in the queue, skipping any that repeat an earlier request id. For
         example, in the queue A, B, A, C, the predecessor of C is B. The node counts the second A as
-        accepted once it has the first, so naming A would let C overtake B.
+        accepted once it has the first A, so making A the predecessor would let C overtake B.
         """
         found = call.previous
         while found is not None and self._by_id.get(found.request_id, found).number < found.number:

@@ -149,9 +149,9 @@ if hasattr(os, "register_at_fork"):
 def _no_grpc_in_forks() -> Iterator[None]:
     """Disables gRPC's fork support while a channel is created.
 
-    gRPC reads the setting when it creates its first channel. By default it restarts its threads in
-    a forked child, on the parent's connections, so the workers of a process pool would consume
-    messages meant for the parent.
+    gRPC reads the setting when it creates its first channel. By default, gRPC restarts its threads
+    in a forked child, and those threads use the parent's connections. The workers of a process pool
+    would then consume messages meant for the parent.
     """
     if _FORKS in os.environ:
         yield

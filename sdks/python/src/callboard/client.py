@@ -97,7 +97,7 @@ class Client(Insight):
     node.
 
     `ca`, `cert` and `cert_key` are PEM files for TLS. `token` is an API key, a JWT, or a function
-    that returns one.
+    that returns a token.
     """
 
     def __init__(
@@ -311,7 +311,8 @@ class Client(Insight):
         """Reads the committed state of an actor, without activating it. Raises `CallError`.
 
         Pass an actor class's `definition` to get the state as its actions see it. Pass a type name
-        to get a JSON value, or a protobuf message if its type is imported in this process.
+        to get the state as a JSON value. With a type name, a protobuf state is returned as a
+        message if its message class is imported in this process.
         """
         request = GetStateRequest()
         name = definition if isinstance(definition, str) else definition.name
@@ -325,8 +326,9 @@ class Client(Insight):
     async def spawn(
         self, actor_type: str, *keys: str, timeout: float | None = None
     ) -> dict[str, CallError | None]:
-        """Activates actors without calling an action. Returns each key's error, or None if it
-        succeeded.
+        """Activates actors without calling an action.
+
+        Returns a result for each actor key: an error, or None if the actor was activated.
         """
         request = SpawnRequest()
         for key in keys:

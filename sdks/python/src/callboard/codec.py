@@ -121,8 +121,10 @@ class JsonCodec(Generic[T]):
             return frozenset()
 
     def encode_exactly(self, value: T) -> bytes:
-        """Encodes a value that must decode to an equal value. Otherwise raises `UnfitError`, a
-        TypeError, with the path of the offending part.
+        """Encodes a value.
+
+        If the result would not decode to an equal value, raises `UnfitError` (a TypeError) with the
+        path of the offending part.
         """
         return jsontext.text(self._converter.write(value))
 

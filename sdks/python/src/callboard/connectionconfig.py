@@ -15,7 +15,7 @@ from .pem import FilePath, certificates, check_pair, private_key, system_certifi
 
 LOG = logs.logger("callboard")
 
-#: A token, or a function that returns one.
+#: A token, or a function that returns a token.
 Token = str | Callable[[], str]
 
 
@@ -23,7 +23,7 @@ class ConnectionConfig:
     """Opens channels to nodes and supplies the credentials for each RPC.
 
     Options that are omitted are read from the environment. Invalid options raise ValueError, whose
-    message never contains a token or key.
+    message never contains a token or private key.
     """
 
     def __init__(
@@ -59,7 +59,8 @@ class ConnectionConfig:
         """
         if self._token is None or self._credentials is not None or is_loopback(address):
             return
-        # If any configured address has http://, also allow the addresses that nodes advertise.
+        # If any configured address has http://, also allow the token to be sent to the addresses
+        # that nodes advertise.
         if address in self._plaintext or (self._plaintext and address not in self.addresses):
             return
         raise ValueError(

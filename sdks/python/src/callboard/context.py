@@ -104,7 +104,8 @@ class ReadContext(Generic[S]):
     @property
     def principal(self) -> str | None:
         """The authenticated identity that made the original call, such as `key:web`, `cert:CN` or
-        `jwt:alice`. It is passed on through calls between actors. None if unknown.
+        `jwt:alice`. Calls between actors pass the identity on. The value is None if the identity is
+        unknown.
         """
         name = self._turn.metadata.get(PRINCIPAL_ENTRY)
         return name if name and name != _ANONYMOUS else None
@@ -184,8 +185,8 @@ class ReadContext(Generic[S]):
     def cancelled(self) -> bool:
         """True once the turn was cancelled or has timed out.
 
-        A plain `def` action can poll this and stop early; its return value is then ignored. An
-        async action gets `CancelledError` instead.
+        A plain `def` action can poll this property and stop early. The action's return value is
+        then ignored. An async action gets `CancelledError` instead.
         """
         self._running.cancel_seen = self._running.cancelling
         return self._running.cancel_seen
@@ -342,22 +343,23 @@ class Context(ReadContext[S]):
     def pipe(self, call: Call[Rep]) -> Pipe[Rep]:
         """Delegates the reply to another actor, with a new argument.
 
-        Return the result from the action: `return ctx.pipe(OtherRef(ctx, "x").add(request))`. The
-        call is made after this turn commits, and its reply goes to the original caller.
+        The action must return this method's result:
+        `return ctx.pipe(OtherRef(ctx, "x").add(request))`. The call is made after this turn
+        commits, and its reply goes to the original caller.
         """
         return Pipe(call)
 
     def forward(self, target: Callable[[Req], Call[Rep]]) -> Forward[Req, Rep]:
         """Delegates the reply to another actor, with this turn's own argument.
 
-        Return the result from the action: `return ctx.forward(OtherRef(ctx, "x").add)`. The call is
-        made after this turn commits, and its reply goes to the original caller.
+        The action must return this method's result: `return ctx.forward(OtherRef(ctx, "x").add)`.
+        The call is made after this turn commits, and its reply goes to the original caller.
         """
         nothing: Any = None
         return Forward(target(nothing))
 
     def checkpoint(self) -> None:
-        """Saves a SNAPSHOT actor's state with this turn, without waiting for its interval."""
+        """Saves a SNAPSHOT actor's state with this turn, not after the snapshot interval."""
         self._running.side_effects().workflow.checkpoint = True
 
     def deactivate(self) -> None:

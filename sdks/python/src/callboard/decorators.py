@@ -76,11 +76,13 @@ def action(
     """Declares a method of a `JsonActor` as an action. An async generator is a streaming action.
 
     - `name`: the action's name. Default: the method's name.
-    - `read_only`: the action only reads the state; any change is discarded.
-    - `internal`: only actors, timers, schedules and channel subscriptions may call the action.
-    - `speculation_off`: the action does not run on state that is not committed yet.
+    - `read_only`: if true, the action only reads the state; any change is discarded.
+    - `internal`: if true, only actors, timers, schedules and channel subscriptions may call the
+      action.
+    - `speculation_off`: if true, the action waits until the actor's previous turn has committed.
     - `retry`: the retry policy for one-way calls.
-    - `turn_timeout`: overrides the type's turn timeout; a timedelta or seconds.
+    - `turn_timeout`: how long one turn of the action may take, as a timedelta or seconds. It
+      overrides the type's turn timeout.
 
     On a method of a generated actor, only `internal`, `retry` and `turn_timeout` apply. The proto
     defines the rest.

@@ -62,7 +62,8 @@ class Durability(enum.IntEnum):
 class Deliver(enum.IntEnum):
     """Which actors of a type receive the messages of a channel."""
 
-    #: Active actors receive each message at most once. The default, except for NAMED types.
+    #: Active actors receive each message at most once. This mode is the default, except for NAMED
+    #: types.
     ACTIVE = 1
     #: Every actor with a stored state receives each message exactly once, from its first commit
     #: until it is deleted. The single actor of a NAMED type receives messages even without a stored
@@ -88,8 +89,7 @@ class Timer:
     #: The action, which gets no argument. The metadata entry `callboard-timer` identifies the
     #: timer.
     action: str
-    #: The interval, at least 10 ms. If several ticks are missed, the action runs only once for
-    #: them.
+    #: The interval, which must be at least 10 ms. Several missed ticks are merged into one call.
     every: timedelta
 
 
@@ -107,7 +107,7 @@ class Pooled:
 class History:
     """How many past revisions of an actor are kept for reading and restoring."""
 
-    #: The number of committed revisions to keep. 0 means no limit on the count, if `age` is set.
+    #: The number of committed revisions to keep. Use 0 to limit the history by `age` only.
     revisions: int = 0
     #: How long to keep revisions. None means no age limit.
     age: timedelta | None = None
@@ -128,7 +128,8 @@ class RetryPolicy:
     pause: timedelta | float | None = None
     #: The maximum delay (default 1 min).
     max_pause: timedelta | float | None = None
-    #: An `ActorError` with one of these reasons is retried even if it does not set `try_again`.
+    #: The error reasons to retry. An `ActorError` with one of these reasons is retried even if it
+    #: does not set `try_again`.
     reasons: Sequence[str] = ()
 
     def to_proto(self) -> type_pb2.RetryPolicy:
@@ -165,7 +166,7 @@ class Settings:
     timers: tuple[Timer, ...] = ()
     #: The channels that the actors subscribe to.
     channels: Sequence[Channel | str] = ()
-    #: Makes the type POOLED.
+    #: The size of the pool. Setting this field makes the type POOLED.
     pooled: Pooled | None = None
     #: How many past revisions are kept. None disables history.
     history: History | None = None
@@ -194,7 +195,7 @@ class ActionDef(Generic[Req, Rep]):
     turn_timeout: timedelta | None = None
     #: True if the action replies with a stream of `Rep` messages.
     streaming: bool = False
-    #: True if only actors, timers, schedules and channel subscriptions may call it.
+    #: True if only actors, timers, schedules and channel subscriptions may call the action.
     internal: bool = False
 
 

@@ -45,7 +45,7 @@ T = TypeVar("T")
 #: A built-in action of every type, which checks that the stored state is readable.
 CHECK = "$check"
 
-#: Identifies an activation's queue. The key includes the session's `TurnTracker`, so each session
+#: Identifies an activation's queue. The tuple includes the session's `TurnTracker`, so each session
 #: has its own queues. Otherwise a stale turn from a partitioned node could block the turns that the
 #: actor's new owner sends.
 _ActivationKey = tuple[TurnTracker, int, str, str, str]
@@ -398,7 +398,7 @@ class Executor:
 
     def _sweep(self) -> None:
         """Cancels timed-out turns and sends heartbeats for queued turns. All turns share one timer,
-        because most turns finish before either is needed.
+        because most turns finish before they time out or need a heartbeat.
         """
         self._timer = None
         self._timer_at = NEVER

@@ -9,7 +9,7 @@ from .protocol.callboard.host.v1.host_pb2 import Register, Workflow
 
 #: The minor version that added internal actions and named timers.
 MINOR_NEEDED = 1
-#: The error reason of a turn that uses such a feature on an older node.
+#: The error reason of a turn that uses a feature that its node is too old to support.
 TOO_OLD = "PROTOCOL_VERSION"
 
 

@@ -13,5 +13,5 @@ class HostHealth:
     connected: bool
     #: The host:port of each connected node.
     nodes: tuple[str, ...] = ()
-    #: The reason why the host is not connected, or None if it is.
+    #: The reason why the host is not connected, or None while it is connected.
     reason: str | None = None

@@ -39,14 +39,14 @@ class Host:
 
     Example: `async with Host(Counter) as host: ...`.
 
-    - `mode`: "cluster" serves all nodes, which it discovers through `server`. "sidecar" serves only
-      the node in `server`.
+    - `mode`: which nodes to serve. With "cluster", the host serves all nodes, and discovers them
+      through `server`. With "sidecar", it serves only the node in `server`.
     - `credits`: the maximum number of running or queued turns, divided evenly among the nodes.
     - `threads`: the maximum number of plain (not async) actions that run at the same time.
     - `drain_timeout`: how many seconds running turns get to finish at shutdown.
     - `version`: the version of the code, for rollouts. Default: the label "version", or else
       CALLBOARD_HOST_VERSION.
-    - `ca`, `cert`, `cert_key`, `token`: as for `Client`.
+    - `ca`, `cert`, `cert_key`, `token`: the TLS files and the credentials; see `Client`.
     """
 
     def __init__(
@@ -228,8 +228,9 @@ async def serve(
 
     Signals are handled only on the main thread, and existing handlers still run. If a web server in
     this process also handles the signal, the host drains after that server has closed its
-    connections, or after `drain_timeout`. With `handle_signals=False`, cancel the task to drain.
-    See `Host` for the other options. Raises `HostError` if the node rejects the actor types.
+    connections, or after `drain_timeout`. With `handle_signals=False`, drain the host by cancelling
+    the task that runs `serve`. See `Host` for the other options. Raises `HostError` if the node
+    rejects the actor types.
     """
     host = Host(
         *actors,

@@ -49,7 +49,7 @@ class ActionActivity:
     action: str
     #: The time from a call's arrival at its actor to the start of its turn.
     wait_time: Timing
-    #: The time from the start of a turn to the host's result. Its count is the number of turns.
+    #: The time from the start of a turn to the host's result. There is one sample per turn.
     host_time: Timing
     #: The time from the host's result to the durable commit.
     commit_time: Timing
@@ -113,8 +113,8 @@ class HostInfo:
 class Hosts:
     """The host sessions of a cluster."""
 
-    #: The sessions, ordered by node. A host in cluster mode has one per node, all with the same
-    #: `instance_id`.
+    #: The sessions, ordered by node. A host in cluster mode has one session per node, all with the
+    #: same `instance_id`.
     sessions: tuple[HostInfo, ...]
     silent_nodes: tuple[int, ...]
 
@@ -178,12 +178,15 @@ class Insight(abc.ABC):
 
         Use `async with client.trace("Cart") as turns`, then `async for turn in turns`.
 
-        - `errors`: only failed turns.
-        - `slower_than`: only turns whose wait, host and commit times add up to at least this.
-        - `values`: include arguments, replies and states of up to `value_bytes` (at most 256 KiB).
-        - `count`, `lasts`: end after this many turns (at most 100,000) or this long (at most an
-          hour).
-        - `rate`: drop turns beyond this many per second and node (at most 1,000).
+        - `errors`: if true, only failed turns are reported.
+        - `slower_than`: the minimum duration of a reported turn. The duration is the sum of the
+          turn's `wait_time`, `host_time` and `commit_time`.
+        - `values`: if true, arguments, replies and states are included. `value_bytes` is the size
+          limit for each value, and can be at most 256 KiB.
+        - `count`, `lasts`: the maximum number of turns (up to 100,000) and the maximum duration (up
+          to an hour). The trace ends when it reaches either limit.
+        - `rate`: how many turns each node may report per second (up to 1,000). Further turns are
+          dropped.
         """
         request = pb.TraceTurnsRequest(
             system=self._system,

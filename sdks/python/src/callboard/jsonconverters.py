@@ -41,7 +41,8 @@ class Converter:
     #: Encodes to a plain JSON value. Raises `UnfitError` if the value would not survive a round
     #: trip.
     write: Callable[[Any], Any]
-    #: The same two functions for object keys, which are strings. None if the type cannot be a key.
+    #: The equivalents of `read` and `write` for object keys, which are strings. Both are None if
+    #: the type cannot be a key.
     read_key: Callable[[str], Any] | None = None
     write_key: Callable[[Any], str] | None = None
 

@@ -209,7 +209,8 @@ def _encode_default(value: Any) -> Any:
     raise UnfitError(unfit(value))
 
 
-# Created once, because json.dumps and json.loads create new ones on each call with options.
+# Create the encoder and decoder once. When given options, `json.dumps` and `json.loads` would
+# create a new encoder or decoder on each call.
 _ENCODER = json.JSONEncoder(
     default=_encode_default, separators=(",", ":"), ensure_ascii=False, allow_nan=False
 )

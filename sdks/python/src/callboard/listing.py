@@ -58,14 +58,16 @@ _CONDITIONS: dict[int, Condition] = {
 class ListOptions(TypedDict, total=False):
     """Filters and ordering for `actors.list`."""
 
-    #: Only keys that begin with this.
+    #: The prefix that an actor's key must start with.
     prefix: str
-    #: Only actors that have all these tags.
+    #: The tags to filter by. An actor must have all of them.
     tags: Mapping[str, str]
-    #: "busy": actors with waiting or running calls. "stuck": busy actors that have not completed a
-    #: call for five seconds. "failing": actors whose `trouble` is set.
+    #: The status to filter by. "busy" selects actors with waiting or running calls. "stuck" selects
+    #: busy actors that have not completed a call for five seconds. "failing" selects actors whose
+    #: `trouble` is set.
     only: Literal["busy", "stuck", "failing"]
-    #: Sorts by size, largest first, instead of by key. For "state" the node reads every key.
+    #: The size to sort by, largest first. By default, actors are sorted by key. Sorting by "state"
+    #: makes the node scan every actor of the type.
     largest: Literal["mailbox", "state"]
     #: The maximum number of actors. Default: all. With `largest`, the default is 100 and the
     #: maximum is 1,000.
@@ -97,7 +99,7 @@ class PendingCall:
     timer: str
     #: The actor to call; None for a broadcast.
     target: ActorId | None
-    #: Empty for a broadcast.
+    #: The action to call; empty for a broadcast.
     action: str
     #: The channel of a broadcast.
     channel: str
@@ -114,14 +116,14 @@ class ActorInfo:
     """The status of an actor, as reported by its node."""
 
     actor: ActorId
-    #: True if it is in memory.
+    #: True if the actor is in memory.
     active: bool
-    #: The revision of its committed state; 0 if it has none.
+    #: The revision of the actor's committed state; 0 if there is none.
     revision: int
     state_bytes: int
-    #: When it was last committed.
+    #: The time of the actor's last commit.
     updated_at: datetime | None
-    #: The node that owns it; 0 if none does.
+    #: The id of the node that owns the actor; 0 if the actor has no owner.
     node_id: int
     #: The number of waiting and running calls.
     mailbox: int
@@ -134,8 +136,8 @@ class ActorInfo:
     waiting: tuple[HeldCall, ...]
     #: The most recent error that prevents the actor's calls from running.
     trouble: CallError | None
-    #: The first 100 undelivered timers, tells and broadcasts, by due time. Always empty in the
-    #: results of `list`.
+    #: The first 100 undelivered timers, tells and broadcasts, sorted by due time. Always empty in
+    #: the results of `list`.
     pending: tuple[PendingCall, ...] = ()
     #: True if `pending` is incomplete.
     more_pending: bool = False

@@ -70,7 +70,7 @@ class EndedTurn:
     attempt: int
     #: The node that owns the actor.
     node_id: int
-    #: The host that ran it.
+    #: The host that ran the turn.
     host: HostRef | None
     #: The actor that made the call, or None for a call from a client.
     caller: ActorId | None
@@ -80,8 +80,8 @@ class EndedTurn:
     error: CallError | None
     #: The stack trace of an uncaught exception. Empty for an `ActorError`.
     stack_trace: str
-    #: This field and the next three are set only in a trace with `values`, and only if the value
-    #: exists.
+    #: The call's argument. The argument, the reply and the two states are None unless the trace has
+    #: `values=True` and the value exists.
     argument: TracedValue | None
     reply: TracedValue | None
     state_before: TracedValue | None
@@ -104,7 +104,7 @@ class Trace:
         self._over = False
         #: The number of turns dropped so far because of the rate limit or a slow reader.
         self.dropped = 0
-        #: Nodes whose turns are missing.
+        #: The ids of the nodes that did not respond. Their turns are missing from the trace.
         self.silent_nodes: tuple[int, ...] = ()
 
     async def __aenter__(self) -> Trace:

@@ -1,7 +1,7 @@
 """The SDK's loggers, which escape control characters.
 
-Keys, action names and error messages come from callers. Without escaping, a caller could forge log
-lines or send escape sequences to the reader's terminal.
+Actor keys, action names and error messages come from callers. Without escaping, a caller could
+forge log lines or send escape sequences to the reader's terminal.
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ import logging
 import re
 import traceback
 
-#: Control characters except the tab, Unicode's line separators, and its text direction overrides.
+#: The characters to escape: Unicode line separators, text direction overrides, and all control
+#: characters except the tab.
 _UNSAFE = re.compile("[\x00-\x08\x0a-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 #: The prefix of each traceback line, so that a line cannot be mistaken for a log record.
 _MARGIN = "  | "

@@ -119,7 +119,7 @@ def _field_values(record: Record) -> list[tuple[str, Any]]:
 
 def _mostly_unchanged(before: dict[str, Any], now: dict[str, Any]) -> bool:
     """Returns whether more than half of the distinctive fields are unchanged. Exactly half is
-    enough if the first field is among them, because it usually identifies the object.
+    enough if the first field is unchanged, because that field usually identifies the object.
 
     A field is distinctive unless its value is empty, zero, None or a boolean.
     """

@@ -37,26 +37,27 @@ class CallOptions(TypedDict, total=False):
     """Options of one call."""
 
     #: How long to wait, in seconds or as a timedelta. Default: 30 s, or inside a turn the turn's
-    #: remaining time. For a streaming action, it limits the whole stream.
+    #: remaining time. For a streaming action, the timeout limits the whole stream.
     timeout: float | timedelta
-    #: Identifies the logical call, in 1 to 128 bytes. The action is applied at most once per key.
-    #: Default: a new UUIDv7, which makes the built-in retries safe. Not allowed inside a turn,
-    #: where a call is identified by its position.
+    #: A string of 1 to 128 bytes that identifies the call. An actor applies calls with the same
+    #: idempotency key only once. The default is a new UUIDv7, which makes the built-in retries
+    #: safe. This option is not allowed inside a turn, whose calls are identified by their order.
     idempotency_key: str
-    #: String entries that the action reads as `ctx.metadata`: at most 64 entries and 8 KiB.
+    #: String entries that the action reads as `ctx.metadata`. The limit is 64 entries and 8 KiB in
+    #: total.
     metadata: Mapping[str, str]
     #: A callback that receives the reply metadata, if there is any, before the reply is returned.
-    #: For a stream, it is called before the first message and at the end. If the call fails, the
-    #: metadata is in the error's `reply_metadata`. Not allowed inside a turn.
+    #: For a stream, the callback runs before the first message and at the end. If the call fails,
+    #: the metadata is in the error's `reply_metadata`. This option is not allowed inside a turn.
     on_reply_metadata: Callable[[dict[str, str]], object]
 
 
 class SendOptions(CallOptions, total=False):
     """Options of a one-way call."""
 
-    #: Delays the call, in seconds or as a timedelta. Cannot be combined with `at`.
+    #: How long to delay the call, in seconds or as a timedelta. Cannot be combined with `at`.
     delay: float | timedelta
-    #: Runs the call at this time, which must have a time zone.
+    #: When to run the call. The datetime must have a time zone.
     at: datetime
 
 
@@ -250,7 +251,7 @@ class StreamingCall(Call[Any], Generic[Rep_co]):
     """A call to a streaming action. Read it with `async for`, or pass it to `ctx.tell`.
 
     Leaving the loop cancels the call shortly afterwards. Use `async with call as messages` to
-    cancel it as soon as the block exits.
+    cancel the call as soon as the block exits.
     """
 
     __slots__ = ("_messages",)

@@ -15,15 +15,15 @@ from .transport import NO_ANSWER, deadline_exceeded
 
 T = TypeVar("T")
 
-#: The maximum time for retries, in seconds: half of the node's deduplication window.
+#: How long a call may be retried, in seconds. This is half of the node's deduplication window.
 RETRY_SECONDS_MAX = 300.0
 
-#: How many seconds a client waits beyond the call's timeout. This gives the node's timeout error
-#: time to arrive, which is more informative than a local one.
+#: How many seconds a client waits beyond the call's timeout. The wait lets the node's timeout error
+#: arrive, because that error is more informative than the client's own.
 GRACE_SECONDS = 0.5
 
-#: Near the deadline, a retry delay is shortened to leave time for one more attempt. It is never
-#: shortened to less than this many seconds.
+#: The minimum length of a shortened retry delay, in seconds. Near the deadline, a delay is
+#: shortened to leave time for one more attempt.
 LAST_ATTEMPT_SECONDS = 0.05
 
 

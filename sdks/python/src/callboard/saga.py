@@ -34,8 +34,8 @@ _IN_PROGRESS = ("running", "compensating")
 
 RETRY_SECONDS_FIRST = 0.2
 
-#: For errors with these reasons, a node hides the message from callers, because it can contain SQL
-#: or secrets.
+#: The reasons of errors whose message a node hides from callers, because the message can contain
+#: SQL or secrets.
 _EXCEPTIONS = ("ACTION_ERROR", "INIT_FAILED", "STATE_UNREADABLE")
 
 #: The reasons of errors that are raised before a call can run.
@@ -59,9 +59,8 @@ class Step(Generic[S, D]):
     compensate it. The same applies to an uncaught `ActorError` from a called actor. A step should
     therefore make only one call that changes something, or undo its own changes before it raises.
 
-    A step that keeps failing in other ways until its attempts run out is compensated, although it
-    may never have taken effect. A compensation must therefore check that there is something to
-    undo.
+    A step that runs out of attempts is compensated, although it may never have taken effect. A
+    compensation must therefore check that there is something to undo.
     """
 
     name: str

@@ -35,14 +35,16 @@ class When:
     and `cron`.
     """
 
-    #: Fires once at this time, which must have a time zone.
+    #: The time at which the schedule fires once. The datetime must have a time zone.
     at: datetime | None = None
-    #: Fires once, this long after the schedule is created: a timedelta or seconds.
+    #: How long after its creation the schedule fires once, as a timedelta or seconds.
     delay: timedelta | float | None = None
-    #: Fires at this interval (at least 100 ms), counted from `starts_at` or from creation.
+    #: The interval between occurrences, which must be at least 100 ms. It is counted from
+    #: `starts_at`, or else from the schedule's creation.
     every: timedelta | float | None = None
-    #: Fires at this interval in calendar months, on the day and time of `starts_at` or of creation.
-    #: A shorter month uses its last day.
+    #: The interval in calendar months. The day of the month and the time of day come from
+    #: `starts_at`, or else from the schedule's creation. In a month without that day, the schedule
+    #: fires on the last day.
     every_months: int = 0
     #: A cron expression with five or six fields (seconds first), or one of @hourly, @daily,
     #: @weekly, @monthly and @yearly.
@@ -57,11 +59,11 @@ class When:
     #: still starts unless the next one is already due. The default for a one-time schedule is to
     #: fire no matter how late it is.
     catch_up: timedelta | float | None = None
-    #: No occurrence before this time.
+    #: The earliest time at which the schedule may fire.
     starts_at: datetime | None = None
-    #: No occurrence after this time.
+    #: The latest time at which the schedule may fire.
     ends_at: datetime | None = None
-    #: Ends after this many firings; 0 for no limit.
+    #: The number of firings after which the schedule ends; 0 for no limit.
     max_firings: int = 0
 
     def spec(self) -> pb.ScheduleSpec:
@@ -114,7 +116,8 @@ class Schedule:
     #: The next due time, including jitter. None if the schedule has ended.
     next: datetime | None
     fired: int
-    #: How many occurrences were missed: too late, paused, or skipped.
+    #: How many occurrences were missed because they were too late, were due during a pause, or
+    #: overlapped the previous occurrence.
     missed: int
     #: The number of firings whose call failed.
     failed: int

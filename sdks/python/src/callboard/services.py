@@ -19,7 +19,8 @@ from .rpcstatus import call_error
 from .telemetry import with_active_trace
 from .transport import Nodes
 
-#: Headers allow only ASCII, so other characters in a key or system are percent-encoded.
+#: The punctuation that is not escaped. Headers allow only ASCII, so other characters in an actor
+#: key or system name are percent-encoded.
 _UNESCAPED = string.punctuation.replace("%", "")
 
 

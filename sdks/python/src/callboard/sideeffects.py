@@ -29,7 +29,7 @@ class Next(Generic[Rep_co]):
     __slots__ = ("call",)
 
     def __init__(self, call: Call[Rep_co]) -> None:
-        #: The call to make. A forward ignores its argument.
+        #: The call to make. For a forward, this call's argument is ignored.
         self.call = call.describe()
 
 

@@ -28,7 +28,7 @@ def on_shutdown_signal(stop: Callable[[WebServers], None]) -> Iterator[None]:
     loop = asyncio.get_running_loop()
     process = os.getpid()
     # Ensures that `stop` is called only once. `on_signal` uninstalls itself, but a handler that was
-    # installed later and chains to it still calls it for every signal.
+    # installed later may keep calling `on_signal` for every signal.
     first = threading.Lock()
     before = {number: signal.getsignal(number) for number in SHUTDOWN_SIGNALS}
 

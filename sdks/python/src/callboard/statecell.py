@@ -157,8 +157,8 @@ class StateCell(Generic[S]):
             content_type=self._form.codec.content_type, type_url=stored.type_url, data=data
         )
         if self._round_tripped is not None or self._unknown is not None:
-            # Give the next turn the decoded copy instead of the original object. It then sees
-            # exactly the state that it would see if the node had sent it.
+            # Give the next turn the decoded copy instead of the original object. The turn then sees
+            # exactly the state that the node would have sent.
             self._spare, self._round_tripped, self._loaded = self._round_tripped, None, False
         self._base = data
         return stored

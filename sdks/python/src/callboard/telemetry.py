@@ -1,6 +1,7 @@
 """Integrates with OpenTelemetry if the application uses it.
 
-This module checks `sys.modules`, and never imports OpenTelemetry unless the application has.
+This module checks `sys.modules`, and never imports OpenTelemetry unless the application has already
+imported it.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ THREADS = min(32, (os.cpu_count() or 1) + 4)
 #: The concurrency limit while actions are CPU-bound. They share the GIL with the event loop, so
 #: more threads would be no faster and would delay incoming frames.
 BUSY_THREADS = 2
-#: An event loop timer that is late by more than this indicates CPU-bound threads.
+#: How late an event loop timer may fire. A longer delay indicates CPU-bound threads.
 LATE_SECONDS = 0.001
 #: The period over which CPU time is measured.
 WINDOW_SECONDS = 0.1

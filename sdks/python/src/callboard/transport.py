@@ -378,7 +378,7 @@ class StreamTransport:
             raise
         finally:
             timer.cancel()
-            # Still pending: the caller was cancelled, or its deadline passed.
+            # If the call is still pending, the caller was cancelled or the call's deadline passed.
             if stream.pending.pop(stream_id, None) is not None:
                 stream.cancel(stream_id)
             stream.close_if_idle()

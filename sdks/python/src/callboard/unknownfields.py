@@ -2,8 +2,8 @@
 
 While old and new hosts run side by side, a turn on an old host must not delete fields that a new
 host added. Unknown fields therefore stay with their object, even if it moves within the state. If a
-turn replaces the object with a modified copy, as `dataclasses.replace` does, the copy inherits
-them. If the match is ambiguous, they are dropped.
+turn replaces the object with a modified copy, as `dataclasses.replace` does, the copy inherits the
+unknown fields. If it is unclear which object was copied, the fields are dropped.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ import { listActors, readActor } from "./listing.js";
 export interface Revision {
   /** The revision number. */
   readonly revision: bigint;
-  /** When it was committed. */
+  /** When the revision was committed. */
   readonly committedAt: Date;
   /** The size of the state in bytes. */
   readonly stateBytes: number;
@@ -33,7 +33,7 @@ export interface PastState<State> extends Revision {
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** A revision number, or a time. A time selects the latest revision that was committed at or before it. */
+/** A revision number or a `Date`. A `Date` selects the latest revision that was committed at or before that instant. */
 export type PointInHistory = bigint | number | Date;
 
 type Type = Pick<ActorDef, "type" | "settings">;

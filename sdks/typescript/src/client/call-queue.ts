@@ -116,8 +116,8 @@ export class CallQueue {
 
   /**
    * Handles OUT_OF_ORDER, which means that the node has not accepted the call's predecessor. The call is sent again
-   * when the predecessor has been resent or has completed. It is also resent after a growing pause, because it may only
-   * have overtaken a slow predecessor on the network.
+   * when the predecessor has been resent or has completed. The call is also resent after a growing pause, because the
+   * call may only have overtaken a slow predecessor on the network.
    */
   outOfOrder(call: QueuedCall): void {
     call.probeMs = Math.min(PROBE_MS_MAX, 2 * call.probeMs || PROBE_MS);
@@ -214,8 +214,8 @@ export class CallQueue {
    * Returns the call that the node must accept before this one.
    *
    * This is the previous call in the queue, skipping any that repeat an earlier request id. For example, in the queue
-   * A, B, A, C, the predecessor of C is B. The node counts the second A as accepted once it has the first, so naming A
-   * would let C overtake B.
+   * A, B, A, C, the predecessor of C is B. The node counts the second A as accepted once it has the first A, so making
+   * A the predecessor would let C overtake B.
    */
   #predecessorOf(call: QueuedCall): QueuedCall | undefined {
     let found = call.previous;

@@ -11,7 +11,7 @@ import type { AttemptResult } from "./transport.js";
 
 /** The first delay between attempts, in milliseconds. */
 const RETRY_BASE_MS = 50;
-/** Calls older than this are not retried. It is half of the time for which the server retains outcomes. */
+/** The maximum age at which a call is still retried. The server retains outcomes for at least twice as long. */
 const RETRY_HORIZON_MS = 5 * 60_000;
 
 /**

@@ -67,13 +67,13 @@ export interface ClientOptions extends ServerOptions {
 export type SendOptions = CallOptions &
   (
     | {
-        /** Runs the call this long after the server accepts it. */
+        /** How long to delay the call after the server accepts it. */
         readonly delay?: Duration;
         readonly at?: never;
       }
     | {
         readonly delay?: never;
-        /** Runs the call at this time. */
+        /** The time at which to run the call. */
         readonly at: Date;
       }
   );
@@ -159,7 +159,7 @@ export class Client implements Invoker {
   /**
    * Returns a reference to an actor. For a generated actor, use its client class instead, such as `CounterClient`.
    *
-   * @param key May be omitted for named and pooled types.
+   * @param key The actor's key. It may be omitted for named and pooled types.
    */
   ref<Actions extends ActionMap>(def: Pick<ActorDef<Actions>, "type" | "actions" | "settings">, key = ""): RefTo<Actions> {
     if (def.settings?.pooled !== undefined) {
@@ -306,8 +306,8 @@ export class Client implements Invoker {
   }
 
   /**
-   * Returns the most recent failed turns of one type or of all types, with stack traces. Nodes keep a few in memory for
-   * each action and error reason.
+   * Returns the most recent failed turns of one type or of all types, with stack traces. Nodes keep only a few failures
+   * in memory for each action and error reason.
    */
   async failures(def?: TypeOrName, options: FailuresOptions = {}): Promise<Failures> {
     return failuresOf(this.#control, def === undefined ? "" : typeName(def), options);

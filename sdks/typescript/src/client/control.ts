@@ -10,7 +10,7 @@ import type { UnaryMethod, UnaryTransport } from "./unary.js";
 export interface ToolOptions {
   /** How long to wait, including retries. Default: the client's timeout. */
   readonly timeout?: Duration;
-  /** Cancels the request when aborted. */
+  /** A signal that cancels the request. */
   readonly signal?: AbortSignal;
 }
 

@@ -25,13 +25,13 @@ export interface DeadLetter {
   readonly argument: unknown;
   /** The request id of the call. */
   readonly requestId: string;
-  /** Why it could not be delivered. */
+  /** The error that prevented delivery. */
   readonly error: CallboardError | undefined;
   /** The number of delivery attempts. */
   readonly attempts: number;
   /** When the sender's turn was committed. */
   readonly createdAt: Date;
-  /** When it became a dead letter. */
+  /** When the call or message became a dead letter. */
   readonly diedAt: Date;
 }
 
@@ -112,7 +112,10 @@ export class DeadLetters {
     await this.#control.call(methods.dropDeadLetter, { id }, options);
   }
 
-  /** Retries the dead letters that match, oldest first; `{}` matches all. The timeout applies to each batch. */
+  /**
+   * Retries the dead letters that match, oldest first; the filter `{}` matches all. Dead letters are processed in
+   * batches, and the timeout applies to each batch.
+   */
   async retryAll(filter: DeadLetterFilter, options?: ToolOptions): Promise<{ retried: number; failures: DeadLetterFailure[] }> {
     const request = { system: this.#control.system, ...selectionOf(filter), pageToken: "" };
     const total = { retried: 0, failures: [] as DeadLetterFailure[] };
@@ -125,7 +128,10 @@ export class DeadLetters {
     return total;
   }
 
-  /** Deletes the dead letters that match; `{}` matches all. The timeout applies to each batch. */
+  /**
+   * Deletes the dead letters that match; the filter `{}` matches all. Dead letters are processed in batches, and the
+   * timeout applies to each batch.
+   */
   async dropAll(filter: DeadLetterFilter, options?: ToolOptions): Promise<{ dropped: number; failures: DeadLetterFailure[] }> {
     const request = { system: this.#control.system, ...selectionOf(filter), pageToken: "" };
     const total = { dropped: 0, failures: [] as DeadLetterFailure[] };

@@ -17,7 +17,7 @@ export interface FromCluster {
 
 /** Options of `client.failures`. */
 export interface FailuresOptions extends ToolOptions {
-  /** Lists only failures of the actor with this key. */
+  /** The key of the actor whose failures to list. Default: all actors. */
   readonly key?: string;
   /** The maximum number of failures to return, up to 200. Default: 20. */
   readonly limit?: number;
@@ -63,7 +63,7 @@ export interface ActionActivity {
   readonly action: string;
   /** The time from a call's arrival at its actor to the start of its turn. */
   readonly wait: Timing;
-  /** The time from the start of the turn to the arrival of the host's result. Its count is the number of turns. */
+  /** The time from the start of the turn to the arrival of the host's result. There is one sample per turn. */
   readonly host: Timing;
   /** The time from the host's result until the turn was durable. */
   readonly commit: Timing;

@@ -14,16 +14,19 @@ import { readHostRef } from "./turns.js";
 
 /** Options of `client.actors.list`. */
 export interface ListOptions extends ToolOptions {
-  /** Lists only actors whose key starts with this prefix. */
+  /** The prefix that an actor's key must start with. */
   readonly prefix?: string;
-  /** Lists only actors that have all of these tags. */
+  /** The tags to filter by. An actor must have all of them. */
   readonly tags?: Readonly<Record<string, string>>;
   /**
-   * Filters by status. "busy": the actor has waiting or running calls. "stuck": it is busy and has not completed a call
-   * for five seconds. "failing": it has an error in `trouble`.
+   * The status to filter by. "busy" selects actors with waiting or running calls. "stuck" selects busy actors that have
+   * not completed a call for five seconds. "failing" selects actors that have an error in `trouble`.
    */
   readonly only?: "busy" | "stuck" | "failing";
-  /** Sorts by mailbox or state size, largest first, instead of by key. For "state", the node scans every key. */
+  /**
+   * The size to sort by, largest first. By default, actors are sorted by key. Sorting by "state" makes the node scan
+   * every actor of the type.
+   */
   readonly largest?: "mailbox" | "state";
   /**
    * The maximum number of actors to list. Default: all. With `largest`, the default is 100 and the maximum is 1,000.
@@ -74,7 +77,7 @@ export interface ActorInfo {
   readonly actor: ActorAddress;
   /** True if the actor is in memory. */
   readonly active: boolean;
-  /** The revision of its committed state; 0 if it has none. */
+  /** The revision of the actor's committed state; 0 if there is none. */
   readonly revision: bigint;
   /** The size of the committed state in bytes. */
   readonly stateBytes: number;

@@ -34,7 +34,8 @@ export class Nodes<T> {
   }
 
   /**
-   * Returns the connection to the current node. Opens a new one if there is none, or if `usable` returns false for it.
+   * Returns the connection to the current node. Opens a new connection unless an existing one passes the `usable`
+   * check.
    */
   connection(usable: (opened: T) => boolean = () => true): T {
     const { address } = this;

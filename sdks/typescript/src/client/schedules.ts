@@ -19,22 +19,25 @@ import type { Control, ToolOptions } from "./control.js";
 import { dateOf } from "./control.js";
 
 /**
- * What happens when a call is due while the previous one is still running: "skip" drops it, "queue" runs it after the
- * previous one, and "allow" sends it immediately.
+ * What happens when a call is due while the previous one is still running. The new call is dropped ("skip"), waits
+ * until the previous call completes ("queue"), or is sent immediately ("allow").
  */
 export type OverlapPolicy = "skip" | "queue" | "allow";
 
 /** The alternative ways to specify when a schedule fires. */
 interface Times {
-  /** Fires once, at this time. */
+  /** The time at which the schedule fires once. */
   readonly at: Date;
-  /** Fires once, this long after the schedule is created. */
+  /** How long after its creation the schedule fires once. */
   readonly delay: Duration;
-  /** Fires at this interval, counted from `startsAt` or from the schedule's creation. At least 100 ms. */
+  /**
+   * The interval between calls, which must be at least 100 ms. It is counted from `startsAt`, or else from the
+   * schedule's creation.
+   */
   readonly every: Duration;
   /**
-   * Fires at this interval in calendar months, on the day and at the time of `startsAt` or of the schedule's creation.
-   * In a month without that day, it fires on the last day.
+   * The interval in calendar months. The day of the month and the time of day come from `startsAt`, or else from the
+   * schedule's creation. In a month without that day, the schedule fires on the last day.
    */
   readonly everyMonths: number;
   /**
@@ -57,7 +60,7 @@ export type ScheduleSpec = {
   readonly metadata?: Readonly<Record<string, string>>;
   /** The time zone for `cron` and `everyMonths`, such as "Europe/Berlin". Default: UTC. */
   readonly timeZone?: string;
-  /** Delays each call by a uniformly distributed time of up to this duration. Default: 0. */
+  /** The maximum random delay that is added to each call. The delays are uniformly distributed. Default: 0. */
   readonly jitter?: Duration;
   /** How to handle a call that is due while the previous one is still running. Default: "skip". */
   readonly overlap?: OverlapPolicy;
@@ -68,11 +71,11 @@ export type ScheduleSpec = {
    * one-time schedule is to fire no matter how late it is.
    */
   readonly catchUp?: Duration;
-  /** The schedule does not fire before this time. */
+  /** The earliest time at which the schedule may fire. */
   readonly startsAt?: Date;
-  /** The schedule does not fire after this time. */
+  /** The latest time at which the schedule may fire. */
   readonly endsAt?: Date;
-  /** The schedule ends after this many calls. */
+  /** The number of calls after which the schedule ends. */
   readonly maxFirings?: number;
 } & ScheduleTimes;
 
@@ -94,7 +97,10 @@ export interface Schedule {
   readonly next: Date | undefined;
   /** The number of times the schedule has fired. */
   readonly fired: number;
-  /** The number of calls that were not made because they were too late, the schedule was paused, or they overlapped. */
+  /**
+   * The number of calls that were not made because they were too late, were due during a pause, or overlapped the
+   * previous call.
+   */
   readonly missed: number;
   /** The number of calls that failed. */
   readonly failed: number;
@@ -197,8 +203,8 @@ export class Schedules {
   }
 
   /**
-   * Returns the next times at which a spec would fire, without creating a schedule. Returns fewer than `count` times if
-   * the schedule would end earlier.
+   * Returns the next times at which a spec would fire, without creating a schedule. The result has fewer than `count`
+   * entries if the schedule would end earlier.
    */
   async preview(
     spec: ScheduleSpec,

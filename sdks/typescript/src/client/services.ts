@@ -27,7 +27,7 @@ export interface RpcOptions {
   readonly timeout?: Duration;
   /** Additional request headers. */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Cancels the call when it is aborted. */
+  /** A signal that cancels the call. */
   readonly signal?: AbortSignal;
 }
 
@@ -119,7 +119,7 @@ export class ServiceClient {
     const failed = (status: ServiceError): never => {
       const error = errorFromStatus(status, address);
       this.#nodes.failed(address, error);
-      // Discard the channel, so that the next one reloads the certificate files.
+      // Discard the channel, so that the next channel reloads the certificate files.
       if (error.reason === CONNECTION_LOST && this.#access.reloadsCertificates && this.#nodes.forget(address, channel)) {
         channel.close();
       }

@@ -15,8 +15,8 @@ export const CONNECTION_LOST = "CONNECTION_LOST";
 export const GRPC_ERROR = "GRPC_ERROR";
 
 /**
- * The error reason for failed authentication. If a stream fails with it after the node had accepted the stream, the
- * token has probably expired. The client may then reopen the stream once.
+ * The error reason for failed authentication. If a stream fails with this reason after the node had accepted the
+ * stream, the token has probably expired. The client may then reopen the stream once.
  */
 export const UNAUTHENTICATED = "UNAUTHENTICATED";
 

@@ -32,11 +32,11 @@ export interface SubscribeOptions {
    * The last resume token of an earlier subscription, to continue where it stopped. Default: receive only new messages.
    */
   readonly resumeToken?: string;
-  /** Ends the subscription when it is aborted. */
+  /** A signal that ends the subscription. */
   readonly signal?: AbortSignal;
   /**
-   * Called each time the subscription is established, including after a reconnect. Messages published from then on are
-   * received.
+   * A callback that runs each time the subscription is established, including after a reconnect. Messages published
+   * from then on are received.
    */
   readonly onSubscribed?: () => void;
 }

@@ -73,7 +73,8 @@ export interface EndedTurn {
   /** The stack trace from the host; empty for an `ActorError` that the action threw on purpose. */
   readonly stackTrace: string;
   /**
-   * The argument. This field and the next three are set only in a trace with `values`, and only if there is a value.
+   * The call's argument. The argument, the reply and the two states are undefined unless the trace has `values: true`
+   * and the value exists.
    */
   readonly argument: TracedValue | undefined;
   readonly reply: TracedValue | undefined;
@@ -85,29 +86,35 @@ export interface EndedTurn {
  * The filters and limits of a trace. `timeout` applies only to starting the trace. `signal` also stops a running trace.
  */
 export interface TraceOptions extends ToolOptions {
-  /** Traces only the actor with this key. */
+  /** The key of the actor to trace. Default: all actors of the type. */
   readonly key?: string;
-  /** Traces only the action with this wire name. */
+  /** The wire name of the action to trace. Default: all actions. */
   readonly action?: string;
-  /** Traces only failed turns. */
+  /** Whether to trace only failed turns. */
   readonly errors?: boolean;
-  /** Traces only turns whose wait, host and commit times add up to at least this duration. */
+  /** The minimum duration of a traced turn. The duration is the sum of `waitMs`, `hostMs` and `commitMs`. */
   readonly slowerThan?: Duration;
-  /** Includes arguments, replies and states. */
+  /** Whether to include arguments, replies and states. */
   readonly values?: boolean;
-  /** Ends after this many turns. Default 100, at most 100,000. */
+  /** The number of turns after which the trace ends. The default is 100, and the maximum is 100,000. */
   readonly count?: number;
-  /** The maximum number of turns per second from each node. Further turns are dropped. Default 10, at most 1,000. */
+  /**
+   * The maximum number of turns per second from each node. Further turns are dropped. The default is 10, and the
+   * maximum is 1,000.
+   */
   readonly rate?: number;
-  /** Ends after this duration. Default one minute, at most one hour. */
+  /** How long the trace runs. The default is one minute, and the maximum is one hour. */
   readonly lasts?: Duration;
-  /** Omits the content of values larger than this size. Default 4 KiB, at most 256 KiB. */
+  /**
+   * The size limit in bytes for each traced argument, reply or state. The content of a larger value is omitted. The
+   * default is 4 KiB, and the maximum is 256 KiB.
+   */
   readonly valueBytes?: number;
 }
 
 /**
  * A live stream of completed turns: `for await (const turn of trace)`. It can be iterated once. Leaving the loop closes
- * it.
+ * the trace.
  */
 export class Trace implements AsyncIterable<EndedTurn> {
   readonly #stream: ClientReadableStream<wire.TraceTurnsResponse>;

@@ -34,7 +34,7 @@ export interface ConnectionManagerConfig extends SessionConfig {
 
 /** Keeps a host connected to its nodes, and divides its credits (the limit on concurrent turns) among them. */
 export class ConnectionManager implements ConnectionEvents {
-  /** Resolves when the types are first registered. Rejects if a node rejects them. */
+  /** Resolves when the types are first registered. The promise fails if a node rejects the types. */
   readonly ready: Promise<void>;
   /** Resolves when the last session has ended. */
   readonly closed: Promise<void>;

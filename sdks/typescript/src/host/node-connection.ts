@@ -1,6 +1,6 @@
 /**
  * A host's connection to one node. It keeps a session open until the `ConnectionManager` stops it. When a session
- * breaks, it opens a new one after a randomised backoff, and the cluster reruns the interrupted turns.
+ * breaks, the connection opens a new session after a randomised backoff, and the cluster reruns the interrupted turns.
  */
 import type { Client as Channel, ServiceError } from "@grpc/grpc-js";
 

@@ -50,7 +50,7 @@ export interface ServeOptions extends ServerOptions {
    *
    * Steps 1 and 3 together may take another `drainTimeout`.
    *
-   * If false, call `host.stop()` yourself.
+   * If this option is false, call `host.stop()` yourself.
    */
   readonly handleSignals?: boolean;
   /** The logger for the SDK and for `ctx.log`. Default: standard error, at level "info" and above. */

@@ -56,7 +56,8 @@ export interface SessionEvents {
 /** How long to wait for Welcome. */
 const WELCOME_TIMEOUT_MS = 10_000;
 /**
- * How long after a turn's deadline the host aborts it. The node must time out first: it decides on retries.
+ * How long after a turn's deadline the host aborts the turn. The delay lets the node time out first, because the node
+ * decides whether to retry.
  */
 const TIMEOUT_GRACE_MS = 100;
 /** How long the node may take to close the stream after the host has closed its side. */
@@ -346,7 +347,7 @@ export class Session implements TurnQueueEvents {
 
   /**
    * Starts timeout timers for the turns that are still running. This is deferred because most turns finish before they
-   * need one.
+   * need a timer.
    */
   #watchTurns(): void {
     const started = this.#unwatched;

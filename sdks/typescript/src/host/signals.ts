@@ -27,8 +27,8 @@ export function stopOnSignals(connections: ConnectionManager, timeoutMs: number,
     if (!othersListen) {
       process.exit(0);
     }
-    // Give the other signal listeners time to finish. Neither the host nor this timer keeps the process alive, so it
-    // exits as soon as they are done.
+    // Give the other signal listeners time to finish. Neither the host nor this timer keeps the process alive, so the
+    // process exits as soon as those listeners are done.
     setTimeout(() => {
       logger.log("warn", "shutdown timed out; exiting although work is pending, such as open web server connections", {
         waitedMs: timeoutMs,

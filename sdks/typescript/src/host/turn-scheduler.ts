@@ -74,8 +74,8 @@ export class TurnScheduler {
   }
 
   /**
-   * Starts a time slice. All work in one event loop iteration shares it, so that many small messages cannot starve the
-   * loop.
+   * Starts a time slice. All work in one event loop iteration shares the slice, so that many small messages cannot
+   * starve the loop.
    */
   #beginSlice(): number {
     setImmediate(() => {

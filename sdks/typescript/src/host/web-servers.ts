@@ -20,7 +20,7 @@ export class WebServers {
   readonly #sockets = new Set<Socket & { readonly server?: Server }>();
   /**
    * The open responses, grouped by connection so that they can be removed when the connection ends. A pipelined
-   * response gets no "close" event of its own in that case.
+   * response gets no "close" event of its own when its connection ends.
    */
   readonly #responses = new Map<Socket, Set<ServerResponse>>();
   readonly #channels = Object.entries({

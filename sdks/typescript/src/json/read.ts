@@ -7,7 +7,8 @@ import { randomUUID } from "node:crypto";
 import { ExactNumber } from "./exact-number.js";
 
 /**
- * Matches a number with 16 or more digits, or with a three-digit exponent. Most JSON has none and takes the fast path.
+ * Matches a number with 16 or more digits, or with a three-digit exponent. Most JSON has no such number and takes the
+ * fast path.
  */
 const MAYBE_INEXACT = /(?:^|[[:,\s])-?\d(?:[\d.]{15}|[\d.]*[eE][+-]?\d{3})/;
 

@@ -17,7 +17,7 @@ type Unsupported =
   | ArrayBufferView;
 
 /**
- * The types within `T` that do not survive a JSON round trip; never if there are none. `any` and `unknown` are not
+ * The types within `T` that do not survive a JSON round trip, or `never` if there are none. `any` and `unknown` are not
  * checked.
  */
 export type NonJson<T, D extends number = 6> = [D] extends [never]

@@ -27,7 +27,7 @@ interface StateVersions {
  *
  * @param place The path of this value, for the result.
  * @returns The paths of arrays and objects whose unknown fields were lost, because their owner could not be identified
- *   after the turn. Attaching them to the wrong element would corrupt the state.
+ *   after the turn. Attaching those fields to the wrong element would corrupt the state.
  */
 export function carryUnknown(value: StateVersions, place: string): string[] {
   const { read, known, written, was, is } = value;
@@ -85,7 +85,7 @@ function hasDifferentId(before: Readonly<Record<string, unknown>>, after: Readon
 
 /**
  * Returns true if the object may have been replaced with an unrelated one: it is a new instance, and shares no
- * distinctive field value with the old one. A modified copy, such as `{ ...card, name }`, does share one.
+ * distinctive field value with the old one. A modified copy, such as `{ ...card, name }`, does share such a value.
  */
 function isReplaced({ known, written, was, is }: StateVersions): boolean {
   if (was === undefined || was.value === is || !isJsonObject(known) || !isJsonObject(written)) {

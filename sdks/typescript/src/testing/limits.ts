@@ -27,7 +27,7 @@ const TURN_CALLS_MAX = 1_024;
 const TURN_OUTPUTS_MAX = 1_024;
 const DAY_MS = 86_400_000;
 const DELAY_MAX_MS = 100 * 366 * DAY_MS;
-/** The end of the year 9999. */
+/** The latest allowed due time, in Unix milliseconds: the end of the year 9999. */
 const DUE_MAX_MS = 253_402_300_799_999;
 
 type Texts = Readonly<Record<string, string>>;

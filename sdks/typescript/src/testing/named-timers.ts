@@ -1,6 +1,6 @@
 /**
  * The named timers of the actor under test. As on a node, a timer is a delayed call. The call is dropped if the timer
- * has been replaced or cancelled in the meantime.
+ * is replaced or cancelled before the call runs.
  */
 import { CallboardError, Code } from "../errors.js";
 import type { TimerOut } from "../turn/outputs.js";
@@ -14,7 +14,7 @@ export interface PendingTimer {
   readonly action: string;
   /** The decoded argument. */
   readonly argument: unknown;
-  /** When it is due. */
+  /** When the timer is due. */
   readonly at: Date;
 }
 
@@ -22,7 +22,7 @@ export interface PendingTimer {
 export class KitNamedTimers {
   readonly #byName = new Map<string, PendingTimer>();
 
-  /** The timers, by due time. */
+  /** The timers, sorted by due time. */
   get all(): PendingTimer[] {
     return [...this.#byName.values()].sort((a, b) => a.at.getTime() - b.at.getTime());
   }

@@ -26,7 +26,7 @@ export interface CallMade {
 export interface Effect extends CallMade {
   /** The delay after the commit, in milliseconds. */
   readonly delayMs?: number;
-  /** When it is due. */
+  /** When the call is due. */
   readonly at?: Date;
   /** The call's metadata. */
   readonly metadata?: Readonly<Record<string, string>>;
@@ -63,15 +63,15 @@ export interface DeadLetterMade extends CallMade {
 
 /** A queued one-way call from the actor to itself. */
 export interface SelfCall {
-  /** When it first became due, which decides its position in the queue. */
+  /** When the call first became due, which decides its position in the queue. */
   readonly dueMs: number;
-  /** When its next attempt is due, after a failure. */
+  /** When the call's next attempt is due, after a failure. */
   readonly retryAtMs?: number;
-  /** The attempt number that its action sees next; 1 if unset. */
+  /** The attempt number that the action sees next; 1 if unset. */
   readonly attempt?: number;
-  /** Its request id, from its first attempt on. */
+  /** The call's request id, which is assigned at the first attempt. */
   readonly requestId?: string;
-  /** How often its action failed. */
+  /** The number of times that the call's action has failed. */
   readonly failures: number;
   readonly action: AnyAction;
   readonly payload: Payload | undefined;

@@ -15,8 +15,8 @@ export interface Played {
   /** How many turns were run. */
   readonly played: number;
   /**
-   * How many turns were skipped because a value was not recorded, the turn was interrupted, or it belongs to another
-   * type.
+   * How many turns were skipped because a value was not recorded, the turn was interrupted, or the turn belongs to
+   * another actor type.
    */
   readonly skipped: number;
   /** The differences, in line order. */
@@ -35,7 +35,10 @@ export interface Difference {
   readonly what: "error" | "reply" | "state";
   /** The path of the first difference, such as ".items[2].price"; empty for the whole value. */
   readonly path: string;
-  /** The recorded value, as JSON or as "REASON: message"; "nothing" if there was none. At most 1,000 characters. */
+  /**
+   * The recorded value, as JSON or as "REASON: message"; "nothing" if there was none. The text has at most 1,000
+   * characters.
+   */
   readonly recorded: string;
   /** The value that the replay produced, in the same format. */
   readonly played: string;

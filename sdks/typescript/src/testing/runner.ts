@@ -17,10 +17,10 @@ import type { KitNamedTimers } from "./named-timers.js";
 
 /** The default call timeout and the default turn timeout. */
 export const DEFAULT_TIMEOUT_MS = 30_000;
-/** How often a turn that times out is run. */
+/** The maximum number of attempts of a turn that times out. */
 const TURN_ATTEMPTS_MAX = 3;
 /**
- * A node waits this long before the last attempt. The kit does not wait, but subtracts this time from the caller's
+ * How long a node waits before the last attempt. The kit does not wait, but subtracts this time from the caller's
  * timeout.
  */
 const LAST_ATTEMPT_PAUSE_MS = 3_000;

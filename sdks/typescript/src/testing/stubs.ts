@@ -11,7 +11,7 @@ import type { CallOutcome, CallRequest } from "../turn/calls.js";
 
 /** Information about a stubbed call, in addition to its argument and target. */
 export interface StubCall {
-  /** The call's request id: the same if the turn, or the step of a saga, is run again. */
+  /** The call's request id, which stays the same if the turn, or the step of a saga, is run again. */
   readonly requestId: string;
 }
 

@@ -31,7 +31,10 @@ export interface TestKitOptions {
   readonly now?: Date;
   /** The logger. Default: no logging. */
   readonly logger?: Logger;
-  /** A state that an earlier version of the code stored. The actor starts with it, after `migrate`. */
+  /**
+   * A state that an earlier version of the code stored. The actor starts with this state, once `migrate` has converted
+   * it.
+   */
   readonly stored?: StoredState;
 }
 
@@ -54,8 +57,8 @@ export interface KitCallOptions extends CallOptions {
   /** The value of `ctx.principal`, such as "key:web". Default: undefined. */
   readonly principal?: string | undefined;
   /**
-   * A fault to inject. "before-commit": the host is lost before the commit, and the turn runs again. "after-commit":
-   * the turn commits but its reply is lost, and the call fails with OUTCOME_UNKNOWN.
+   * A fault to inject. With "before-commit", the host is lost before the commit, and the turn runs again. With
+   * "after-commit", the turn commits but its reply is lost, and the call fails with OUTCOME_UNKNOWN.
    */
   readonly fault?: "before-commit" | "after-commit";
 }

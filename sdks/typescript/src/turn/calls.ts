@@ -27,7 +27,7 @@ export interface CallRequest {
   /** The call's timeout; 0 means the turn's timeout. */
   readonly timeoutMs: number;
   readonly metadata: Readonly<Record<string, string>>;
-  /** An explicit request id; empty if the node derives it from the turn's. */
+  /** An explicit request id; empty if the node derives the id from the turn's request id. */
   readonly requestId: string;
 }
 
@@ -49,7 +49,7 @@ export interface CallIdScheme {
   next: number;
 }
 
-/** The metadata entry with a call's stable key, which stays the same when the call gets a new request id. */
+/** The metadata entry with a call's idempotency key, which stays the same when the call gets a new request id. */
 const KEY_ENTRY = "callboard-key";
 const HASH_DIGITS = 8;
 
@@ -187,8 +187,8 @@ export class TurnCalls {
   }
 
   /**
-   * The stable key of the call that this turn serves. It stays the same when the call is retried under a new request
-   * id.
+   * The idempotency key of the call that this turn serves. It stays the same when the call is retried under a new
+   * request id.
    */
   get key(): string {
     const { metadata, requestId } = this.#execution.spec;
@@ -196,7 +196,7 @@ export class TurnCalls {
   }
 
   /**
-   * Derives the next call's request id from the turn's stable key. Without such a key, returns "" so that the node
+   * Derives the next call's request id from the turn's idempotency key. Without such a key, returns "" so that the node
    * derives the id.
    */
   #derivedId(): string {

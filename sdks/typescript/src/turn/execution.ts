@@ -39,7 +39,7 @@ export interface TurnSpec {
   readonly requestId: string;
   readonly createdAtMs: number;
   readonly attempt: number;
-  /** 0 means no limit. */
+  /** The turn's timeout in milliseconds; 0 means no limit. */
   readonly timeoutMs: number;
   readonly caller: ActorAddress | undefined;
   /** The authenticated identity that made the original external call, if known. */

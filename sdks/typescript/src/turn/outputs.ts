@@ -16,24 +16,24 @@ import { toStringValues } from "../string-values.js";
 
 /** Options of a tell or a named timer. Without `delay` or `at`, the call is made as soon as the turn commits. */
 export type TellOptions = {
-  /** Metadata that is sent with the call. At most 64 entries and 8 KiB in total. */
+  /** Metadata that is sent with the call. The limit is 64 entries and 8 KiB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
 } & (
   | {
-      /** Makes the call this long after the commit. */
+      /** How long to delay the call after the commit. */
       readonly delay?: Duration;
       readonly at?: never;
     }
   | {
       readonly delay?: never;
-      /** Makes the call at this time. */
+      /** The time at which to make the call. */
       readonly at: Date;
     }
 );
 
 /** Settings of a broadcast. */
 export interface BroadcastOptions {
-  /** Metadata that is sent with the message. At most 64 entries and 8 KiB in total. */
+  /** Metadata that is sent with the message. The limit is 64 entries and 8 KiB in total. */
   readonly metadata?: Readonly<Record<string, string>>;
 }
 
@@ -52,7 +52,7 @@ export interface EffectOut {
 /** Sets, replaces or cancels a named timer. */
 export interface TimerOut {
   readonly name: string;
-  /** Undefined cancels the timer. */
+  /** The call that the timer makes, or undefined to cancel the timer. */
   readonly call: EffectOut | undefined;
 }
 
@@ -90,11 +90,11 @@ export class TurnOutputs {
   readonly #broadcasts: BroadcastOut[] = [];
   readonly #timers: TimerOut[] = [];
   readonly #trace: () => Readonly<Record<string, string>>;
-  /** Save a snapshot actor with this turn. */
+  /** Whether to save a snapshot actor with this turn. */
   checkpoint = false;
-  /** Deactivate the actor after this turn. */
+  /** Whether to deactivate the actor after this turn. */
   deactivate = false;
-  /** Delete the actor with this turn. */
+  /** Whether to delete the actor with this turn. */
   delete = false;
 
   /** @param trace Returns the current trace context. */
@@ -102,7 +102,7 @@ export class TurnOutputs {
     this.#trace = trace;
   }
 
-  /** Adds a tell. Its argument is encoded immediately, so later changes to it have no effect. */
+  /** Adds a tell. Its argument is encoded immediately, so later changes to the argument have no effect. */
   tell(call: Call, options: TellOptions): void {
     this.#effects.push(this.#effectOf(call, options));
   }

@@ -16,7 +16,7 @@ const NAME_BYTES_MAX = 128;
 /**
  * Checks a change of a timer.
  *
- * @param call Undefined if the timer is cancelled.
+ * @param call The call that the timer makes, or undefined if the timer is cancelled.
  * @throws CallboardError INVALID_ARGUMENT if the actor cannot have this timer.
  */
 export function checkTimer(binding: Binding, self: ActorAddress, name: string, call: Call | undefined): void {

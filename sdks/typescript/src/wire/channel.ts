@@ -60,7 +60,7 @@ export function openChannel(
   return new Client(address, credentials, { ...CHANNEL_OPTIONS, ...more, ...proxy, ...withToken(token) });
 }
 
-/** Attaches the token to each call. Channel credentials cannot carry it, because gRPC allows that only with TLS. */
+/** Attaches the token to each call. Channel credentials can carry a token only if the channel uses TLS. */
 function withToken(token: CallCredentials | undefined): Pick<ClientOptions, "callInvocationTransformer"> {
   return token === undefined
     ? {}

@@ -36,7 +36,7 @@ export function certificatesIn(file: NamedFile): Buffer {
 /**
  * The private key in a file.
  *
- * @throws TypeError if it has none.
+ * @throws TypeError if the file has no private key.
  */
 export function privateKeyIn(file: NamedFile): Buffer {
   return Buffer.from(blocksIn(file, "PRIVATE KEY").join("\n"));

@@ -159,7 +159,7 @@ class TestKit(Generic[S, R]):
 
     @property
     def pending_timers(self) -> list[PendingTimer]:
-        """The actor's named timers that are set, by due time. `clock.advance` runs them."""
+        """The actor's pending named timers, sorted by due time. `clock.advance` runs them."""
         return sorted(self._record.named_timers.values(), key=lambda timer: timer.due)
 
     @property

@@ -28,7 +28,7 @@ NAMED_TIMERS_MAX = 1024
 
 _DAY_MS = 86_400_000
 DELAY_MAX_MS = 100 * 366 * _DAY_MS
-#: The end of the year 9999.
+#: The latest allowed due time, in Unix milliseconds: the end of the year 9999.
 DUE_MAX_MS = 253_402_300_799_999
 
 _NAME = re.compile(rf"[A-Za-z0-9._-]{{1,{NAME_BYTES_MAX}}}")

@@ -18,7 +18,7 @@ from ..protocol.callboard.type.v1.type_pb2 import Payload
 #:
 #: - "before-commit": the first result is lost before it is stored, so the turn runs again.
 #: - "after-commit": the result is stored but the reply is lost. The caller gets an error and may
-#:   retry with the same key.
+#:   retry with the same idempotency key.
 #: - "crashed-host": every attempt crashes its host, so the call fails with the stored error
 #:   TURN_CRASHED_HOST.
 Fault = Literal["before-commit", "after-commit", "crashed-host"]

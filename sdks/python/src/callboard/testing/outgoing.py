@@ -25,7 +25,8 @@ from .rules import pause_after
 
 #: The number of attempts for a delivery that does not reach its actor.
 ATTEMPTS_MAX = 10
-#: More deliveries than this at one instant indicate an endless loop of tells.
+#: The maximum number of deliveries at one instant. More deliveries indicate an endless loop of
+#: tells.
 DELIVERIES_MAX = 100_000
 
 #: True during a delivery, which must not wait for other deliveries.

@@ -44,7 +44,8 @@ class Difference:
     what: _What
     #: The path of the first difference, such as `.items[2].price`. Empty for the whole value.
     path: str
-    #: The recorded value as JSON, as "REASON: message", or "nothing". At most 1,000 characters.
+    #: The recorded value as JSON, as "REASON: message", or "nothing". The text has at most 1,000
+    #: characters.
     recorded: str
     #: The replayed value, in the same format.
     played: str

@@ -31,7 +31,7 @@ from .rules import CALL_TIMEOUT, turn_timeout, uncaught
 
 #: The number of attempts for a turn that times out.
 TURN_ATTEMPTS_MAX = 3
-#: A node waits this long before the last attempt. The kit does not wait, but subtracts this time
+#: How long a node waits before the last attempt. The kit does not wait, but subtracts this time
 #: from the caller's timeout.
 LAST_ATTEMPT_PAUSE_SECONDS = 3.0
 

@@ -239,7 +239,7 @@ public final class ActorDefinition<A, S> {
   }
 
   /**
-   * Returns the number of shards that the keys are distributed over.
+   * Returns the number of shards that the type's actors are distributed over.
    *
    * @return the number, or 0 for the server's default
    */
@@ -407,9 +407,9 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Makes the type pooled. A pooled type has no keys and no stored state, and each call goes to
-     * any one of its instances. This method overrides the kind and durability. If
-     * {@link ActorSettings#withPool} is used too, its limits replace {@code min} and {@code max}.
+     * Makes the type pooled. A pooled type has no actor keys and no stored state, and each call goes to any one of its
+     * instances. This method overrides the kind and durability. If {@link ActorSettings#withPool} is used too, its
+     * limits replace {@code min} and {@code max}.
      *
      * @param min the number of instances that always stay in memory
      * @param max the maximum number of concurrent instances in the cluster; 0 for the server's
@@ -494,7 +494,7 @@ public final class ActorDefinition<A, S> {
     }
 
     /**
-     * Sets the number of shards that the keys are distributed over. The number is fixed when the type is first
+     * Sets the number of shards that the type's actors are distributed over. The number is fixed when the type is first
      * registered.
      *
      * @param shards the number, or 0 for the server's default

@@ -70,7 +70,7 @@ public final class ActorError extends CallException {
    * Returns a copy of this error that is marked as retryable after a delay.
    *
    * <p>If this error is a crash (see {@link #crashed}), the copy omits its message, metadata and
-   * details. They describe an unexpected exception, and must not be shown to callers.
+   * details. Those fields describe an unexpected exception, and must not be shown to callers.
    *
    * @param pause the minimum delay before the retry
    * @return a new error

@@ -5,7 +5,7 @@ import java.util.Objects;
 /**
  * Identifies an actor.
  *
- * @param system the system that the actor belongs to. If it is empty, a client or host uses its own
+ * @param system the system that the actor belongs to. If the system is empty, the client or host uses its configured
  *     system
  * @param type the actor type, for example {@code "Counter"}
  * @param key the key that identifies the actor within its type

@@ -20,8 +20,8 @@ import java.util.Optional;
  * @param running the call that is running
  * @param waiting the first 20 waiting calls; empty in the results of {@link ActorTools#list}
  * @param trouble the most recent error that blocks the actor's calls
- * @param pending the first 100 undelivered timers, tells and broadcasts, by due time; empty in the
- *     results of {@link ActorTools#list}
+ * @param pending the first 100 undelivered timers, tells and broadcasts, sorted by due time; empty in the results of
+ *     {@link ActorTools#list}
  * @param morePending whether the actor has more pending calls than {@code pending} contains
  */
 public record ActorInfo(

@@ -92,7 +92,7 @@ public final class ActorQuery {
   }
 
   /**
-   * Selects the actors with the largest states, in descending order. This makes the node scan every key of the type.
+   * Selects the actors with the largest states, in descending order. This makes the node scan every actor of the type.
    *
    * @param count the number of actors, 1 to 1,000
    * @return the modified query
@@ -103,7 +103,7 @@ public final class ActorQuery {
 
   /**
    * Sets a listener that is called if some nodes do not respond while a page of results is fetched.
-   * That page lacks the data that those nodes hold in memory.
+   * The page then lacks the data that the unresponsive nodes hold in memory.
    *
    * @param listener receives the ids of the unresponsive nodes
    * @return the modified query

@@ -16,7 +16,7 @@ import java.util.Objects;
  * @param subscriptions the channels that the actors subscribe to
  * @param pool the size limits of a pooled type; null for other types
  * @param history the retention of committed revisions; null to keep no history
- * @param actions the settings of individual actions, by action name
+ * @param actions the settings of individual actions, keyed by action name
  * @param outcomes how long the outcomes of calls are retained; zero for the server's default
  * @param version the version of the state
  */
@@ -61,7 +61,7 @@ public record ActorSettings(
    * The settings of one action.
    *
    * @param retry the retry policy for one-way calls; null for the default
-   * @param turnTimeout how long a turn may take; zero for the type's limit
+   * @param turnTimeout how long a turn may take; zero to use the type's turn timeout
    * @param internal whether calls from clients are rejected
    */
   public record ActionSettings(RetryPolicy retry, Duration turnTimeout, boolean internal) {
@@ -71,7 +71,7 @@ public record ActorSettings(
      * Creates the settings of an action that is not internal.
      *
      * @param retry the retry policy for one-way calls; null for the default
-     * @param turnTimeout how long a turn may take; zero for the type's limit
+     * @param turnTimeout how long a turn may take; zero to use the type's turn timeout
      */
     public ActionSettings(RetryPolicy retry, Duration turnTimeout) {
       this(retry, turnTimeout, false);
@@ -121,8 +121,8 @@ public record ActorSettings(
 
   /**
    * Adds a timer that runs an action at a fixed interval while the actor is in memory. The action
-   * receives no argument, and its metadata contains {@code callboard-timer}. If the actor falls
-   * behind, the missed ticks are merged into one call.
+   * receives no argument, and the call's metadata contains {@code callboard-timer}. If the actor falls behind, the
+   * missed ticks are merged into one call.
    *
    * @param action the action
    * @param interval the interval, at least 10 ms
@@ -140,7 +140,7 @@ public record ActorSettings(
    * Subscribes the actors to a channel.
    *
    * @param channel the channel
-   * @param action the action that receives the messages; its metadata contains {@code callboard-channel}
+   * @param action the action that receives the messages; the metadata of each call contains {@code callboard-channel}
    * @param deliver which actors of the type receive the messages
    * @param <T> the type of the messages
    * @return the modified settings
@@ -178,7 +178,7 @@ public record ActorSettings(
   }
 
   /**
-   * Makes the type pooled. A pooled type has no keys and no stored state, and each call goes to any one of its
+   * Makes the type pooled. A pooled type has no actor keys and no stored state, and each call goes to any one of its
    * instances. This overrides the type's kind and durability.
    *
    * @param min the number of instances that always stay in memory
@@ -220,7 +220,7 @@ public record ActorSettings(
   }
 
   /**
-   * Sets how long one turn of an action may take. This overrides the type's limit.
+   * Sets how long one turn of an action may take. This overrides the type's turn timeout.
    *
    * @param action the action
    * @param timeout the timeout, at least 1 ms
@@ -256,7 +256,7 @@ public record ActorSettings(
    * Sets how long the outcomes of calls are retained. During this time, a call that is repeated with the same
    * idempotency key does not run again.
    *
-   * @param outcomes the retention time, from 10 minutes (the default) to 7 days
+   * @param outcomes how long to retain outcomes, from 10 minutes (the default) to 7 days
    * @return the modified settings
    */
   public ActorSettings withOutcomes(Duration outcomes) {

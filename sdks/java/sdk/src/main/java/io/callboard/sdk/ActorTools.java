@@ -102,11 +102,11 @@ public final class ActorTools {
   }
 
   /**
-   * Deletes an actor's state, tags and history. Its pending side effects are still delivered. Later calls start from
-   * the initial state.
+   * Deletes an actor's state, tags and history. The actor's pending side effects are still delivered. Later calls start
+   * from the initial state.
    *
    * @param actor the id of the actor
-   * @return the revision of the deletion
+   * @return the revision at which the actor was deleted
    */
   public long delete(ActorId actor) {
     DeleteActorRequest request = DeleteActorRequest.newBuilder().setActor(wire(actor)).build();
@@ -180,7 +180,7 @@ public final class ActorTools {
    * time.
    *
    * @param actor the id of the actor
-   * @param time the time
+   * @param time the point in time
    * @param codec the codec for the state
    * @param <S> the type of the state
    * @return the state
@@ -215,7 +215,7 @@ public final class ActorTools {
    * Restores the state that an actor had at a point in time. The restored state is committed as a new revision.
    *
    * @param actor the id of the actor
-   * @param time the time
+   * @param time the point in time
    * @return the new revision
    */
   public Restored restore(ActorId actor, Instant time) {

@@ -7,8 +7,8 @@ import java.util.Map;
 import java.util.Objects;
 
 /**
- * The failure of a call. An error from the actor's own code is an {@link ActorError}. Any other instance means that
- * Callboard rejected the call or could not complete it.
+ * The failure of a call. An error from the actor's own code is an {@link ActorError}. Any other {@code CallException}
+ * means that Callboard rejected the call or could not complete it.
  */
 public class CallException extends RuntimeException {
   private static final long serialVersionUID = 1L;
@@ -80,8 +80,8 @@ public class CallException extends RuntimeException {
   }
 
   /**
-   * Returns whether the call may be retried. The client has already retried it if that was safe and the timeout allowed
-   * it.
+   * Returns whether the call may be retried. Before it throws this exception, the client has already made the retries
+   * that were safe and fit within the timeout.
    *
    * @return the advice
    */

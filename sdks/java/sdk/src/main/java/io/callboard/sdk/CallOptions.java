@@ -58,14 +58,13 @@ public final class CallOptions {
   }
 
   /**
-   * Sets the idempotency key, which is used as the request id. An actor applies an action at most
-   * once per key: repeating a call with the same key and argument returns the outcome of the first
-   * call.
+   * Sets the idempotency key, which is used as the request id. An actor applies an action at most once per idempotency
+   * key: repeating a call with the same key and argument returns the outcome of the first call.
    *
-   * <p>Do not set a key on a call that an action makes through its context. Such a call gets its
-   * request id from the turn.
+   * <p>Do not set an idempotency key on a call that an action makes through its context. Such a call gets its request
+   * id from the turn.
    *
-   * @param key the key, 1 to 128 bytes
+   * @param key the idempotency key, which must be 1 to 128 bytes long
    * @return the modified options
    */
   public CallOptions withIdempotencyKey(String key) {
@@ -107,8 +106,8 @@ public final class CallOptions {
   }
 
   /**
-   * Delays the call, counted from when the node accepts it. Only valid with {@link Client#tell}. Replaces any time set
-   * with {@link #withAt}.
+   * Sets how long to delay the call after the node accepts it. The option is valid only with {@link Client#tell}, and
+   * replaces any due time set with {@link #withAt}.
    *
    * @param delay the delay
    * @return the modified options
@@ -133,9 +132,8 @@ public final class CallOptions {
   }
 
   /**
-   * Sets a listener that receives the metadata that the action attached to its reply, if any. The
-   * listener runs before the reply is returned. For a stream, it runs before the first message and
-   * again at the end.
+   * Sets a listener for reply metadata, which an action can attach to its reply. The listener runs before the reply is
+   * returned. For a stream, the listener runs before the first message and again at the end.
    *
    * <p>If the call fails, read the metadata from {@link CallException#replyMetadata} instead. A
    * call that an action makes through its context cannot have a listener.

@@ -24,9 +24,9 @@ public interface CancellationToken {
   void throwIfCancelled();
 
   /**
-   * Registers a callback that runs when the turn is cancelled, or immediately if it already was. The callback runs on
-   * an SDK thread and must not block. Use {@code onCancel(Thread.currentThread()::interrupt)} to interrupt blocking
-   * code.
+   * Registers a callback that runs when the turn is cancelled, or immediately if the turn is already cancelled. The
+   * callback runs on an SDK thread and must not block. Use {@code onCancel(Thread.currentThread()::interrupt)} to
+   * interrupt blocking code.
    *
    * @param callback the callback
    */

@@ -169,8 +169,8 @@ public final class Client implements Caller, AutoCloseable {
   }
 
   /**
-   * Returns the options with a request id, generating one if needed. The id is chosen here because
-   * {@link Accepted} must report it, and replies on the invoke stream do not repeat it.
+   * Returns the options with a request id, generating one if needed. The id is chosen here because {@link Accepted}
+   * must report the id, and the node's reply on the invoke stream does not include it.
    */
   private static CallOptions withRequestId(CallOptions options) {
     return options.idempotencyKey().isPresent()
@@ -503,8 +503,8 @@ public final class Client implements Caller, AutoCloseable {
     /**
      * Sets a token provider for authentication, for tokens that expire.
      *
-     * @param token returns the current token. It is called for each stream and each request, by one thread at a time,
-     *     so it should cache the token while the token is valid
+     * @param token a function that returns the current token. The function is called for each stream and each request,
+     *     by one thread at a time, so it should cache the token while the token is valid
      * @return this builder
      */
     public Builder token(Callable<String> token) {
@@ -572,8 +572,8 @@ public final class Client implements Caller, AutoCloseable {
      * Builds the client. It connects on the first call.
      *
      * @return the client
-     * @throws IllegalArgumentException if a certificate or key file is unusable, or the token would be sent over the
-     *     network without TLS
+     * @throws IllegalArgumentException if a certificate or private key file is unusable, or the token would be sent
+     *     over the network without TLS
      */
     public Client build() {
       return new Client(this);

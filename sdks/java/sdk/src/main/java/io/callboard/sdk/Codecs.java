@@ -28,8 +28,8 @@ public final class Codecs {
    * numbers and {@code java.time} types.
    *
    * <p>Encoding fails if the JSON would not decode to an equal value. However, a number that is
-   * declared as {@code Object} may change its class. It may be decoded as an {@code Integer} or a
-   * {@code Double}, if that class can hold its value.
+   * declared as {@code Object} may change its class. Such a number may be decoded as an {@code Integer} or a
+   * {@code Double}, if the value fits.
    *
    * @param type the type; {@code Void.class} for "no value"
    * @param <T> the type

@@ -125,9 +125,9 @@ public interface Context<S> extends ReadContext<S> {
   }
 
   /**
-   * Delegates the reply to another actor, which is called with the given argument. This action's
-   * caller receives that actor's reply. The call is made only if the action returns the result, as
-   * in {@code return context.pipe(call)}.
+   * Delegates the reply to another actor, which is called with the given argument. The original caller receives the
+   * other actor's reply. The call is made only if the action returns this method's result, as in
+   * {@code return context.pipe(call)}.
    *
    * @param call the call to the next actor
    * @param <T> the type of the reply
@@ -139,8 +139,7 @@ public interface Context<S> extends ReadContext<S> {
 
   /**
    * Delegates the reply to another actor, which is called with this action's original argument. The
-   * call is made only if the action returns the result, as in
-   * {@code return context.forward(action)}.
+   * call is made only if the action returns this method's result, as in {@code return context.forward(action)}.
    *
    * @param action the next actor's action, which must take the same argument type
    * @param <T> the type of the reply

@@ -8,7 +8,7 @@ import java.time.Instant;
  *
  * @param id the id of the dead letter
  * @param source the actor that sent the call or message
- * @param target the actor that was called; for a channel message, its type and key are empty
+ * @param target the actor that was called; for a channel message, the type and key of this id are empty
  * @param action the name of the action; empty for a channel message
  * @param channel the name of the channel; empty for a call
  * @param argument the encoded argument or message; its content type is empty if there is none. See

@@ -113,7 +113,7 @@ public final class DeadLetters {
   }
 
   /**
-   * Retries all matching dead letters, oldest first. Dead letters that are created in the meantime are skipped.
+   * Retries all matching dead letters, oldest first. Dead letters that are created while this method runs are skipped.
    *
    * @param filter the filter
    * @return the number of delivered dead letters, and the failures
@@ -129,7 +129,7 @@ public final class DeadLetters {
   }
 
   /**
-   * Deletes all matching dead letters. Dead letters that are created in the meantime are skipped.
+   * Deletes all matching dead letters. Dead letters that are created while this method runs are skipped.
    *
    * @param filter the filter
    * @return the number of deleted dead letters, and the failures

@@ -2,7 +2,7 @@ package io.callboard.sdk;
 
 /** Selects which actors of a type receive the messages of a channel. */
 public enum Deliver {
-  /** {@link #EVERY} for NAMED types, and {@link #ACTIVE} for all other types. */
+  /** Uses {@link #EVERY} for NAMED types, and {@link #ACTIVE} for all other types. */
   DEFAULT,
   /** The actors that are in memory receive each message at most once. */
   ACTIVE,

@@ -12,7 +12,8 @@ public interface Emitter<O> {
    * timeout.
    *
    * @param message the message
-   * @throws java.util.concurrent.CancellationException if the turn is cancelled; the action should let it propagate
+   * @throws java.util.concurrent.CancellationException if the turn is cancelled; the action should not catch this
+   *     exception
    * @throws CallException if the message is too large
    */
   void emit(O message);

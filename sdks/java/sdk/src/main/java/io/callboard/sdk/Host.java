@@ -200,8 +200,8 @@ public final class Host implements AutoCloseable {
     /**
      * Sets a token provider for authentication, for tokens that expire.
      *
-     * @param token returns the current token. It is called for each session, by one thread at a time, so it should
-     *     cache the token while the token is valid
+     * @param token a function that returns the current token. The function is called for each session, by one thread at
+     *     a time, so it should cache the token while the token is valid
      * @return this builder
      */
     public Builder token(Callable<String> token) {
@@ -348,8 +348,8 @@ public final class Host implements AutoCloseable {
      *
      * @return the host
      * @throws IllegalStateException if no actor type was added, or if sidecar mode is used with several nodes
-     * @throws IllegalArgumentException if a certificate or key file is unusable, or the token would be sent over the
-     *     network without TLS
+     * @throws IllegalArgumentException if a certificate or private key file is unusable, or the token would be sent
+     *     over the network without TLS
      */
     public Host start() {
       if (engines.isEmpty()) {

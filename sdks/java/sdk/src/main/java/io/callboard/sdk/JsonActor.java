@@ -359,7 +359,7 @@ public final class JsonActor<S> implements Actor<S> {
     }
 
     /**
-     * Sets how long one turn of an action may take. This overrides the type's limit.
+     * Sets how long one turn of an action may take. This overrides the type's turn timeout.
      *
      * @param action the action
      * @param timeout the timeout, at least 1 ms
@@ -373,7 +373,7 @@ public final class JsonActor<S> implements Actor<S> {
     /**
      * Sets how long the outcomes of calls are retained; see {@link ActorSettings#withOutcomes}.
      *
-     * @param outcomes the retention time, from 10 minutes (the default) to 7 days
+     * @param outcomes how long to retain outcomes, from 10 minutes (the default) to 7 days
      * @return this builder
      */
     public Builder<S> outcomes(Duration outcomes) {

@@ -7,7 +7,7 @@ public enum Kind {
   /** A singleton whose key is the type's name. It is activated as soon as a host registers the type. */
   NAMED,
   /**
-   * A pool of instances without keys or stored state. Each call goes to any instance. See
+   * A pool of instances without actor keys or stored state. Each call goes to any instance. See
    * {@link ActorSettings#withPool}.
    */
   POOLED;

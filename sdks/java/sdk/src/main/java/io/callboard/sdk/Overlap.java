@@ -4,7 +4,10 @@ package io.callboard.sdk;
 public enum Overlap {
   /** The new run is skipped and counted as missed. */
   SKIP,
-  /** The new run waits until the previous one completes. If several runs are waiting, only one of them starts. */
+  /**
+   * The new run waits until the previous one completes. If several runs become due during the wait, only one of them
+   * starts.
+   */
   QUEUE,
   /** The new run is added to the actor's mailbox immediately. */
   ALLOW

@@ -7,8 +7,9 @@ import java.util.Optional;
 import java.util.concurrent.CompletionStage;
 
 /**
- * The context of a turn, with read-only access to the actor. It is also a {@link Caller}. Calls made through it get
- * request ids that are derived from the turn, so they are not applied twice if the turn is retried.
+ * The context of a turn, with read-only access to the actor. The context is also a {@link Caller}. Calls made through
+ * the context get request ids that are derived from the turn, so the calls are not applied twice if the turn is
+ * retried.
  *
  * <p>A context is valid until its turn ends.
  *
@@ -30,8 +31,8 @@ public interface ReadContext<S> extends Caller {
   Optional<ActorId> caller();
 
   /**
-   * Returns the authenticated principal that made the original call, even if the call came through other actors. For
-   * the directly calling actor, see {@link #caller}.
+   * Returns the principal (the authenticated identity) of the original caller. If a client calls actor A and A calls
+   * actor B, then B also sees the client's principal. For the directly calling actor, see {@link #caller}.
    *
    * @return a name such as {@code key:web}, {@code cert:CN} or {@code jwt:alice}, or empty if the principal is unknown
    */
@@ -61,7 +62,8 @@ public interface ReadContext<S> extends Caller {
    * Sets a metadata entry that the caller receives with the reply or the error. The limit is 64 entries and 8 KiB in
    * total.
    *
-   * @param name the name of the entry; over HTTP it becomes a header, or a trailer if it starts with {@code trailer-}
+   * @param name the name of the entry. Over HTTP, the entry becomes a header, or a trailer if the name starts with
+   *     {@code trailer-}
    * @param value the value, which replaces any earlier value
    */
   default void setReplyMetadata(String name, String value) {

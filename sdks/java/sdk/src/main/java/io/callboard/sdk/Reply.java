@@ -42,7 +42,8 @@ public final class Reply<T> {
   }
 
   /**
-   * Creates a reply that is sent when a stage completes. The turn lasts, and its context stays valid, until then.
+   * Creates a reply that is sent when a stage completes. Until the stage completes, the turn keeps running and its
+   * context stays valid.
    *
    * @param stage completes with the value of the reply, or with the error that fails the turn
    * @param <T> the type of the reply

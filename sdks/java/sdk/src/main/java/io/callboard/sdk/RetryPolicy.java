@@ -12,7 +12,7 @@ import java.util.List;
  * @param attempts the total number of attempts; 1 disables retries
  * @param pause the delay after the first attempt; it doubles after each further attempt
  * @param maxPause the maximum delay
- * @param reasons an {@link ActorError} with one of these reasons is retried too
+ * @param reasons the additional {@link ActorError} reasons to retry
  */
 public record RetryPolicy(int attempts, Duration pause, Duration maxPause, List<String> reasons) {
   /** The default policy: 10 attempts, delays from one second to one minute, and no additional reasons. */

@@ -40,7 +40,10 @@ import java.util.function.Function;
  * @param <D> the type of the saga's data, which is passed from step to step and stored as JSON
  */
 public final class Saga<S, D> {
-  /** The default coordinator action, which is named {@code saga} and takes a JSON argument. */
+  /**
+   * The default coordinator action, which the coordinator calls on itself to run each step. The action is named
+   * {@code saga} and takes a JSON argument.
+   */
   public static final Action<SagaTurn, Void> ACTION = Action.json("saga", SagaTurn.class, Void.class);
 
   private static final Codec<JsonNode> JSON = Codecs.json(JsonNode.class);
@@ -224,7 +227,7 @@ public final class Saga<S, D> {
 
   /**
    * Checks whether this host can continue the saga, which another version of the code may have
-   * stored. Returns null if it can, and the reason otherwise.
+   * stored. Returns the reason why the host cannot continue, or null if there is no problem.
    */
   private String incompatibility(SagaProgress progress) {
     if (index(progress) < 0) {
@@ -411,7 +414,7 @@ public final class Saga<S, D> {
       return new SagaProgress.Failure(step, "TURN_VANISHED", "the turn timed out, or its hosts crashed");
     }
     // Keep the text of an exception out of the progress. Callers can read the progress in replies
-    // and in the state, and the node cannot redact it there.
+    // and in the state, and the node cannot redact the text there.
     String hidden = "the step failed with an unexpected error; see the host's log for the cause";
     if (cause instanceof CallException error) {
       boolean quotesException = error.crashed() || QUOTE_EXCEPTIONS.contains(error.reason());
@@ -446,8 +449,8 @@ public final class Saga<S, D> {
      * @param name the step's name, unique within the saga. It is stored in the progress, so pass the old name to
      *     {@link #formerly} if you rename the step
      * @param action performs the step
-     * @param compensate undoes the step. It also runs after the step has run out of attempts, so it must check whether
-     *     the step took effect, and succeed if there is nothing to undo
+     * @param compensate undoes the step. The compensation also runs after the step has run out of attempts. It must
+     *     therefore check whether the step took effect, and succeed if there is nothing to undo
      * @return this builder
      */
     public Builder<S, D> step(String name, Do<S, D> action, Do<S, D> compensate) {
@@ -504,7 +507,8 @@ public final class Saga<S, D> {
     }
 
     /**
-     * Sets the coordinator action, whose handler must call {@link Saga#turn}.
+     * Sets the action that the coordinator calls on itself to run each step. The action's handler must call
+     * {@link Saga#turn}.
      *
      * @param action the action; {@link Saga#ACTION} by default
      * @return this builder

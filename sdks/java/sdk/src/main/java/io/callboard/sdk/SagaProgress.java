@@ -10,13 +10,13 @@ import java.util.Map;
  *
  * @param id the saga's id
  * @param status the saga's status
- * @param step the name of the next step to run or compensate; the last step once the saga has ended
+ * @param step the name of the next step to run or compensate. Once the saga has ended, this is the name of the last
+ *     step
  * @param turn the number of the current turn, used to ignore stale calls
  * @param attempt the number of failed attempts of the current step or compensation
- * @param refused the number of rejected compensations. Only older SDK versions counted them, so
- *     this is otherwise 0
+ * @param refused the number of rejected compensations. The number is 0 unless an older SDK version stored the progress
  * @param again how many times each call of the current step has been given a new request id, for
- *     example after the called actor crashed. The keys are the calls' indexes within the step
+ *     example after the called actor crashed. The map's keys are the calls' indexes within the step
  * @param data the saga's data
  * @param error the failure, or null if there is none. In the status RUNNING, this is the current
  *     step's latest failure. In COMPENSATING, it is the failure that started the compensation. In

@@ -19,7 +19,8 @@ import java.util.Optional;
  * @param generation a counter that increases with each update
  * @param next the next due time, including jitter; empty if the schedule has ended
  * @param fired the number of runs
- * @param missed the number of runs that were missed because they were too late, paused or skipped
+ * @param missed the number of runs that were missed because they were too late, were due during a pause, or overlapped
+ *     the previous run
  * @param failed the number of runs whose call failed
  * @param lastFired the time of the latest run; empty if there was none
  * @param lastError the error of the latest run; empty if it did not fail

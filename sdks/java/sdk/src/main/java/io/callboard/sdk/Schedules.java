@@ -221,11 +221,11 @@ public final class Schedules {
   }
 
   /**
-   * Returns the next times at which a schedule would run, without creating it.
+   * Returns the next times at which a schedule would run. Does not create the schedule.
    *
    * @param call the call to make
    * @param when the timing of the schedule
-   * @param count the number of times to return, at most 1,000; 0 for the default of 5
+   * @param count how many due times to return, at most 1,000; 0 for the default of 5
    * @return the times, without jitter; fewer than {@code count} if the schedule would end earlier
    */
   public List<Instant> preview(ActorCall<?, ?> call, When when, int count) {
@@ -233,11 +233,11 @@ public final class Schedules {
   }
 
   /**
-   * Returns the times after a given instant at which a schedule would run, without creating it.
+   * Returns the times after a given instant at which a schedule would run. Does not create the schedule.
    *
    * @param call the call to make
    * @param when the timing of the schedule
-   * @param count the number of times to return, at most 1,000; 0 for the default of 5
+   * @param count how many due times to return, at most 1,000; 0 for the default of 5
    * @param after the instant to start from
    * @return the times, without jitter; fewer than {@code count} if the schedule would end earlier
    */

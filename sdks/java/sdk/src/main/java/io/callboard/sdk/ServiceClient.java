@@ -62,7 +62,7 @@ public final class ServiceClient implements AutoCloseable {
    *
    * @param method a constant of a generated {@code Methods} class
    * @param request the request
-   * @param options the timeout, idempotency key and metadata; the last two are sent as headers
+   * @param options the timeout, idempotency key and metadata. The idempotency key and the metadata are sent as headers
    * @param <Q> the request's type
    * @param <P> the reply's type
    * @return the reply
@@ -100,7 +100,7 @@ public final class ServiceClient implements AutoCloseable {
    *
    * @param method a constant of a generated {@code Methods} class
    * @param request the request
-   * @param options the timeout, idempotency key and metadata; the last two are sent as headers
+   * @param options the timeout, idempotency key and metadata. The idempotency key and the metadata are sent as headers
    * @param <Q> the request's type
    * @param <P> the reply's type
    * @return a lazy stream of replies; closing it cancels the call

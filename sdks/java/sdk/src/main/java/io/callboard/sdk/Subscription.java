@@ -106,9 +106,8 @@ public final class Subscription implements Iterable<ChannelItem>, AutoCloseable 
   }
 
   /**
-   * Returns the position after the last message that was read. Pass it to
-   * {@link Client#subscribeFrom} to continue with the next message, as long as the nodes still
-   * retain it.
+   * Returns the position after the last message that was read. Pass this token to {@link Client#subscribeFrom} to
+   * continue with the next message. Resuming works as long as the nodes still retain that message.
    *
    * @return the token. A subscription that was not started from a token may return an empty string
    *     until its first message is read

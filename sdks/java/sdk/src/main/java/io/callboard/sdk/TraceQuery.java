@@ -53,7 +53,7 @@ public final class TraceQuery {
   /**
    * Selects only slow turns.
    *
-   * @param time the minimum sum of the wait, host and commit times
+   * @param time the minimum total duration of a turn: its time in the mailbox, on the host and in the commit
    * @return the modified query
    */
   public TraceQuery slowerThan(Duration time) {
@@ -100,7 +100,7 @@ public final class TraceQuery {
   }
 
   /**
-   * Omits values that are larger than a limit.
+   * Sets the size limit for traced arguments, replies and states. Larger values are omitted.
    *
    * @param bytes the limit; 4 KiB by default, at most 256 KiB
    * @return the modified query

@@ -69,7 +69,8 @@ public final class When {
   /**
    * Runs according to a cron expression, in UTC unless {@link #withZone} is used.
    *
-   * @param line five fields, six fields with seconds first, or one of @hourly, @daily, @weekly, @monthly, @yearly
+   * @param line the cron expression: five fields, six fields with seconds first, or one of @hourly, @daily, @weekly,
+   *     @monthly, @yearly
    * @return the timing
    */
   public static When cron(String line) {
@@ -113,8 +114,8 @@ public final class When {
    * Sets how late a run may start, for example after an outage. A run that is later than this is
    * skipped and counted as missed.
    *
-   * <p>By default, a late run may start until the next run is due, and always within the first
-   * minute. A one-time schedule has no default limit.
+   * <p>By default, a late run may start until the next run is due or one minute has passed, whichever is later. A
+   * one-time schedule has no default limit.
    *
    * @param window the maximum lateness
    * @return the modified timing

@@ -46,7 +46,7 @@ final class CallQueue {
   private long lastNumber;
   /**
    * The current round. A new round starts whenever a refusal resets the window. Refusals of calls
-   * from earlier rounds do not reset it again, so a burst of refusals counts only once.
+   * from earlier rounds do not reset the window again, so a burst of refusals counts only once.
    */
   private int round;
   private int window = CALLS_MAX;
@@ -170,7 +170,7 @@ final class CallQueue {
       this.send = send;
     }
 
-    /** Sends the call now, or when the calls before it allow. */
+    /** Sends the call as soon as no earlier call in the queue blocks it. */
     void start() {
       unsent.add(this);
       sendReady();
@@ -203,7 +203,7 @@ final class CallQueue {
     /**
      * Takes the call out of the queue, so that its successors no longer wait for it.
      *
-     * @param answered true if the actor has accepted or run it
+     * @param answered true if the actor has accepted or run the call
      */
     void remove(boolean answered) {
       if (removed) {

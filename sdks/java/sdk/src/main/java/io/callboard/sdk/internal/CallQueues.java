@@ -19,8 +19,8 @@ final class CallQueues {
 
   /** Appends a call to its actor's queue. Throws CallException with the reason TOO_MANY_CALLS if the queue is full. */
   CallQueue.Call add(ActorId actor, String requestId, Consumer<String> send) {
-    // Fill in a missing key. The actor of a named type can be addressed with or without its key,
-    // and both forms must share one queue.
+    // Fill in a missing actor key. The actor of a named type can be addressed with or without its key, and both forms
+    // must share one queue.
     ActorId full = actor.getKey().isEmpty() ? actor.toBuilder().setKey(actor.getType()).build() : actor;
     CallQueue queue = queues.computeIfAbsent(full, key -> new CallQueue(scheduler, () -> queues.remove(key)));
     if (queue.isFull()) {

@@ -9,7 +9,7 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * A logger that escapes control characters. Keys, action names and error messages come from callers, and could
+ * A logger that escapes control characters. Actor keys, action names and error messages come from callers, and could
  * otherwise forge a log line or send escape sequences to the reader's terminal.
  */
 final class EscapingLogger implements System.Logger {

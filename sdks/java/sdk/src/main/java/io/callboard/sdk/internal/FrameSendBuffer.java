@@ -62,8 +62,8 @@ final class FrameSendBuffer {
   }
 
   /**
-   * Sends the buffered frames. Runs on the event loop. Stops if the transport is congested; its onReady callback then
-   * calls this again.
+   * Sends the buffered frames. Runs on the event loop. Stops if the transport is congested. The transport's onReady
+   * callback later calls this method again.
    */
   void flush() {
     while (true) {

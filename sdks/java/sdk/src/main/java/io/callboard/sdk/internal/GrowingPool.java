@@ -16,9 +16,9 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
 /**
- * A pool of platform threads for turns. A fixed number of turns run at a time. If these block, for
- * example on a database, threads are added for the waiting turns. No threads are added for
- * CPU-bound turns, because that would only slow each of them down.
+ * A pool of platform threads for turns. A fixed number of turns run at a time. If the running turns block, for example
+ * on a database, threads are added for the waiting turns. No threads are added for CPU-bound turns, because that would
+ * only slow each of them down.
  *
  * <p>When a turn waits for another actor's reply, the underlying {@link ForkJoinPool} knows that
  * the thread is blocked, and adds a thread immediately. Other blocking is detected by a monitor
@@ -113,8 +113,8 @@ final class GrowingPool extends AbstractExecutorService {
     Map<Thread, Long> before = cpuNanos();
     while (true) {
       synchronized (monitorLock) {
-        // Clear the flag before checking the queue. If another thread adds a turn meanwhile, either
-        // this check sees the turn, or that thread starts a new monitor.
+        // Clear the flag before checking the queue. If another thread adds a turn concurrently, either this check sees
+        // the turn, or the other thread starts a new monitor.
         monitoring = false;
         if (waiting.isEmpty() || pool.isTerminated()) {
           return;

@@ -51,8 +51,8 @@ final class HostSession {
   private static final long WELCOME_MS_MAX = 10_000;
   // How long to wait for the node to close its side of the stream.
   private static final long HALF_CLOSED_MS_MAX = 2_000;
-  // How many recent turn ids are remembered to detect duplicates. This is far more than the number
-  // of turns in flight, and a duplicate arrives soon after its original.
+  // How many recent turn ids are remembered to detect duplicates. The limit is enough because a duplicate arrives soon
+  // after its original, and far fewer turns are in flight.
   private static final int TURN_IDS_REMEMBERED = 16_384;
   private static final long CHECK_MS_MIN = 50;
   private static final long CHECK_MS_MAX = 1_000;

@@ -29,8 +29,8 @@ public final class NodeSelector<T> {
    * Creates the selector.
    *
    * @param addresses at least one host:port
-   * @param open creates the connection object for an address. It is called for all addresses immediately, so that an
-   *     invalid address is rejected before the first call
+   * @param open creates the connection object for an address. The function is called for all addresses immediately, so
+   *     that an invalid address is rejected before the first call
    */
   public NodeSelector(List<String> addresses, Function<String, T> open) {
     this.addresses = List.copyOf(addresses);

@@ -44,8 +44,7 @@ final class OpenTelemetryBridge {
 
   /**
    * Returns a function that checks whether the program has set the global OpenTelemetry instance.
-   * The SDK must not get the instance any earlier, because that would permanently install a no-op
-   * instance.
+   * The SDK must not get the instance before it is set, because getting it would permanently install a no-op instance.
    */
   private static Callable<Boolean> hasGlobal() {
     if (ClassLoader.getSystemResource("io/opentelemetry/javaagent/OpenTelemetryAgent.class") != null) {

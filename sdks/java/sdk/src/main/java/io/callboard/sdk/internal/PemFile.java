@@ -30,7 +30,7 @@ import java.util.regex.Pattern;
  */
 record PemFile(String name, String path) {
   /**
-   * The maximum file size, which is several times that of a bundle of all public CA certificates.
+   * The maximum file size. Even a bundle of all public CA certificates is several times smaller.
    */
   private static final int BYTES_MAX = 4 * 1024 * 1024;
   private static final Pattern BLOCK = Pattern.compile("-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \\1-----", Pattern.DOTALL);

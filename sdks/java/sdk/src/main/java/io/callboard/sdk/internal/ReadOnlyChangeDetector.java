@@ -10,7 +10,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * Detects read-only actions that modify a mutable state in place. Such changes are never stored, and an action may make
- * them just to build its reply. They are therefore not an error, and only one warning is logged per action.
+ * them just to build its reply. A change is therefore not an error, and only one warning is logged per action.
  */
 final class ReadOnlyChangeDetector {
   /** The number of turns that are checked per action. Each check encodes the state twice. */

@@ -41,7 +41,7 @@ final class RunningTurn {
   /** How long the turn may run before it is next logged as overdue. */
   private long limitMs;
 
-  /** Creates a turn. The node aborts it after {@code actionMs}, regardless of the caller's timeout. */
+  /** Creates a turn. The node aborts the turn after {@code actionMs}, regardless of the caller's timeout. */
   RunningTurn(ActorId self, Turn turn, long actionMs, Executor callbackRunner, Consumer<TurnMessage> reader) {
     this.self = self;
     this.turn = turn;

@@ -36,8 +36,8 @@ public final class SagaCallIds {
    *
    * @param key the id prefix, which identifies the step
    * @param again how often each call has needed a new id, by call index
-   * @param compensates true for a compensation. Its calls also need a new id after the called actor
-   *     has rejected them
+   * @param compensates true for a compensation. A compensation's call also needs a new id after the called actor has
+   *     rejected the call
    */
   public SagaCallIds(String key, Map<String, Integer> again, boolean compensates) {
     this.key = key;

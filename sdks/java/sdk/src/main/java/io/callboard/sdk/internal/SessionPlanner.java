@@ -28,7 +28,7 @@ public final class SessionPlanner {
   private final List<String> configured;
   private final boolean discovers;
   private final Map<Long, String> members = new LinkedHashMap<>();
-  /** Nodes that a Topology frame has removed. An older Welcome must not add them again. */
+  /** Nodes that a Topology frame has removed. An outdated Welcome frame must not add these nodes again. */
   private final Set<Long> departed = new HashSet<>();
   /** The id of the node that last responded at each address. */
   private final Map<String, Long> nodeIdAt = new HashMap<>();

@@ -22,7 +22,9 @@ public final class StateCell<S> {
   private final Codec<S> codec;
   private final StateVersion version;
   private Payload bytes;
-  /** The input for the codec: the bytes after migration, without the version in the content type. Computed lazily. */
+  /**
+   * The migrated state that the codec decodes. Its content type has no version parameter. The value is computed lazily.
+   */
   private Payload currentBytes;
   /**
    * The stored state, decoded and then encoded again. A turn's new state is compared with these

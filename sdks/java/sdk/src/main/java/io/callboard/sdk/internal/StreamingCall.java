@@ -84,8 +84,8 @@ public final class StreamingCall<P> {
   }
 
   /**
-   * Waits for the next item. Use this method if the stream ends with an end marker, because it
-   * throws when the stream closes, even normally.
+   * Waits for the next item. This method throws when the stream closes, even if it closes normally. Use the method only
+   * for streams whose last item is an end marker.
    */
   P take() throws InterruptedException {
     return item(received.take());

@@ -6,7 +6,7 @@ import java.util.concurrent.Executor;
 
 /**
  * Integrates with the program's OpenTelemetry setup, if it has one. Only {@link OpenTelemetryBridge} refers to
- * OpenTelemetry classes, and it is not loaded if they are missing.
+ * OpenTelemetry classes, and the bridge is not loaded if those classes are missing.
  */
 public final class Telemetry {
   private static final boolean PRESENT = hasApi();

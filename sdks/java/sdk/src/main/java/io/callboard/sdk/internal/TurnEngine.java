@@ -86,7 +86,7 @@ public final class TurnEngine<A, S> {
    * Returns the turn timeout of an action.
    *
    * @param action the name of the action
-   * @return the action's limit, or else the type's
+   * @return the action's turn timeout, or the type's turn timeout if the action has none
    */
   public Duration turnTimeout(String action) {
     ActorSettings.ActionSettings own = settings.actions().get(action);
@@ -287,8 +287,7 @@ public final class TurnEngine<A, S> {
         return new TurnOutcome.Failed(Wire.actionError(error), error);
       }
       // The action called another actor with an invalid argument. Report this as a crash. The
-      // original reason would tell this action's caller that its own argument was invalid and that
-      // nothing ran.
+      // original reason would tell this action's caller that the caller's argument was invalid and that nothing ran.
       why = "a call that was rejected with " + BAD_ARGUMENT + ": " + error.getMessage();
     }
     String missing = cause instanceof NullPointerException ? NullFields.in(argument) : "";

@@ -25,10 +25,10 @@ final class TurnOutputs {
   static final int OUTPUTS_MAX = 1_024;
 
   private final TurnInput input;
-  /** Null if the program does not use tracing. */
+  /** The turn's span, or null if the program does not use tracing. */
   private final Telemetry.TurnSpan span;
   private final TimerRules timers;
-  /** Created lazily, because most turns have no side effects. */
+  /** The turn's side effects. The builder is created lazily, because most turns have no side effects. */
   private Workflow.Builder workflow;
 
   TurnOutputs(TurnInput input, Telemetry.TurnSpan span, TimerRules timers) {

@@ -118,7 +118,7 @@ public final class TurnReplies {
    * Returns when the turn's timeout started. The timeout restarts with each message, and does not
    * run while the turn is blocked by its reader.
    *
-   * @param since when the timeout started if messages are disregarded, as a {@link System#nanoTime}
+   * @param since when the timeout would have started if the turn had sent no messages, as a {@link System#nanoTime}
    *     value
    * @return the actual start, as a {@link System#nanoTime} value
    */

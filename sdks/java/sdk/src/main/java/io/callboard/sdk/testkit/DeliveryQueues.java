@@ -56,7 +56,7 @@ final class DeliveryQueues {
     scheduled.add(new Scheduled(delivery, due.isBefore(now) ? now : due, ++lastNumber));
   }
 
-  /** Schedules a retry, which blocks its queue until it is due. */
+  /** Schedules a retry. The call's queue is blocked until the retry is due. */
   void retry(Delivery delivery, Instant due) {
     scheduled.add(new Scheduled(delivery, due, ++lastNumber));
     if (delivery.queue() != null && !delivery.isCancelled()) {

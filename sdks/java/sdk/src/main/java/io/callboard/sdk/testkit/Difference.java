@@ -10,7 +10,7 @@ package io.callboard.sdk.testkit;
  * @param path the path of the first difference in a JSON value, such as {@code .items[2].price}; empty for the whole
  *     value
  * @param recorded the recorded value: JSON, a protobuf message in text format, {@code REASON: message} or
- *     {@code nothing}; at most 1,000 characters
+ *     {@code nothing}. The text has at most 1,000 characters
  * @param played the value from the replay, in the same format
  */
 public record Difference(int line, String key, String action, What what, String path, String recorded, String played) {

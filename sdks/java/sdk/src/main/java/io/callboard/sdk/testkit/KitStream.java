@@ -12,8 +12,8 @@ import java.util.concurrent.Semaphore;
 import java.util.function.Function;
 
 /**
- * Lets a test read a streaming action. The action runs on its own thread, because it may never end. That thread runs
- * only while the test's thread waits for it, so the kit is still used by one thread at a time.
+ * Lets a test read a streaming action. The action may never end, so it runs on its own thread. The action's thread runs
+ * only while the test's thread is waiting, so the kit is still used by one thread at a time.
  */
 final class KitStream implements TypedStream.Source, Recipient {
   private final Semaphore actionMayRun = new Semaphore(0);

@@ -42,7 +42,7 @@ final class NodeLimits {
   private static final int TAGS_BYTES_MAX = 4 * 1024;
   private static final long DAY_MS = 86_400_000;
   private static final long DELAY_MAX_MS = 100 * 366 * DAY_MS;
-  /** The end of the year 9999. */
+  /** The latest allowed due time, in Unix milliseconds: the end of the year 9999. */
   private static final long DUE_MAX_MS = 253_402_300_799_999L;
 
   private static final List<String> TOO_LARGE = List.of("STATE_TOO_LARGE", "PAYLOAD_TOO_LARGE");

@@ -8,7 +8,7 @@ import java.util.OptionalInt;
  *
  * @param played the number of replayed turns
  * @param skipped the number of turns that were skipped because a value was too large to record, the turn was
- *     interrupted, or it belongs to another actor type
+ *     interrupted, or the turn belongs to another actor type
  * @param differences the differences, in line order
  * @param cutLine the number of the last line if it is truncated; that line is ignored
  */

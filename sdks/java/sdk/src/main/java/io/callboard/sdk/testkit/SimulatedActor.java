@@ -51,8 +51,8 @@ final class SimulatedActor<S> {
   private Instant lastCall;
   private int activations;
   /**
-   * The actor's revision. As on a node, deleting the actor does not reset it, so use
-   * {@link #exists} to find out whether the actor exists.
+   * The actor's revision. As on a node, deleting the actor does not reset the revision, so use {@link #exists} to find
+   * out whether the actor exists.
    */
   private long revision;
   private boolean exists;

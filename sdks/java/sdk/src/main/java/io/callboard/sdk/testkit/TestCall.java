@@ -81,7 +81,7 @@ public record TestCall(
   }
 
   /**
-   * Sets the calling actor. Such a call may run an internal action.
+   * Sets the calling actor. A call that has a calling actor may run an internal action.
    *
    * @param actor the calling actor
    * @return the modified copy

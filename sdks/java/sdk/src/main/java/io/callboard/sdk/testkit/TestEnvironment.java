@@ -38,7 +38,7 @@ final class TestEnvironment {
   private static final int ATTEMPTS_MAX = 10;
   private static final Set<String> NOT_RUN = Set.of("UNKNOWN_ACTION", "INVALID_ARGUMENT_PAYLOAD");
   private static final int PAUSE_DOUBLED_MAX = 20;
-  /** More deliveries than this at one instant indicate an infinite loop of tells. */
+  /** The maximum number of deliveries at one instant. More deliveries indicate an infinite loop of tells. */
   private static final int DELIVERIES_MAX = 100_000;
 
   /** The idle timeout of an actor type that does not set one. */
@@ -305,7 +305,7 @@ final class TestEnvironment {
 
   /**
    * Schedules a retry if the error is retryable, such as a crash or a call that this version of the code cannot run.
-   * Returns true if it did.
+   * Returns true if a retry was scheduled.
    */
   private boolean tryLater(Delivery one, CallException error) {
     SimulatedActor<?> actor = stubs.has(one.effect()) ? null : actor(one.effect().target());

@@ -131,7 +131,8 @@ public final class TestKit<S> implements Caller {
    * @param <I> the type of the argument
    * @param <O> the type of the reply
    * @return the reply
-   * @throws CallException if the action fails; if the action threw an unexpected exception, that is the cause
+   * @throws CallException if the action fails. If the action threw an unexpected exception, {@code getCause()} returns
+   *     that exception
    */
   public <I, O> O call(Action<I, O> action, I argument, TestCall how) {
     return Replies.decode(actor.self(), action, answer(action, argument, how, Recipient.NONE, CallOptions.DEFAULT));
@@ -255,7 +256,7 @@ public final class TestKit<S> implements Caller {
   /**
    * Injects failures into calls between actors and into the delivery of one-way calls.
    *
-   * @param faults called before each attempt; returns the failure to inject
+   * @param faults a function that is called before each attempt, and returns the failure to inject
    * @return this kit
    */
   public TestKit<S> inject(Function<Effect, Fault> faults) {

@@ -33,7 +33,7 @@ final class ContainerProperties {
   /**
    * Compares a value with the result of encoding and decoding it.
    *
-   * @throws InvalidValueException if a collection in it would behave differently
+   * @throws InvalidValueException if a collection in the value would behave differently after decoding
    */
   static void check(Object was, Object is) {
     new ContainerProperties().compare(was, is, "");

@@ -25,8 +25,8 @@ public final class ExactJson {
   public static final ObjectMapper MAPPER = mapper();
 
   /**
-   * A stricter mapper for arguments, which a caller can correct. It is not used for stored states,
-   * because they must remain readable. This mapper rejects:
+   * A stricter mapper for arguments. It can be strict because a caller can correct a rejected argument. It is not used
+   * for stored states, which must remain readable. This mapper rejects:
    *
    * <ul>
    *   <li>a timestamp where a date is expected

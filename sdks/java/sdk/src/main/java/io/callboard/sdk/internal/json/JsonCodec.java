@@ -191,8 +191,8 @@ public final class JsonCodec<T> implements Codec<T> {
   }
 
   /**
-   * Retries decoding with numbers such as 2.0 converted to 2, because some languages write integers that way. 2.7 is
-   * still rejected.
+   * Retries decoding with numbers such as 2.0 converted to 2, because some languages write integers that way. A number
+   * such as 2.7 is still rejected.
    */
   private T readWhole(Payload payload, ObjectReader with, MismatchedInputException refusal) {
     try {

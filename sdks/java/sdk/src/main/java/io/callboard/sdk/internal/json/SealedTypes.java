@@ -20,8 +20,8 @@ import java.util.Map;
 final class SealedTypes extends JacksonAnnotationIntrospector {
   private static final long serialVersionUID = 1L;
   /**
-   * The Jackson setting that writes the class name to {@code "@type"}. It is read from an
-   * annotation, because the other ways to create it differ between Jackson versions.
+   * The Jackson setting that writes the class name to {@code "@type"}. The setting is read from an annotation, because
+   * the other ways to create one differ between Jackson versions.
    */
   private static final JsonTypeInfo.Value NAMED = JsonTypeInfo.Value.from(Named.class.getAnnotation(JsonTypeInfo.class));
 
@@ -31,7 +31,7 @@ final class SealedTypes extends JacksonAnnotationIntrospector {
   @Override
   public JsonTypeInfo.Value findPolymorphicTypeInfo(MapperConfig<?> config, Annotated annotated) {
     JsonTypeInfo.Value declared = super.findPolymorphicTypeInfo(config, annotated);
-    // Add a type name only if the declared type is the sealed one. A value that is declared as a subtype needs none.
+    // Add a type name only if the declared type is sealed. A value that is declared as a subtype needs no type name.
     if (declared != null || !isSealed(annotated)) {
       return declared;
     }

@@ -10,7 +10,7 @@ import java.math.BigDecimal;
 final class WholeNumbers {
   private WholeNumbers() {}
 
-  /** Converts such numbers to integers, in place. Returns the tree, or null if it contains none. */
+  /** Converts numbers such as 2.0 to integers, in place. Returns the tree, or null if the tree has no such number. */
   static JsonNode in(JsonNode tree) {
     if (tree.isBigDecimal()) {
       BigDecimal number = tree.decimalValue().stripTrailingZeros();
