@@ -53,8 +53,8 @@ impl Origins {
         let (all, named): (Vec<_>, Vec<_>) = listed.iter().partition(|text| text.trim() == "*");
         let parse = |text: &String| {
             Origin::parse(text).ok_or_else(|| {
-                format!("{text:?} is not a valid origin; use the form https://shop.example, without a path, or * to \
-                     allow all origins")
+                format!("{text:?} is not a valid origin; write it without a path, as in https://shop.example, or \
+                    use * to allow all origins")
             })
         };
         let listed = named.into_iter().map(parse).collect::<Result<_, _>>()?;
@@ -102,13 +102,14 @@ impl Origins {
                 "origin {origin_header:?} is not allowed to call this node; add it to listen.cors_origins"
             ));
         }
-        // Allow a POST that has a Content-Type but no Origin. Browsers never send one, and only browsers need this
-        // check.
+        // Allow a POST that has a Content-Type but no Origin. Browsers never send such a request, and only browsers
+        // need this check.
         if request.method() == http::Method::POST && request.headers().contains_key(CONTENT_TYPE) {
             return Ok(());
         }
         if header("sec-fetch-site") == "cross-site" {
-            return refused("a cross-site request must have an Origin header; use fetch() or the crossorigin attribute".into());
+            return refused("a cross-site request must have an Origin header; send the request with fetch(), or add \
+                the `crossorigin` attribute to the HTML element".into());
         }
         // Check the Host header to prevent DNS rebinding: any page becomes same-origin once its DNS name points at this
         // machine.
@@ -121,8 +122,8 @@ impl Origins {
             return Ok(());
         }
         refused(format!(
-            "host name {host} is not allowed, because this node runs without authentication; add that site \
-                 to listen.cors_origins"
+            "host name {host} is not allowed, because this node runs without authentication; use localhost, or add \
+             an origin with that host name to listen.cors_origins"
         ))
     }
 }

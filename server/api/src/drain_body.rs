@@ -15,7 +15,7 @@ use http::{Request, Version, header::EXPECT};
 use http_body_util::BodyExt as _;
 use tonic::{Status, body::Body};
 
-/// The maximum size and time for draining a body. The connection is closed if either is exceeded.
+/// The maximum size and duration for draining a body. The connection is closed if either is exceeded.
 const LINGER_BYTES_MAX: usize = 64 * 1024 * 1024;
 const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -63,7 +63,8 @@ pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
     let request_id = single_value(headers, IDEMPOTENCY_KEY)?.map(|key| key.trim_matches('"'));
     if request_id == Some("") {
         return Err(invalid(
-            "the Idempotency-Key header is empty, so retries could not be deduplicated; set a key or omit the header",
+            "the Idempotency-Key header is empty, so the node cannot recognize a retry of this call; give the \
+             header a unique value, or omit the header",
         ));
     }
     let timeout = single_value(headers, TIMEOUT)?.map(humantime::parse_duration).transpose();
@@ -84,7 +85,7 @@ pub(crate) fn call(headers: &HeaderMap) -> Result<InvokeRequest, CallError> {
             .map_or(0, |time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX).max(1)),
         metadata,
         // Set the age to 0, so that the call counts as created now. Otherwise, if the idempotency key is a UUIDv7, the
-        // gateway would take the creation time from the key.
+        // gateway would take the creation time from the UUID's timestamp.
         age_ms: request_id.map(|_| 0),
         ..InvokeRequest::default()
     })

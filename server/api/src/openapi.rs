@@ -189,8 +189,8 @@ impl Document<'_> {
         self.add(path, (&view.name, method.descriptor.name()), operation)
     }
 
-    /// Returns false if this rule is shadowed: a request to its documented path would be handled by a built-in path or
-    /// by another rule.
+    /// Returns false if this HTTP rule is shadowed: a request to its documented path would be handled by a built-in
+    /// path or by another rule.
     fn is_reachable(&self, rule: &Arc<Rule>) -> bool {
         let example = rule.template.example();
         match example.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {

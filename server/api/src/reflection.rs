@@ -107,7 +107,8 @@ fn respond(system: &System, question: &MessageRequest) -> Option<MessageResponse
             Some(message.get_extension(asked.extension_number.cast_unsigned())?.parent_file())
         }),
         MessageRequest::FileContainingSymbol(name) => {
-            // Search the service's own descriptors first. Other types may have registered an older version of its file.
+            // Search the service's own descriptors first. Other types may have registered an older version of the
+            // service's proto file.
             let parent = name.rsplit_once('.').unwrap_or_default().0;
             let served = system.services.get(name).or_else(|| system.services.get(parent));
             let served = served.map(|service| service.descriptor.parent_pool());
@@ -131,7 +132,7 @@ fn file_of(pool: &DescriptorPool, symbol: &str) -> Option<FileDescriptor> {
 }
 
 /// Encodes a file together with all its imports. Otherwise the client would request each import by name, and might get
-/// another service's version of it.
+/// another service's version of the imported file.
 fn with_imports(file: FileDescriptor) -> Vec<Vec<u8>> {
     let (mut waiting, mut seen, mut encoded) = (vec![file], HashSet::new(), Vec::new());
     while let Some(file) = waiting.pop() {
@@ -145,7 +146,8 @@ fn with_imports(file: FileDescriptor) -> Vec<Vec<u8>> {
 
 fn not_found() -> MessageResponse {
     let error_message = format!(
-        "no host has registered that name in this system; the header {} selects the system",
+        "no host has registered the requested symbol or file in this system; to search another system, set the \
+         header {}",
         headers::SYSTEM
     );
     MessageResponse::ErrorResponse(ErrorResponse {

@@ -29,7 +29,7 @@ use request::RestRequest;
 
 type HttpResult = Result<Response<Body>, HttpError>;
 
-/// The rule that matched a request, and the path segments that it matched.
+/// The HTTP rule that matched a request, and the path segments that it matched.
 struct RuleMatch<'a>(Arc<Rule>, &'a [&'a str]);
 
 impl AsRef<Method> for RuleMatch<'_> {
@@ -62,8 +62,11 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
     response
 }
 
-/// Dispatches a request by its path. Users' rules may also start with `/v1`, but the paths of existing actor types and
-/// `EventSource` subscriptions take precedence over them.
+/// Dispatches a request by its path.
+///
+/// A user's HTTP rule (`google.api.http`) may have a path that starts with `/v1`, like the built-in paths. If both
+/// match, the built-in path wins in two cases: it names a registered actor type, or the request subscribes to channels
+/// with server-sent events.
 async fn route(req: &RestRequest, body: Body) -> HttpResult {
     let sent: Vec<&str> = match req.head.uri().path() {
         "/" => Vec::new(),
@@ -114,7 +117,7 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     }
 }
 
-/// Finds the rule for a request.
+/// Finds the HTTP rule for a request.
 ///
 /// If the path ends with a slash, a `**` wildcard includes the slash in its value. Other rules ignore the slash, unless
 /// a value could be missing after it. For example, `DELETE /books/` may be `DELETE /books/{id}` with an empty id, so it
@@ -176,7 +179,8 @@ async fn no_route_error(
 }
 
 /// Rejects a caller that has no permission in the system. The audit record names the system from the path if that
-/// system exists. The response is the same either way, so that it does not reveal which systems exist.
+/// system exists. The response does not depend on whether the system exists, so that it does not reveal which systems
+/// exist.
 fn check_system(req: &RestRequest, system: &str, path: &[&str]) -> Result<(), CallError> {
     let (api, auth) = (&req.api, &req.auth);
     let named = match path {
@@ -192,8 +196,8 @@ fn check_system(req: &RestRequest, system: &str, path: &[&str]) -> Result<(), Ca
         Err(refusal)
             if refusal.kind == ErrorKind::PermissionDenied && path.first() == Some(&"v1") =>
         {
-            let text = "the caller has no role in the requested system; nothing was run. Run `callboard access explain` \
-                 to see the rules that apply";
+            let text = "the caller has no role in the requested system; nothing was run. Run `callboard access \
+                explain` to see which access rules apply";
             Err(CallError::new(ErrorKind::PermissionDenied, text))
         }
         entered => entered,
@@ -201,8 +205,9 @@ fn check_system(req: &RestRequest, system: &str, path: &[&str]) -> Result<(), Ca
 }
 
 fn no_such_path() -> CallError {
-    let text = "this path does not exist in any system that you can access. See /openapi.json for the registered paths. \
-         To call an action, POST to /v1/SYSTEM/TYPE/KEY/ACTION and encode a slash in the key as %2F";
+    let text = "this path does not exist in any system that you can access. See /openapi.json for the registered \
+        paths. To call an action, POST to /v1/SYSTEM/TYPE/KEY/ACTION. If the actor key contains a slash, encode the \
+        slash as %2F";
     CallError::new(ErrorKind::UnknownAction, text)
 }
 

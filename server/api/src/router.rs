@@ -122,7 +122,7 @@ fn is_builtin(request: &Request<Body>) -> bool {
 }
 
 /// Returns true for gRPC, gRPC-Web and Connect requests. A unary Connect call may lack an identifying header, in which
-/// case the shape of its path decides.
+/// case it is recognized by a path of the form `/package.Service/Method`.
 fn is_rpc(request: &Request<Body>) -> bool {
     let content_type = headers::text(request.headers(), CONTENT_TYPE);
     if ["application/grpc", "application/connect+"].iter().any(|it| content_type.starts_with(it))

@@ -117,8 +117,8 @@ impl Rpc {
         let lookup = |system: &System| system.method(service, name);
         let Some(method) = self.api.services.find(&system, lookup).await else {
             let text = format!(
-                "no host has registered the method {path:?} in system {system:?}; start its host, check the \
-                     name, or select its system with the header {}",
+                "no host has registered the method {path:?} in system {system:?}; check the method's name, start a \
+                 host that implements the method, or select another system with the header {}",
                 headers::SYSTEM
             );
             return Err(self

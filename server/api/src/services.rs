@@ -176,8 +176,8 @@ impl System {
         self.services.get(service)?.methods.get(name).cloned()
     }
 
-    /// Returns the rules that match a path, most specific first. If a rule matches the path's `:verb`, rules that would
-    /// treat the verb as part of a name are excluded.
+    /// Returns the HTTP rules that match a path, most specific first. If a rule matches the path's `:verb`, rules that
+    /// would treat the verb as part of a name are excluded.
     pub(crate) fn rules_for(&self, path: &[&str]) -> impl Iterator<Item = &Arc<Rule>> {
         let mut fitting = self.rules.iter().filter(|rule| rule.template.matches(path)).peekable();
         let verb = fitting.peek().copied().map(|first| &first.template.verb);

@@ -107,7 +107,7 @@ fn packed_type(pools: &[&DescriptorPool], type_url: &str) -> Result<MessageDescr
     let mut pools = pools.iter().copied().chain([&*WELL_KNOWN]);
     pools.find_map(|pool| pool.get_message_by_name(name)).ok_or_else(|| {
         Error::new(format!(
-            "an Any contains {name:?}, which the actor type's proto does not import"
+            "a google.protobuf.Any contains a message of type {name:?}, which the actor type's proto does not import"
         ))
     })
 }

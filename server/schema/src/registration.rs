@@ -38,9 +38,9 @@ pub struct Candidate {
 /// The reason for registering a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RegistrationReason {
-    /// A host is registering it. If its schema is already known, the current schema does not change.
+    /// A host is registering the candidate. If its schema is already known, the current schema does not change.
     Offered,
-    /// It was accepted earlier and is to become the current schema.
+    /// The candidate's schema was accepted earlier, and now becomes the current schema.
     Promoted,
 }
 
@@ -79,8 +79,8 @@ impl Candidate {
         }
         if let Some(missing) = undescribed(pool, &interface) {
             return invalid(format!(
-                "the descriptor set does not describe {missing}, which an actor type refers to; register its \
-                     file together with its dependencies"
+                "the descriptor set does not describe {missing}, which an actor type refers to; register the proto \
+                 file that defines {missing}, together with its imports"
             ));
         }
         compat::add_methods(&mut interface, pool);
@@ -136,7 +136,8 @@ pub fn plan(
             staying.types.push((definition, history.clone()));
             continue;
         }
-        // Apply no policy if the type has no schema history, because a rollback would then look like a new schema.
+        // Skip the compatibility policy if the type has no schema history. Without a history, a rollback to an earlier
+        // schema would look like a new schema and could be rejected.
         let policy = if is_offered && !history.schemas.is_empty() { *policy } else { Policy::None };
         let hash = known.map_or("", |known| &known.descriptor_hash);
         changing.entry(hash).or_default().push(Change { candidate, known, history, policy });
@@ -212,8 +213,8 @@ impl Plan {
     ) -> Option<Descriptors> {
         let merged = new.merged_with(old).inspect_err(|error| {
             self.warnings.push(format!(
-                "type {name}: failed to merge the descriptors of earlier schemas, so declarations that the new schema \
-                 lacks are dropped: {}",
+                "type {name}: failed to merge the descriptors of earlier schemas into the new schema, so only the \
+                 new schema's declarations are kept: {}",
                 error.message
             ));
         });
@@ -230,10 +231,9 @@ impl Plan {
             breaks.iter().partition(|one| one.level.is_refused_by(policy));
         if !refused.is_empty() {
             let text = format!(
-                "type {name} has breaking changes that its policy `{}` rejects: {}. Undo the changes. If they affect \
-                 only the state, you can increase the state version instead. You can also allow them with `callboard \
-                 types policy \
-                     {name} none`",
+                "type {name} has breaking changes that its policy `{}` rejects: {}. Undo the changes. If they \
+                 affect only the state, you can increase the state version instead. To allow all breaking changes, \
+                 run `callboard types policy {name} none`",
                 policy.name(),
                 listed(&refused)
             );

@@ -180,7 +180,8 @@ impl Acceptor {
         Ok(())
     }
 
-    /// Passes a connection to the next queue that has capacity. Closes it if a limit is reached or all queues are full.
+    /// Passes a connection to the next queue that has capacity. Closes the connection if a limit is reached or all
+    /// queues are full.
     fn admit(&mut self, stream: StdStream, from: SocketAddr) {
         let permit = match self.caps.admit(from.ip()) {
             Ok(permit) => permit,
@@ -209,7 +210,7 @@ impl Acceptor {
     fn tune(&self, stream: &StdStream) -> io::Result<()> {
         let socket = SockRef::from(stream);
         // Disable Nagle's algorithm. It makes each small frame wait for the previous one's ACK, which cuts throughput
-        // to 3%.
+        // by 97%.
         socket.set_tcp_nodelay(true)?;
         socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(self.options.keepalive))
     }

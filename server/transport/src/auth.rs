@@ -84,7 +84,8 @@ impl Authenticator {
         Self(Arc::new(Inner { is_required, keys, rules, lease, stale: watch::Sender::new(false) }))
     }
 
-    /// Watches the node's lease, so that open streams end when the rules may be out of date. It can run on any runtime.
+    /// Watches the node's lease, so that open streams end when the access rules may be out of date. It can run on any
+    /// runtime.
     pub async fn watch_lease(self) {
         loop {
             let stale_at = self.0.lease.ends_at().plus_millis(limits::STALE_RULES_GRACE_MS);
@@ -95,7 +96,7 @@ impl Authenticator {
         }
     }
 
-    /// Returns false if this node may have missed a change to keys or rules.
+    /// Returns false if this node may have missed a change to the API keys or access rules.
     fn is_current(&self) -> bool {
         self.0.lease.is_valid_for(Tick::now(), self.0.rules.view_version())
     }
@@ -134,8 +135,8 @@ impl Authenticator {
     ) -> Result<AuthContext, CallError> {
         let connection = request.extensions().get::<ConnectInfo>();
         let certificate = connection.and_then(ConnectInfo::certificate);
-        // Check that the rules are current before looking up the credentials. In the other order, the lookup could use
-        // stale rules that are replaced just before the check.
+        // Check that the access rules are current before looking up the credentials. In the other order, the lookup
+        // could use stale rules that are replaced just before the check.
         let is_current = self.is_current();
         let caller = self.caller(request.headers(), certificate);
         let needs_rules = caller.as_ref().ok().is_none_or(Caller::is_subject_to_rules);
@@ -214,7 +215,7 @@ impl Authenticator {
             RequiredPermission::Public => true,
             RequiredPermission::Any => access.has_any(caller),
             // Methods for channels and schedules also declare `call`, so accept any permission of the caller role here.
-            // Their handlers check for the specific one.
+            // Their handlers check for the specific permission, such as `publish`.
             RequiredPermission::One(Permission::Call) => {
                 Permission::OF_CALLERS.into_iter().any(|any| access.has_somewhere(caller, any))
             }

@@ -20,7 +20,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 pub struct Files<'a> {
     /// The listener's certificate and any intermediate certificates.
     pub certificate: &'a [u8],
-    /// The private key, which may come from the same file.
+    /// The private key, which may come from the same file as the certificate.
     pub key: &'a [u8],
     /// The CAs that issue client certificates. If `None`, no client certificate is requested.
     pub client_ca: Option<&'a [u8]>,
@@ -53,7 +53,7 @@ pub struct PeerCertificate {
     /// The certificate's URI (such as a SPIFFE id), or else its first DNS name, or else its common name. It is not
     /// normalized.
     pub name: String,
-    /// When the certificate expires. A connection may outlast it.
+    /// When the certificate expires. A connection may stay open after that time.
     pub expires_at: Millis,
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn load_chain_and_key(
     let found = certificates(certificate).map_err(wrong(Part::Certificate))?;
     let key = self::key(key).map_err(wrong(Part::Key))?;
     let key = provider.key_provider.load_private_key(key).map_err(|error| {
-        wrong(Part::Key)(format!("contains a key that cannot be used: {error}"))
+        wrong(Part::Key)(format!("contains a private key that cannot be used: {error}"))
     })?;
     let chain = chain(found, key.as_ref())
         .ok_or_else(|| wrong(Part::Key)("contains the key of another certificate".to_owned()))?;
@@ -215,7 +215,8 @@ fn missing_item_error(what: &str, pem: &[u8]) -> String {
         Ok(text) if text.trim().is_empty() => "is empty".to_owned(),
         Err(error) if error.contains("UTF-16") => format!("contains no {what}: {error}"),
         Ok(text) if what == "certificate" && text.contains("PRIVATE KEY-----") => {
-            "contains a key but no certificate; check whether the two files were swapped".to_owned()
+            "contains a key but no certificate; check whether the certificate file and the key file were \
+             swapped".to_owned()
         }
         Ok(text) if what == "private key" && text.contains("-----BEGIN CERTIFICATE-----") => {
             "contains a certificate but no private key; specify the key file as well".to_owned()
@@ -306,7 +307,7 @@ fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> 
     });
     match (uris.next(), uris.next()) {
         (Some(uri), None) => return Ok(uri),
-        (Some(_), Some(_)) => return Err("it has more than one URI".to_owned()),
+        (Some(_), Some(_)) => return Err("its subject alternative names include more than one URI".to_owned()),
         (None, _) => {}
     }
     let dns = names.iter().find_map(|name| match name {
@@ -318,7 +319,8 @@ fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> 
         None => {
             let mut common = certificate.subject().iter_common_name();
             let (Some(name), None) = (common.next(), common.next()) else {
-                return Err("it has no name, or several common names".to_owned());
+                return Err("it has no name, or several common names; it needs a URI, a DNS name or exactly one \
+                    common name".to_owned());
             };
             name.as_str().map_err(|error| format!("its common name is malformed: {error}"))?
         }

@@ -75,15 +75,15 @@ const ENCRYPTED: u32 = 2;
 pub const SECRET_BYTES_MIN: usize = 16;
 /// The maximum validity of a join token, in days. A token can be revoked only by rotating the secret.
 pub const JOIN_TOKEN_DAYS_MAX: u64 = 7;
-/// The maximum number of sessions per node. A node opens two or three with each peer, and a cluster has at most about
-/// 100 nodes.
+/// The maximum number of sessions per node. A node opens two or three sessions with each peer, and a cluster has at
+/// most about 100 nodes.
 pub const SESSIONS_MAX: usize = 1_024;
 /// How long connecting to a peer may take.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a handshake may take, on either side.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a peer connection may be idle before a ping is sent. It is half a lease period, so that calls on a dead
-/// connection are retried at about the time when their shards move.
+/// How long a peer connection may be idle before a ping is sent. It is half a lease period, so that a dead peer is
+/// detected at about the time when its shards move. Calls to that peer can then be retried at the new owners.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the response to a ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -136,7 +136,8 @@ impl PeerNode {
             return Ok(());
         }
         let text = format!(
-            "the message claims to be from node {claimed}, but its connection belongs to node {}; it was ignored",
+            "the message claims to be from node {claimed}, but its connection belongs to node {}; the message was \
+             ignored",
             self.0
         );
         Err(CallError::new(ErrorKind::PeerRefused, text))

@@ -35,7 +35,7 @@ pub const ANONYMOUS: &str = "anonymous";
 pub const PRINCIPAL_ENTRY: &str = "callboard-principal";
 /// The prefix of the principal name of a caller that uses an API key.
 pub const KEY: &str = "key:";
-/// Rules treat a channel as a type whose name starts with this character.
+/// The character that marks a channel in access rules. The rules treat the channel `bids` as the type `#bids`.
 pub const CHANNEL: char = '#';
 
 /// The SHA-256 hash of an API key. The key itself is never stored.
@@ -54,12 +54,13 @@ pub struct ApiKey {
     pub expires_at: Millis,
 }
 
-/// The API keys and access rules. The replicated state machine and the cluster views share one value until it changes.
+/// The API keys and access rules. The replicated state machine and the cluster views share one instance until an API
+/// key or a rule changes.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
     keys: BTreeMap<Arc<str>, ApiKey>,
     rules: BTreeSet<Arc<Rule>>,
-    /// The principal of each key, built in advance so that calls can share it.
+    /// The principal of each API key, built in advance so that calls can share it.
     principals: HashMap<KeyHash, Arc<Principal>>,
     /// The rules for one principal or group, indexed by its name.
     exact: HashMap<String, Vec<Arc<Rule>>>,
@@ -89,7 +90,8 @@ pub struct Principal {
     pub key: Option<KeyHash>,
     /// The expiry time of the credentials, or 0 if they never expire.
     pub expires_at: Millis,
-    /// True for the key from the node's settings. It may do everything, so that broken rules can always be fixed.
+    /// True if the caller used the admin key from the node's settings. That caller may do everything, so that broken
+    /// access rules can always be fixed.
     pub is_root: bool,
 }
 
@@ -130,7 +132,7 @@ impl Caller {
 // === impl Access ===
 
 impl Access {
-    /// Builds the value from the lists of keys and rules that a snapshot stores.
+    /// Builds the value from the lists of API keys and access rules that a snapshot stores.
     #[must_use]
     pub fn new(keys: Vec<ApiKey>, rules: Vec<Rule>) -> Self {
         let mut access = Self::default();
@@ -142,7 +144,7 @@ impl Access {
         access
     }
 
-    /// Returns the keys, sorted by name.
+    /// Returns the API keys, sorted by name.
     pub fn keys(&self) -> impl Iterator<Item = &ApiKey> {
         self.keys.values()
     }
@@ -152,7 +154,7 @@ impl Access {
         self.rules.iter()
     }
 
-    /// Adds a key. Returns false if the same key already exists.
+    /// Adds an API key. Returns false if the same key already exists.
     ///
     /// # Errors
     /// The name is invalid, another key or a rule already uses the name, or there are too many keys.
@@ -171,8 +173,8 @@ impl Access {
         let who = format!("{KEY}{}", key.name);
         if self.exact.contains_key(&who) {
             let text = format!(
-                "access rules for {who} already exist, and the new key would inherit them; remove them \
-                     first, or choose another name"
+                "access rules for {who} already exist, and the new API key would inherit them; remove those rules \
+                 first, or choose another name for the key"
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
         }
@@ -190,7 +192,7 @@ impl Access {
         self.keys.insert(key.name.as_str().into(), key);
     }
 
-    /// Removes a key and the rules that name exactly that key. Returns false if the key does not exist.
+    /// Removes an API key and the access rules that name exactly that key. Returns false if the key does not exist.
     pub fn remove_key(&mut self, name: &str) -> bool {
         let Some(key) = self.keys.remove(name) else { return false };
         self.principals.remove(&key.hash);
@@ -200,7 +202,7 @@ impl Access {
         true
     }
 
-    /// Adds a rule. Returns false if the rule already exists.
+    /// Adds an access rule. Returns false if the rule already exists.
     ///
     /// # Errors
     /// There are too many rules.
@@ -216,7 +218,7 @@ impl Access {
         Ok(true)
     }
 
-    /// Removes a rule. Returns false if the rule does not exist.
+    /// Removes an access rule. Returns false if the rule does not exist.
     pub fn remove_rule(&mut self, rule: &Rule) -> bool {
         let removed = self.rules.remove(rule);
         self.index();
@@ -380,17 +382,17 @@ impl Eq for Access {}
 /// Returns the error for a request that needs credentials and has none.
 #[must_use]
 pub fn missing_credentials() -> CallError {
-    let text = "this node requires authentication, and the request has no credentials; nothing was run. Send an API key \
-         or a token as `authorization: Bearer ...` (CALLBOARD_TOKEN for the command line and the SDKs), or \
-         connect with a certificate";
+    let text = "this node requires authentication, and the request has no credentials; nothing was run. Send an API \
+        key or a token in the header `authorization: Bearer ...`, or connect with a client certificate. The command \
+        line and the SDKs read the API key or token from CALLBOARD_TOKEN";
     CallError::new(ErrorKind::Unauthenticated, text)
 }
 
 /// Returns the error for a request to a node whose API keys and rules may be out of date.
 #[must_use]
 pub fn stale_rules() -> CallError {
-    let text = "this node cannot reach a majority of the cluster, so its API keys and access rules may be out of date; \
-                nothing was run. Retry, at another node if possible";
+    let text = "this node cannot reach a majority of the cluster, so its API keys and access rules may be out of \
+        date; nothing was run. Retry the request, at another node if possible";
     CallError::new(ErrorKind::LeaseLost, text)
 }
 

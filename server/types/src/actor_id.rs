@@ -40,7 +40,7 @@ impl fmt::Display for ActorId {
 /// Checks the name of a system or a type: 1 to [`limits::NAME_BYTES_MAX`] bytes of ASCII letters, digits, `.`, `_`, `-`.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidActorKey`] with the rule.
+/// [`ErrorKind::InvalidActorKey`] with the naming rule that is broken.
 pub fn check_name(what: &str, name: &str) -> Result<(), CallError> {
     let fits = (1..=limits::NAME_BYTES_MAX).contains(&name.len());
     if fits && name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-')) {
@@ -60,7 +60,7 @@ pub fn check_name(what: &str, name: &str) -> Result<(), CallError> {
 /// Checks an actor key: 1 to [`limits::KEY_BYTES_MAX`] bytes without NUL.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidActorKey`] with the rule.
+/// [`ErrorKind::InvalidActorKey`] with the naming rule that is broken.
 pub fn check_key(key: &str) -> Result<(), CallError> {
     if !(1..=limits::KEY_BYTES_MAX).contains(&key.len()) {
         return Err(CallError::new(
@@ -91,7 +91,7 @@ pub fn check_field(field: &str, text: &str, bytes_max: usize) -> Result<(), Call
         return Ok(());
     }
     let message = format!(
-        "{field} must have at most {bytes_max} bytes and no NUL; this one has {} bytes{}",
+        "{field} must have at most {bytes_max} bytes and no NUL character; the given value has {} bytes{}",
         text.len(),
         if text.contains('\0') { " and a NUL" } else { "" }
     );

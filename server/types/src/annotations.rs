@@ -1,7 +1,7 @@
 //! Annotations of an actor type: its internal actions and its JSON schemas.
 //!
 //! They are replicated separately from the [`TypeDefinition`](crate::TypeDefinition), whose encoding is frozen.
-//! Changing a field requires a new command version.
+//! Changing a field requires a new Raft command version.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -13,11 +13,11 @@ pub trait Cipher: fmt::Debug + Send + Sync {
     /// Decrypts a stored value. Values written before encryption was enabled are returned unchanged.
     ///
     /// # Errors
-    /// The key is missing or wrong, or the value is corrupt or was encrypted for another location.
+    /// The encryption key is missing or wrong, or the value is corrupt or was encrypted for another location.
     fn open(&self, place: &str, sealed: Vec<u8>) -> io::Result<Vec<u8>>;
 
-    /// Returns true if a value is encrypted. A plaintext value that starts with a small number is never mistaken for an
-    /// encrypted one.
+    /// Returns true if a value is encrypted, which is detected by its prefix. A plaintext value that starts with a
+    /// small encoded number, such as a version or an item count, never has that prefix.
     fn is_sealed(&self, value: &[u8]) -> bool;
 }
 

@@ -31,7 +31,7 @@ impl Tick {
     pub fn now() -> Self {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
         let micros = time.tv_sec.unsigned_abs() * 1_000_000 + time.tv_nsec.unsigned_abs() / 1_000;
-        // One hour of headroom, so that subtracting a timeout from a tick cannot underflow right after a boot.
+        // Add one hour of headroom, so that subtracting a timeout from a tick cannot underflow right after a boot.
         Self(3_600_000_000 + micros)
     }
 
@@ -108,8 +108,8 @@ pub fn wall_micros() -> i64 {
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
 }
 
-/// If the clock is corrected backwards by less than this many milliseconds, it stands still until it has caught up,
-/// instead of jumping back.
+/// The threshold for moving the clock backwards, in milliseconds. After a smaller backward correction, the reported
+/// time stands still until the corrected time catches up.
 const STEP_BACK_MS: i64 = 1_000;
 
 /// The cluster's time: the median of the voters' wall clocks, advanced by this machine's monotonic clock.

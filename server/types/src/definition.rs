@@ -45,7 +45,7 @@ pub struct Action {
 }
 
 /// The definition of an actor type, with all defaults filled in. It is replicated, so changing a field's meaning
-/// requires a new command version.
+/// requires a new Raft command version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypeDefinition {
     /// The type's name within its system.
@@ -86,8 +86,8 @@ pub struct TypeDefinition {
 
 /// The action names that mark a type's initialisation action.
 pub const INIT_ACTIONS: [&str; 4] = ["init", "Init", "setup", "Setup"];
-/// The names of the built-in actions that read an actor's state from memory. They are disabled if the type defines any
-/// of them.
+/// The names of the built-in actions that read an actor's state from memory. If a type defines its own action with any
+/// of these names, all of the built-in actions are disabled.
 pub const DEFAULT_READS: [&str; 5] = ["get", "Get", "get_state", "getState", "GetState"];
 
 impl TypeDefinition {
@@ -173,7 +173,7 @@ impl TypeDefinition {
         }
         if self.shards == 0 || self.shards > limits::SHARDS_MAX {
             return wrong(format!(
-                "type {}: shards must be 1 to {}",
+                "type {}: the number of shards must be 1 to {}",
                 self.name,
                 limits::SHARDS_MAX
             ));
@@ -206,9 +206,10 @@ impl TypeDefinition {
     pub fn conflict_with(&self, next: &Self) -> Option<String> {
         let clash = |what: &str, old: String, new: String| {
             Some(format!(
-                "type {0} is registered with {what} {old}; this registration specifies {new}, but that \
-                     cannot be changed. Register it under another name, or change the host to match. If you need none \
-                     of its actors, you can also remove the type with `callboard types remove {0}`",
+                "type {0} is registered with {what} {old}; this registration specifies {new}. This property of a \
+                 type cannot be changed. Change the host to match the registered type, or give the new type another \
+                 name. If you no longer need the existing actors, you can also remove the type with `callboard \
+                 types remove {0}`",
                 self.name
             ))
         };
@@ -233,7 +234,8 @@ impl TypeDefinition {
             let conflict = clash("its state stored as", of(self), of(next));
             return conflict.map(|text| {
                 format!(
-                    "{text}. To keep its actors, give the state a version and a migrate function"
+                    "{text}. To change the state's format and keep the existing actors, give the state a version \
+                     and a migrate function"
                 )
             });
         }

@@ -57,7 +57,7 @@ kinds! {
     UnknownActor = "UNKNOWN_ACTOR", 5, Never;
     /// The type has no such action.
     UnknownAction = "UNKNOWN_ACTION", 5, Never;
-    /// A system, type or key breaks the naming rules.
+    /// A system name, type name or actor key breaks the naming rules.
     InvalidActorKey = "INVALID_ACTOR_KEY", 3, Never;
     /// The request is malformed.
     InvalidArgument = "INVALID_ARGUMENT", 3, Never;
@@ -163,7 +163,7 @@ pub struct CallError {
     pub metadata: BTreeMap<String, String>,
     /// The suggested delay before a retry, in milliseconds, or 0 for no suggestion.
     pub retry_after_ms: u32,
-    /// Set if the actor's own code returned the error.
+    /// The code, reason and details that the actor's own code returned. `None` if the error came from Callboard.
     pub from_actor: Option<Box<ActorFailure>>,
 }
 
@@ -206,8 +206,8 @@ impl CallError {
     pub fn id_reused(request_id: &str) -> Self {
         let shown: String = request_id.chars().take(64).collect();
         let text = format!(
-            "request id \"{}\" was already used for another action or argument of this actor; the call was \
-                 not run. Use a new id for a new call",
+            "request id \"{}\" was already used for a call to this actor with another action or argument; the new \
+             call was not run. Use a new id for a new call",
             shown.escape_debug()
         );
         Self::new(ErrorKind::RequestIdReused, text)

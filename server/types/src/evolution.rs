@@ -41,7 +41,8 @@ pub enum Policy {
 /// The schemas that a type's hosts have registered, each identified by a fingerprint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaHistory {
-    /// Incremented with each change, so that concurrent updates from two nodes cannot overwrite each other.
+    /// A counter that is incremented with each change, so that concurrent updates from two nodes cannot overwrite each
+    /// other.
     pub revision: u64,
     /// The fingerprints of the accepted schemas, oldest first.
     pub schemas: Vec<u64>,

@@ -33,7 +33,7 @@ impl HostSettings {
     /// The settings of a host that declares none.
     pub const NONE: &Self = &Self { state_version: 0, actions: BTreeMap::new() };
 
-    /// Merges another host's settings into these. For an action that both have, these settings take precedence.
+    /// Merges another host's settings into these. If both have settings for an action, `self` takes precedence.
     pub fn merge(&mut self, other: &Self) {
         self.state_version = self.state_version.max(other.state_version);
         for (name, action) in &other.actions {

@@ -28,7 +28,7 @@ struct Inner {
     end: AtomicU64,
     /// The version of the cluster view when the lease was last granted after having expired.
     version: AtomicU64,
-    /// The cluster clock, which the same renewals set.
+    /// The cluster clock, which is set by each lease renewal.
     clock: ClusterClock,
 }
 
@@ -93,7 +93,7 @@ impl Lease {
     /// older view could serve stale state from shards that were lost and regained while the lease was expired.
     #[must_use]
     pub fn is_valid_for(&self, now: Tick, version: u64) -> bool {
-        // Load the expiry first, because `grant` stores the matching version before it.
+        // Load the expiry first, because `grant` stores the matching version before it stores the expiry.
         let lasts = now.0 < self.0.end.load(Ordering::Acquire);
         lasts && version >= self.0.version.load(Ordering::Acquire)
             || planted::is(Bug::LeaseNotChecked)

@@ -57,8 +57,8 @@ pub const ROLLOUT_VERSIONS_MAX: usize = 16;
 /// Maximum number of pins in a rollout. The pins are searched one by one whenever turns are sent to a host. Changing
 /// this limit requires a new Raft command version.
 pub const ROLLOUT_PINS_MAX: usize = 256;
-/// How long a call waits for the host version that the rollout weights assign to it, if that version's hosts are busy,
-/// in milliseconds. After that, any host may run the call.
+/// How long a call waits for a busy host version, in milliseconds. It applies when the rollout weights assign the call
+/// to a version whose hosts are all busy. After the wait, any host may run the call.
 pub const ROLLOUT_WAIT_MS: u64 = 1_000;
 /// Maximum number of API keys in a cluster. Every node keeps all keys in memory.
 pub const API_KEYS_MAX: usize = 10_000;
@@ -93,8 +93,8 @@ pub const MAILBOX_MAX: u32 = 100_000;
 /// Maximum number of actors in memory per worker. The limit exists because a turn id has 24 bits to identify the actor.
 pub const ACTIVATIONS_MAX: usize = 1 << 24;
 
-/// Arguments, replies, states and messages of at least this size count against `limits.memory` with their actual size.
-/// Smaller ones are covered by a fixed estimate.
+/// Smallest argument, reply, state or message that counts against `limits.memory` with its actual size, in bytes.
+/// Smaller values are covered by a fixed estimate.
 pub const MEMORY_WEIGHED_BYTES_MIN: usize = 4_096;
 /// Estimated memory per call, in bytes, excluding values that are counted by size.
 pub const MEMORY_PER_CALL_BYTES: usize = 2_048;
@@ -111,8 +111,8 @@ pub const MEMORY_BACKLOG_PERCENT: u64 = 20;
 pub const MEMORY_IDLE_EVICT_PERCENT: u64 = 50;
 /// Percentage of `limits.memory` above which accepted asynchronous calls wait in the store until memory is available.
 pub const MEMORY_STORES_PERCENT: u64 = 60;
-/// Between `MEMORY_STORES_PERCENT` and this percentage of `limits.memory`, waiting calls are still loaded from the
-/// store, but only one at a time. This keeps the backlog moving.
+/// Percentage of `limits.memory` up to which waiting calls are still loaded from the store. Between
+/// `MEMORY_STORES_PERCENT` and this percentage, they are loaded one at a time, which keeps the backlog moving.
 pub const MEMORY_TRICKLES_PERCENT: u64 = 70;
 /// Percentage of `limits.memory` above which new external requests are rejected with MAILBOX_FULL. At 100%, calls from
 /// actors are rejected too.
@@ -177,8 +177,9 @@ pub const INLINE_OUTCOMES_MAX: usize = 8;
 pub const INLINE_OUTCOME_BYTES_MAX: usize = 2 * 1024;
 /// Maximum number of request ids that an activation caches. Older ids are looked up in the store.
 pub const KNOWN_IDS_MAX: usize = 1_024;
-/// Maximum number of caller-chosen request ids that an actor tracks in memory. Tracking lets it recognize a new id
-/// without a store lookup. If it receives more ids during the time that outcomes are kept, each new id costs a lookup.
+/// Maximum number of caller-chosen request ids that an actor tracks in memory. Tracking lets the actor recognize a new
+/// id without a store lookup. If the actor receives more ids during the time that outcomes are kept, each new id costs
+/// a lookup.
 pub const CHOSEN_IDS_MAX: usize = 131_072;
 /// How long outcomes (stored call results) are kept for retries, in milliseconds, counted from the call's `created_at`.
 pub const OUTCOME_WINDOW_MS: i64 = 10 * 60 * 1_000;
@@ -263,7 +264,8 @@ pub const SHARDS_MAX: u32 = 4_096;
 
 /// Maximum number of turns, or rows, in one transaction.
 pub const COMMIT_ACTORS_MAX: usize = 512;
-/// Total size of the states in one database transaction at which no further commits are added to it, in bytes.
+/// Size limit for the states in one database transaction, in bytes. Once the limit is reached, further commits go into
+/// another transaction.
 pub const COMMIT_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Number of commits that may wait for the commit writer before workers stop dispatching turns.
 pub const COMMIT_QUEUE_MAX: usize = 8_192;
@@ -295,7 +297,8 @@ pub const RETRY_PAUSE_MAX_MS: u64 = 24 * 3_600 * 1_000;
 /// Maximum number of error reasons that an action may list as retryable.
 pub const RETRY_REASONS_MAX: usize = 32;
 
-/// An actor with pending calls is reported as stuck if it completes none for this many milliseconds.
+/// How long an actor with pending calls may go without completing a call before it is reported as stuck, in
+/// milliseconds.
 pub const STUCK_AFTER_MS: u64 = 5_000;
 /// Maximum number of waiting calls listed in an actor's description.
 pub const WAITING_SHOWN_MAX: usize = 20;

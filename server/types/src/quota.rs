@@ -68,7 +68,8 @@ impl Amounts {
         // With a limit of 0, calls that were already accepted would wait forever.
         if self.calls_per_second == Some(0) || self.concurrent_calls == Some(0) {
             return wrong(
-                "a quota must allow at least one call; use `callboard access deny` to block all calls".into(),
+                "a quota must allow at least one call, so `calls_per_second` and `concurrent_calls` cannot be 0; \
+                 use `callboard access deny` to block all calls".into(),
             );
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Rollouts: the assignment of a type's actors to host versions.
 //!
-//! Keys are hashed into 100 buckets, and a version has one bucket per percent of its weight.
+//! Actor keys are hashed into 100 buckets, and a version has one bucket per percent of its weight.
 //!
 //! Neither the encoding nor the behaviour of the mutating methods may change. The replicated state machine runs them,
 //! and every node must get the same result.

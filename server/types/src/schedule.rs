@@ -23,9 +23,10 @@ pub struct DueCursor {
 pub struct Occurrence {
     /// The position of this occurrence among all due occurrences.
     pub at: DueCursor,
-    /// Incremented with each update of the schedule.
+    /// The schedule's generation, a counter that is incremented with each update of the schedule.
     pub generation: u64,
-    /// The sequence number of the occurrence within its schedule, from 1. Manual triggers are numbered too.
+    /// The sequence number of the occurrence within its schedule, from 1. An occurrence that a user starts manually
+    /// with `TriggerSchedule` also gets a number.
     pub number: u64,
     /// The schedule's name, for the metadata entry `callboard-schedule`.
     pub name: Arc<str>,
@@ -67,7 +68,7 @@ pub fn is_firing_id(request_id: &str) -> bool {
 /// Returns the request id for a caller's idempotency key.
 ///
 /// If the key looks like the request id of a schedule's firing, a suffix is added. Firing ids are predictable, so a
-/// caller could otherwise use one first and make that firing fail with `REQUEST_ID_REUSED`.
+/// caller could otherwise use such an id before the schedule does, and make that firing fail with `REQUEST_ID_REUSED`.
 #[must_use]
 pub fn external_request_id(key: String) -> String {
     if is_firing_id(&key) { key + "+" } else { key }

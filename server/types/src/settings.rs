@@ -1,7 +1,7 @@
 //! Optional features of an actor type: timers, channel subscriptions, pool size and history.
 //!
 //! The settings are part of a [`TypeDefinition`](crate::TypeDefinition), but are replicated separately because the
-//! definition's encoding is frozen. Changing a field's meaning requires a new command version.
+//! definition's encoding is frozen. Changing a field's meaning requires a new Raft command version.
 
 use serde::{Deserialize, Serialize};
 
@@ -50,9 +50,9 @@ pub struct Subscription {
 /// Which actors of a type receive the messages that are published to a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deliver {
-    /// The actors that are in memory, at most once each.
+    /// Each actor that is in memory receives a message at most once.
     Active,
-    /// Every actor with a stored state, exactly once.
+    /// Every actor with a stored state receives a message exactly once.
     Every,
 }
 
@@ -68,7 +68,8 @@ pub struct Pool {
 /// Which past states of an actor are kept. The default keeps none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// The number of revisions to keep. With 0, only `age_ms` limits the history. If both are 0, no history is kept.
+    /// The number of revisions to keep. With 0, only `age_ms` limits the history. If `age_ms` is 0 too, no history is
+    /// kept.
     pub revisions: u32,
     /// How long revisions are kept, in milliseconds. 0 means no age limit.
     pub age_ms: u64,
@@ -130,23 +131,25 @@ impl TypeSettings {
                 ));
             }
             if subscription.deliver == Deliver::Every && durability != Durability::Durable {
-                return wrong("deliver EVERY requires a durable type".into());
+                return wrong("a channel subscription with `deliver` set to EVERY requires a durable type".into());
             }
         }
         match self.pool {
-            Some(_) if kind != Kind::Pooled => wrong("pool bounds require kind POOLED".into()),
+            Some(_) if kind != Kind::Pooled => wrong("only a type of kind POOLED can set a minimum or maximum pool \
+                size".into()),
             Some(pool) if pool.max == 0 || pool.max > limits::POOL_MAX || pool.min > pool.max => {
                 wrong(format!(
-                    "a pool's max must be 1 to {}, and its min must not exceed its max",
+                    "the maximum pool size must be 1 to {}, and the minimum size must not exceed the maximum",
                     limits::POOL_MAX
                 ))
             }
-            None if kind == Kind::Pooled => wrong("kind POOLED requires pool bounds".into()),
+            None if kind == Kind::Pooled => wrong("a type of kind POOLED requires a minimum and a maximum pool \
+                size".into()),
             _ if kind == Kind::Pooled && durability != Durability::Volatile => {
-                wrong("kind POOLED is stateless; do not set a durability".into())
+                wrong("a type of kind POOLED is stateless; do not set a durability".into())
             }
             _ if self.history.is_kept() && durability != Durability::Durable => {
-                wrong("history requires a durable type".into())
+                wrong("keeping a state history requires a durable type".into())
             }
             _ if self.history.revisions > limits::HISTORY_REVISIONS_MAX => wrong(format!(
                 "history can keep at most {} revisions",
@@ -160,7 +163,7 @@ impl TypeSettings {
 /// Checks the name of a channel.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidArgument`] with the rule.
+/// [`ErrorKind::InvalidArgument`] with the naming rule that is broken.
 pub fn check_channel(channel: &str) -> Result<(), CallError> {
     let fits = (1..=limits::NAME_BYTES_MAX).contains(&channel.len());
     if fits && !channel.chars().any(char::is_control) {

@@ -17,7 +17,7 @@ use crate::{
 /// One version of the cluster metadata.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
-    /// Increases with each change.
+    /// The version of this view, which increases with each change.
     pub version: u64,
     /// The cluster's id, a UUID generated at bootstrap. Empty until the first membership is known.
     pub cluster_id: String,
@@ -44,8 +44,8 @@ pub struct ClusterView {
     /// True while any member runs release 0.1.0-rc.1 (26fb2f1). That release includes the whole argument in the
     /// fingerprint of each call that a turn makes, so the other nodes must do the same.
     pub fingerprints_arguments: bool,
-    /// True while a member is older than command version 12. Such a node compares JSON arguments byte by byte, and would
-    /// drop named timers from an actor's row.
+    /// True while a member does not support Raft command version 12. Such a node compares JSON arguments byte by byte,
+    /// and would drop named timers from an actor's row.
     pub before_version_12: bool,
 }
 
@@ -58,9 +58,9 @@ pub struct TypeIndex(HashMap<Arc<str>, HashMap<Arc<str>, usize>>);
 pub struct NodeView {
     /// The node's id.
     pub id: NodeId,
-    /// host:port of its gateway.
+    /// The address of the node's gateway, as host:port.
     pub address: String,
-    /// host:port at which other nodes reach it; empty on a standalone node.
+    /// The address at which other nodes reach the node, as host:port. Empty on a standalone node.
     pub peer_address: String,
     /// True if the node is a Raft voter.
     pub voter: bool,
@@ -106,7 +106,7 @@ pub struct TypeView {
 pub struct ShardOwner {
     /// The owner, or [`NodeId::ZERO`] if the shard is unassigned.
     pub node: NodeId,
-    /// Incremented each time the shard changes owner.
+    /// The shard's epoch, which is incremented each time the shard changes owner.
     pub epoch: Epoch,
     /// The node that receives the shard once the owner releases it, or [`NodeId::ZERO`] if no move is planned. The
     /// owner starts no new turns in a moving shard and releases it as soon as possible.
@@ -175,7 +175,7 @@ impl ClusterView {
 }
 
 impl TypeView {
-    /// Returns the shard of a key. A pool instance belongs to the shard with the instance's number.
+    /// Returns the shard of a key. For a pooled type, instance N belongs to shard N.
     ///
     /// # Panics
     /// If the type has no shards, which registration rules out.

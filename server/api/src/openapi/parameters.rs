@@ -144,7 +144,8 @@ impl<'a> Fields<'a> {
         (parameters, nested <= NESTED_FIELDS_MAX)
     }
 
-    /// Returns false if the field is already set, or if setting it would clear another field of the same oneof.
+    /// Returns true if a query parameter may set the field. Returns false if the URL path or the body already sets the
+    /// field, or if setting the field would clear another field of the same oneof.
     fn is_free(&self, path: &[FieldDescriptor]) -> bool {
         let mut set = self.bound.iter().copied().chain(&self.rule.body);
         let displaces = |set: &FieldPath| {

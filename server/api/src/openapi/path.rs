@@ -59,8 +59,9 @@ impl Path {
 
     /// Builds the path of an HTTP rule.
     ///
-    /// An OpenAPI parameter cannot span several segments. In a variable that does, each wildcard becomes its own
-    /// parameter, named after the preceding literal: `{name=shelves/*}` becomes `shelves/{shelvesId}`.
+    /// An OpenAPI parameter cannot span several segments. If a template variable spans several segments, each of its
+    /// wildcards becomes its own parameter, named after the preceding literal: `{name=shelves/*}` becomes
+    /// `shelves/{shelvesId}`.
     pub(super) fn of(rule: &Rule, schemas: &mut Schemas) -> Self {
         let (mut path, mut before) = (Self::default(), "segment");
         for (at, segment) in rule.template.segments.iter().enumerate() {

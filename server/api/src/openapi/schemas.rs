@@ -166,7 +166,7 @@ impl Schemas {
         schema
     }
 
-    /// Adds the schemas to a document. A message that is only used in replies gets its plain name.
+    /// Adds the schemas to a document. A message that is only used in replies is named without the `-Reply` suffix.
     pub(super) fn finish(mut self, document: &mut Value) {
         self.write_pending();
         let status = json!({ "type": "object", "required": ["code", "message", "details"], "properties": {
@@ -202,8 +202,8 @@ fn outlines(pool: &DescriptorPool) -> Vec<(String, String)> {
     let enums = pool.all_enums().map(|one| {
         (one.full_name().to_owned(), one.values().map(|it| format!("{};", it.name())).collect())
     });
-    // Leave out Google's and Callboard's own protos. SDKs bundle different versions of those that define options, which
-    // must not count as a conflict.
+    // Leave out Google's and Callboard's own protos. SDKs bundle different versions of the protos that define options,
+    // and those differences must not count as a conflict.
     let is_bundled = |name: &str| ["google.", "callboard."].iter().any(|it| name.starts_with(it));
     messages.chain(enums).filter(|(name, _)| !is_bundled(name)).collect()
 }

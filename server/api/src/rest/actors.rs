@@ -30,8 +30,8 @@ use crate::{
     services::{System, rule::Rule},
 };
 
-/// Serves a request under `/v1/SYSTEM/TYPE`. `path` is the remainder: the key, if the type is keyed, and the action.
-/// Without an action, it returns the actor's state.
+/// Serves a request under `/v1/SYSTEM/TYPE`. `path` is the remainder: the actor key, if the type is keyed, and the
+/// action. Without an action, it returns the actor's state.
 pub(super) async fn serve(
     req: &RestRequest,
     view: &TypeView,
@@ -72,12 +72,12 @@ pub(super) async fn serve(
     }
     if !req.query.is_empty() {
         return Err(invalid(
-            "an action without a proto takes its argument as JSON in the body, not in the query",
+            "this action has no protobuf definition, so send its argument as JSON in the body, not in the query",
         )
         .into());
     }
-    // Keep the body, because the call is repeated if the action turns out to be streaming. Meanwhile, the body counts
-    // against the memory budget.
+    // Keep the body, because the call is repeated if the action turns out to be streaming. While the body is kept, it
+    // counts against the memory budget.
     let body =
         req.api.gateway.router().budget().hold(MemoryCategory::Calls, req.bytes(body).await?);
     let call = || {
@@ -90,7 +90,7 @@ pub(super) async fn serve(
     };
     match call_result(req, call()?, None).await {
         // The action turned out to be streaming, and was not run. Without a proto, only the node that owns the actor
-        // can detect this.
+        // knows whether the action streams.
         Err(HttpError { mut error, .. }) if is_unread_stream(&error) => {
             let Some(framing) = Accept::of(req.head.headers()).choose(&Framing::OFFERS) else {
                 error.message = format!(
@@ -182,7 +182,8 @@ fn negotiate(req: &RestRequest, rule: Option<&Rule>) -> Result<Option<Framing>, 
     let (name, default) = offers[0];
     accept.choose(offers).or((!accept.excludes(name)).then_some(default)).ok_or_else(|| {
         let names = offers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        let text = format!("the Accept header allows none of {names}; the action was not run");
+        let text = format!("the Accept header allows none of the available response formats ({names}); the action \
+            was not run");
         HttpError { status: StatusCode::NOT_ACCEPTABLE, error: invalid(text) }
     })
 }
@@ -201,7 +202,8 @@ pub(super) fn content(rule: Option<&Rule>, reply: InvokeResponse) -> Result<Cont
 async fn state(req: &RestRequest, actor: ActorId) -> HttpResult {
     if !req.matches_method("GET") {
         let mut failure = not_allowed(&["GET"]);
-        failure.error.message += ", because it reads an actor's state. To call an action, use /v1/SYSTEM/TYPE/KEY/ACTION";
+        failure.error.message += ". A path without an action only reads the actor's state. To call an action, use \
+            /v1/SYSTEM/TYPE/KEY/ACTION";
         return Err(failure);
     }
     let mut auth = req.auth.clone();

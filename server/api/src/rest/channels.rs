@@ -59,8 +59,8 @@ pub(super) fn serve_many(req: &RestRequest) -> HttpResult {
 /// Serves `/v1/channels/CHANNEL`.
 pub(super) async fn serve(req: &RestRequest, channel: &str, body: Body) -> HttpResult {
     if req.parameters(CHANNEL).next().is_some() {
-        let text = "both the path and the query specify a channel; to subscribe to several, use \
-             /v1/channels?channel=A&channel=B";
+        let text = "both the path and the query specify a channel; to subscribe to several channels, use \
+            /v1/channels?channel=A&channel=B";
         return Err(invalid(text).into());
     }
     let (system, channel) = (req.system()?, channel.to_owned());

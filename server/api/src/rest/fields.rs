@@ -38,13 +38,13 @@ pub(super) fn request(
             .map_err(|why| invalid(format!("invalid query parameter: {why}")))?;
         let path = &parameter.path;
         if rule.body.as_ref().is_some_and(|body| overlap(path, body)) {
-            return Err(invalid(format!("{name} belongs in the body, not in the query")).into());
+            return Err(invalid(format!("the field {name} belongs in the body, not in the query")).into());
         }
         match bound.iter().find(|(field, _)| overlap(path, field)) {
             Some((field, value)) if *field == path && value == text => continue,
             Some(_) if text.is_empty() && rule.method.key.as_ref() == Some(path) => continue,
             Some(_) => {
-                let text = format!("the path and the query give {name} different values");
+                let text = format!("the path and the query give {name} different values; remove the query parameter");
                 return Err(invalid(text).into());
             }
             None => given.add(name, path)?,
@@ -64,7 +64,7 @@ fn from_body(req: &RestRequest, rule: &Rule, body: Bytes) -> Result<DynamicMessa
             for (name, value) in [("content_type", content_type), ("data", Value::Bytes(body))] {
                 let set = nested_message(&mut message, path)?.try_set_field_by_name(name, value);
                 set.map_err(|_| {
-                    invalid(format!("the registered google.api.HttpBody has no {name}"))
+                    invalid(format!("the registered google.api.HttpBody has no valid field `{name}`"))
                 })?;
             }
         }
@@ -114,8 +114,8 @@ fn duplicate_error(name: &str) -> CallError {
     invalid(format!("the query sets {name} more than once"))
 }
 
-/// Validates the brackets after a parameter name. A map requires a key. A repeated field accepts the forms that query
-/// libraries produce: `ids[]=7`, or `ids[0]=7` with consecutive indexes.
+/// Validates the brackets after a parameter name. A map field requires a map key, as in `notes[lang]=en`. A repeated
+/// field accepts the forms that query libraries produce: `ids[]=7`, or `ids[0]=7` with consecutive indexes.
 fn check_subscript(
     message: &mut DynamicMessage,
     name: &str,
@@ -133,7 +133,8 @@ fn check_subscript(
             }
             let field = dotted(path);
             Err(invalid(format!(
-                "invalid query parameter: {name:?} is not the next item of {field}; write {field}=A&{field}=B"
+                "invalid query parameter: {name:?} is not the next item of the list {field}; number the items in \
+                 order from 0, or write {field}=A&{field}=B"
             )))
         }
         _ => Ok(()),

@@ -44,21 +44,22 @@ impl RestRequest {
                     let method = head.uri().path();
                     tracing::info!(target: AUDIT, outcome = "denied", method, reason = "KEY_IN_URL");
                     return Err(invalid(
-                        "access_token must be a JSON Web Token. Send an API key in the Authorization header, \
-                             because URLs are often logged",
+                        "the query parameter `access_token` must be a JSON Web Token, not an API key, because URLs \
+                         are often logged. Send the API key in the Authorization header",
                     ));
                 }
                 let value = format!("Bearer {token}").parse();
                 head.headers_mut().insert(
                     AUTHORIZATION,
-                    value.map_err(|_| invalid("access_token is not a valid token"))?,
+                    value.map_err(|_| invalid("the query parameter `access_token` is not a valid token"))?,
                 );
             }
         }
         let auth = api.authenticator.authenticate(&head, "http").map_err(|mut refusal| {
             let is_unread = query.iter().any(|(name, _)| name == TOKEN);
             if is_unread && refusal.kind == ErrorKind::Unauthenticated {
-                refusal.message += ". access_token is accepted only with `Accept: text/event-stream`; use the Authorization header";
+                refusal.message += ". The query parameter `access_token` is accepted only with `Accept: \
+                    text/event-stream`; for other requests, use the Authorization header";
             }
             refusal
         })?;
@@ -69,8 +70,8 @@ impl RestRequest {
         headers::text(self.head.headers(), name)
     }
 
-    /// Returns true if the request matches the HTTP method of a rule. `*` matches any method, and `GET` also matches
-    /// `HEAD`.
+    /// Returns true if the request matches the HTTP method of a `google.api.http` rule. `*` matches any method, and
+    /// `GET` also matches `HEAD`.
     pub(super) fn matches_method(&self, method: &str) -> bool {
         let own = self.head.method();
         own == method || method == "*" || (own == Method::HEAD && method == "GET")
@@ -93,7 +94,7 @@ impl RestRequest {
         let mut named = self.parameters("system");
         match named.next() {
             Some(system) if named.all(|other| other == system) => Ok(system.to_owned()),
-            Some(_) => Err(invalid("the query has conflicting values for system")),
+            Some(_) => Err(invalid("the query parameter `system` has conflicting values; specify only one system")),
             None => Ok(headers::system(self.head.headers())?.into_owned()),
         }
     }
@@ -118,7 +119,7 @@ impl RestRequest {
                 "unsupported Content-Encoding {encoding:?}; only gzip is supported"
             )),
             _ => invalid(format!(
-                "the body is not valid {encoding} data, although Content-Encoding specifies it"
+                "the Content-Encoding header is {encoding}, but the body is not valid {encoding} data"
             ))
             .into(),
         })

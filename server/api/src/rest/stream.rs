@@ -18,8 +18,8 @@ use super::{
 };
 use crate::{error, headers::ReplyMetadata, services::rule::Rule};
 
-/// How long the response headers are held back while waiting for the first message. An error within this time is
-/// reported with its HTTP status. After this time, the headers are sent anyway, so that proxies do not time out.
+/// How long the response headers are held back while waiting for the first message. An error during the wait is
+/// reported with its HTTP status. When the wait ends, the headers are sent anyway, so that proxies do not time out.
 const FIRST_MESSAGE_WAIT: Duration = Duration::from_secs(10);
 /// The id of every event of an action's stream. `EventSource` sends it back in `Last-Event-ID` when it reconnects
 /// automatically. That lets the node recognize the reconnect and not run the action again. The stream cannot be

@@ -107,7 +107,7 @@ impl Method {
             let field = self.key.as_ref().map(|key| format!("the field {} or ", dotted(key)));
             let (name, field) = (&self.view.name, field.unwrap_or_default());
             let text = format!(
-                "type {name} has one actor per key, but the call has no key; set {field}the header {}",
+                "type {name} has one actor per key, but the call has no key; put the actor key in {field}the header {}",
                 headers::ACTOR_KEY
             );
             return Err(CallError::new(ErrorKind::InvalidActorKey, text));

@@ -29,7 +29,8 @@ impl<'a> Parameter<'a> {
                 return Ok(Self { path, subscript: Some(subscript(&field, name, after)?) });
             };
             within = singular_message(&field).ok_or_else(|| {
-                format!("{name:?} passes through a field that is not a singular message")
+                format!("{name:?} has a dot after a field that is not a singular message; a scalar, list or map has \
+                    no nested fields to select")
             })?;
             rest = inner;
         }

@@ -9,16 +9,16 @@ use super::{Method, template::Template};
 
 /// The maximum nesting depth of a field in a path or query. A limit is needed because messages can be recursive.
 pub(crate) const FIELD_DEPTH_MAX: usize = 32;
-/// The maximum number of rules per method, including additional bindings.
+/// The maximum number of HTTP rules per method, including additional bindings.
 const RULES_MAX: usize = 64;
 
-/// A field, preceded by the message fields that contain it.
+/// The path to a possibly nested field, outermost field first. For example, `book.id` is the list `[book, id]`.
 pub(crate) type FieldPath = Vec<FieldDescriptor>;
 
 #[derive(Debug)]
 pub(crate) struct Rule {
     pub(crate) method: Arc<Method>,
-    /// `GET`, `POST` and so on; `*` for any.
+    /// The HTTP method, such as `GET` or `POST`. `*` matches any method.
     pub(crate) http_method: String,
     pub(crate) template: Template,
     /// The field that each variable of the template sets.
@@ -37,14 +37,14 @@ pub(super) fn of(method: &Arc<Method>) -> Vec<Result<Rule, String>> {
     let more = first.get_field_by_name("additional_bindings");
     let more = more.as_deref().and_then(Value::as_list).unwrap_or_default();
     if more.len() >= RULES_MAX {
-        return vec![Err(format!("a method can have at most {RULES_MAX} rules"))];
+        return vec![Err(format!("a method can have at most {RULES_MAX} HTTP rules"))];
     }
     let all = std::iter::once(first).chain(more.iter().filter_map(Value::as_message));
     all.map(|rule| Rule::read(method, rule)).collect()
 }
 
 impl Rule {
-    /// Returns the default rule for a method. It reads all fields from the body, or from the query for a GET.
+    /// Returns the default HTTP rule for a method. It reads all fields from the body, or from the query for a GET.
     pub(crate) fn plain(method: Arc<Method>, has_body: bool) -> Self {
         Self {
             method,
@@ -77,7 +77,7 @@ impl Rule {
             }
             if variable.last().is_some_and(|field| !is_text(&field.kind())) {
                 return Err(format!(
-                    "{path:?}: {name} is a map or a message, which a path cannot set"
+                    "{path:?}: the field {name} is a map or a message, so it cannot be a path variable"
                 ));
             }
         }
@@ -136,8 +136,8 @@ pub(crate) fn is_text(kind: &Kind) -> bool {
     )
 }
 
-/// Returns true if the response body is `null` when this field is a rule's `response_body` and is unset. For an object
-/// or an array, the default value is written instead.
+/// Returns true if an unset `field` is written as `null` when an HTTP rule uses the field as its `response_body`. A
+/// field whose JSON form is an object or an array is written with its default value instead.
 pub(crate) fn is_null_when_unset(field: &FieldDescriptor) -> bool {
     field.supports_presence() && is_text(&field.kind())
 }
@@ -161,7 +161,8 @@ pub(crate) fn field_path(message: &MessageDescriptor, names: &str) -> Result<Fie
             return Err(format!("a field can be nested at most {FIELD_DEPTH_MAX} messages deep"));
         }
         let message = within.ok_or_else(|| {
-            format!("{names:?} passes through a field that is not a singular message")
+            format!("{names:?} has a dot after a field that is not a singular message; a scalar, list or map has no \
+                nested fields to select")
         })?;
         let found = field(&message, name)?;
         within = singular_message(&found);

@@ -30,7 +30,7 @@ pub(crate) enum Segment {
 
 impl Template {
     pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
-        let mut rest = text.strip_prefix('/').ok_or("it does not begin with /")?;
+        let mut rest = text.strip_prefix('/').ok_or("the path does not begin with /")?;
         let mut template = Self::default();
         if let Some(colon) = rest.rfind(':').filter(|at| !rest[*at..].contains(['/', '}'])) {
             rest[colon..].clone_into(&mut template.verb);
@@ -43,27 +43,27 @@ impl Template {
                 rest = after;
                 continue;
             };
-            let (variable, after) = variable.split_once('}').ok_or("a { is not closed")?;
+            let (variable, after) = variable.split_once('}').ok_or("a `{` has no matching `}`")?;
             let (field, pattern) = variable.split_once('=').unwrap_or((variable, "*"));
             let start = template.segments.len();
             pattern.split('/').try_for_each(|segment| template.push(segment))?;
             template.variables.push((field.to_owned(), start..template.segments.len()));
             let next = after.strip_prefix('/').or(after.is_empty().then_some(after));
-            rest = next.ok_or("a variable must span whole segments")?;
+            rest = next.ok_or("a variable must be followed by `/` or by the end of the path")?;
         }
         Ok(template)
     }
 
     fn push(&mut self, text: &str) -> Result<(), &'static str> {
         let segment = match text {
-            "" => return Err("a segment is empty"),
+            "" => return Err("a path segment is empty"),
             "*" => Segment::One,
             "**" if self.many.replace(self.segments.len()).is_some() => {
-                return Err("it contains ** more than once");
+                return Err("the path contains ** more than once");
             }
             "**" => Segment::Many,
             _ if text.contains(['{', '}', '*', '?']) => {
-                return Err("a literal segment contains {, }, * or ?");
+                return Err("a literal segment contains one of the reserved characters `{`, `}`, `*` and `?`");
             }
             _ => Segment::Literal(text.to_owned()),
         };

@@ -55,7 +55,7 @@ fn check_options(name: &str, options: &[u8]) -> Result<(), CallError> {
 }
 
 /// Limits the number of reserved and extension ranges, and rejects a field or enum value whose number is in such a
-/// range. If this were left to the descriptor pool, it would allocate a separate error for each number in each range.
+/// range. The descriptor pool makes the same check, but would allocate a separate error for each number in each range.
 fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
     let few = |count| at_most("ranges in one declaration", count, limits::PROTO_RANGES_MAX);
     let overlaps = match part {
@@ -71,7 +71,8 @@ fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
         }
         _ => false,
     };
-    if overlaps { Err(unreadable(format!("{name} uses a reserved number"))) } else { Ok(()) }
+    if overlaps { Err(unreadable(format!("{name} uses a reserved number for a field or an enum \
+        value"))) } else { Ok(()) }
 }
 
 /// Sorts the files so that each comes after its imports. Rejects cycles, missing imports and excessive depth.
@@ -102,7 +103,7 @@ struct Imports<'a> {
 struct Visited {
     /// The length of the longest import chain that starts at this file.
     depth: usize,
-    /// The number of steps that the descriptor pool needs to import this file. It follows every chain of public
+    /// The number of steps that the descriptor pool needs to import this file. The pool follows every chain of public
     /// imports.
     steps: usize,
 }

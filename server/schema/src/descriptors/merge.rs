@@ -22,9 +22,9 @@ pub(super) fn merge(set: Set, other: &Set) -> Set {
         }
         let kept = names.merge_file(&mut files.list, file);
         if elements(&kept).next().is_some() {
-            // `kept` has the declarations that only the second set has. Add them to the file that now contains the rest
-            // of their old file. Otherwise, if that file was renamed, it would reappear under its old name and import
-            // its replacement.
+            // `kept` has the declarations that only the second set has. Their file may have been renamed in the first
+            // set, so add them to whichever file now has their sibling declarations. Otherwise a renamed file would
+            // reappear under its old name, and would import the file that replaced it.
             let stayed = elements(file).find_map(|element| names.places.get(&element.name));
             files.add(kept, stayed.map(|place| place.file));
         }
@@ -164,7 +164,7 @@ impl Names {
     /// Merges `old` into `new`.
     ///
     /// The first set may use the name of `old` for another kind of declaration, such as an enum. `new` is then `None`
-    /// or has a different name, and nothing is merged. The same applies to the following functions.
+    /// or has a different name, and nothing is merged. The merge functions below handle that case in the same way.
     fn merge_message(&self, scope: &str, new: Option<&mut Message>, old: &Message, proto3: bool) {
         let Some(new) = new.filter(|new| new.name == old.name && !new.is_map_entry()) else {
             return;
@@ -249,8 +249,8 @@ impl Names {
     }
 }
 
-/// Adapts a field that only the second set has. Callers that use the first set do not send it, so it must be neither
-/// required nor the actor's key.
+/// Adapts a field that only the second set has. Callers that use the first set do not send the field, so the field must
+/// be neither required nor the actor's key.
 fn relaxed(field: &Field, proto3: bool) -> Field {
     let mut kept = field.clone();
     if kept.label() == Label::Required as i32 {

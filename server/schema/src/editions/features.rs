@@ -8,7 +8,7 @@ use prost_reflect::DynamicMessage;
 pub enum Presence {
     /// An unset field is distinct from a field set to its default.
     Explicit,
-    /// The default is not written.
+    /// A field that has its default value is not encoded.
     Implicit,
     /// `LEGACY_REQUIRED`.
     Required,

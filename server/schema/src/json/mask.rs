@@ -51,7 +51,7 @@ fn proto_names(message: &MessageDescriptor, path: &str) -> Option<String> {
 pub(super) fn write(paths: &[String]) -> Result<String, Error> {
     let written = paths.iter().map(|path| {
         if split(path, ',').count() > 1 {
-            return Err(Error::new(format!("the mask path {path:?} contains a comma")));
+            return Err(Error::new(format!("the field mask path {path:?} contains a comma")));
         }
         let names = split(path, '.').map(|name| match camel_case(name) {
             camel if snake_case(&camel) == name => camel,

@@ -34,7 +34,7 @@ pub struct Connection {
     remote_address: SocketAddr,
     local_address: SocketAddr,
     secured: Arc<OnceLock<TlsInfo>>,
-    /// Set until the whole preface has arrived.
+    /// The progress of the HTTP/2 preface check. It becomes `None` once the whole preface has arrived.
     waiting: Option<PrefaceCheck>,
     refusals: Arc<Refusals>,
     _permit: Permit,
@@ -44,7 +44,7 @@ pub struct Connection {
 #[derive(Clone, Debug)]
 pub struct ConnectInfo {
     tcp: TcpConnectInfo,
-    /// Set by the TLS handshake, which completes before the first request.
+    /// The result of the TLS handshake, which completes before the first request.
     secured: Arc<OnceLock<TlsInfo>>,
 }
 
@@ -212,8 +212,8 @@ impl AsyncWrite for Connection {
         ready!(self.get_mut().poll_pipe(cx))?.poll_write_vectored(cx, slices)
     }
 
-    /// Always returns true. This is called before the handshake, when the kind of stream is still unknown, but both
-    /// plain and TLS streams support vectored writes.
+    /// Always returns true. This method is called before the handshake, when the kind of stream is still unknown, but
+    /// both plain and TLS streams support vectored writes.
     fn is_write_vectored(&self) -> bool {
         true
     }

@@ -73,8 +73,8 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Disconnected(error) => write!(f, "the client closed it: {error}"),
-            Self::TimedOut => f.write_str("the client did not start HTTP in time"),
+            Self::Disconnected(error) => write!(f, "the client disconnected: {error}"),
+            Self::TimedOut => f.write_str("the client connected, but did not start sending HTTP before the timeout"),
             Self::PlainText => f.write_str(
                 "the client uses plain text, but this port requires TLS; use https://, and set CALLBOARD_CA \
                      to the CA of this node's certificate",
@@ -84,15 +84,15 @@ impl fmt::Display for Refusal {
                      certificate (listen.tls_cert)",
             ),
             Self::Http1 => f.write_str(
-                "the client uses HTTP/1.1, but this port is for other nodes; callers must use \
-                     listen.gateway, and health and metrics are at listen.admin",
+                "the client uses HTTP/1.1, but this port is only for traffic between nodes. Send calls to the \
+                 address in listen.gateway. Send health checks and metrics requests to the address in listen.admin",
             ),
             Self::Garbage => f.write_str("the client does not use HTTP"),
             Self::Handshake(error) => write!(
                 f,
-                "TLS failed: {error}. A caller must trust the CA of this node's certificate (CALLBOARD_CA), \
-                     and this node must trust the CA of a client certificate (listen.tls_client_ca, or \
-                     cluster.tls_ca between nodes)"
+                "TLS failed: {error}. A caller must trust the CA of this node's certificate (set CALLBOARD_CA). If \
+                 the caller presents a client certificate, this node must trust that certificate's CA (set \
+                 listen.tls_client_ca, or cluster.tls_ca if the caller is another node)"
             ),
             Self::Nameless(reason) => {
                 write!(f, "the client's certificate has no usable name: {reason}. Issue a new certificate")

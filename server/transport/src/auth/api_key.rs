@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use callboard_types::access::KeyHash;
 use sha2::{Digest, Sha256};
 
-/// The prefix of every key, which lets people and secret scanners recognize one.
+/// The prefix of every API key, which lets people and secret scanners recognize a key.
 const PREFIX: &str = "cb_";
 
 /// Generates a random API key.
@@ -20,7 +20,7 @@ pub fn is_key(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
 
-/// Returns true if a key was given in place of a key's name. Such a value must not be logged.
+/// Returns true if `name` looks like the secret of an API key, not like its name. Such a value must not be logged.
 #[must_use]
 pub fn looks_like_key(name: &str) -> bool {
     is_key(name) && name.len() == PREFIX.len() + 43

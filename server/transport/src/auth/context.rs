@@ -26,9 +26,10 @@ pub struct AuthContext {
     pub needs: Permission,
     /// The path of the method; empty if authentication is off.
     pub(super) method: &'static str,
-    /// Present for streams and for administrative methods.
+    /// The targets that the handler has checked. They are recorded only for streams and administrative methods.
     checked: Option<Arc<Mutex<CheckedTargets>>>,
-    /// The rules that apply to the caller. `None` counts as having no rules, which denies all but trusted callers.
+    /// The access rules that apply to the caller. `None` counts as having no rules, which denies all but trusted
+    /// callers.
     rules: Option<AccessRules>,
 }
 
@@ -44,7 +45,8 @@ struct CheckedTargets {
 }
 
 impl AuthContext {
-    /// The node itself, or any caller if authentication is off.
+    /// A context that passes every check. It is used for the node's own requests, and for all callers if authentication
+    /// is off.
     pub const TRUSTED: Self = Self {
         caller: Caller::Trusted,
         needs: Permission::Admin,
@@ -99,7 +101,8 @@ impl AuthContext {
         self.check_as(needs, target, || target.to_string())
     }
 
-    /// Checks the method's permission for the whole cluster. The audit log names `subject`, such as a key or a node.
+    /// Checks the method's permission for the whole cluster. The audit log names `subject`, such as an API key or a
+    /// node.
     ///
     /// # Errors
     /// As [`check`](Self::check).
@@ -165,7 +168,8 @@ impl AuthContext {
         self.check(&Target::system(system))
     }
 
-    /// Checks the method's permission for a target, and ends the request's stream when the caller loses it.
+    /// Checks the method's permission for a target, and ends the request's stream when the caller loses that
+    /// permission.
     ///
     /// # Errors
     /// As [`check`](Self::check).
@@ -202,7 +206,7 @@ impl AuthContext {
         self.with_rules(|access| access.has_within(&self.caller, permission, system))
     }
 
-    /// Checks that the rules are recent enough to authorise the caller.
+    /// Checks that the access rules are recent enough to authorise the caller.
     ///
     /// # Errors
     /// `LeaseLost` if the node's lease has expired, or if the rules come from an older cluster view than the lease

@@ -1,6 +1,7 @@
 //! Verifies JSON web tokens of the issuer that the operator trusts.
 //!
-//! The issuer's key decides the signature algorithm, never the token. Symmetric keys are not accepted.
+//! The signature algorithm must match the issuer's signing key, so a token cannot choose an arbitrary algorithm.
+//! Symmetric keys are not accepted.
 
 mod claims;
 mod crypto;
@@ -28,7 +29,7 @@ const LEEWAY_S: u32 = 30;
 /// The maximum number of verified tokens that are cached to avoid checking their signatures again.
 const CACHED_TOKENS_MAX: usize = 1_024;
 
-/// Verifies the tokens of one issuer. The issuer's keys are set after construction and can be replaced.
+/// Verifies the tokens of one issuer. The issuer's signing keys are set after construction and can be replaced.
 #[derive(Debug)]
 pub struct JwtVerifier {
     issuer: Issuer,
@@ -38,7 +39,7 @@ pub struct JwtVerifier {
 }
 
 impl JwtVerifier {
-    /// Creates a verifier. It accepts no token until it has the issuer's keys.
+    /// Creates a verifier. It accepts no token until it has the issuer's signing keys.
     #[must_use]
     pub fn new(issuer: Issuer) -> Self {
         crypto::install();
@@ -82,7 +83,7 @@ impl JwtVerifier {
         Ok(principal)
     }
 
-    /// Checks the signature and the times of a token, and returns its claims.
+    /// Checks the signature and the validity period of a token, and returns its claims.
     fn verify(&self, token: &str) -> Result<Map<String, Value>, CallError> {
         if token.len() > limits::TOKEN_BYTES_MAX {
             let (size, limit) = (token.len(), limits::TOKEN_BYTES_MAX);
@@ -92,8 +93,8 @@ impl JwtVerifier {
         let keys = self.keys.load();
         if keys.is_empty() {
             self.missing.notify_one();
-            let text = "this node has not been able to fetch the token issuer's keys yet; nothing was run. Try again, \
-                 or use another node";
+            let text = "this node has not been able to fetch the token issuer's signing keys yet; nothing was run. \
+                Try again, or use another node";
             return Err(CallError::new(ErrorKind::StoreUnavailable, text));
         }
         let mut rules = Validation::new(algorithm);
@@ -124,7 +125,8 @@ fn header(token: &str) -> Result<(Algorithm, Option<String>), String> {
         header["alg"].as_str().ok_or("the token is neither an API key nor a JSON web token")?;
     if header.get("enc").is_some() {
         return Err(
-            "the token is encrypted; request a signed access token for this API's audience".into(),
+            "the token is encrypted, which is not supported; ask the issuer for a signed access token for the \
+             audience in access.jwt_audience".into(),
         );
     }
     let algorithm = name.parse().ok().filter(|known| crypto::SUPPORTED.contains(known));
@@ -141,7 +143,8 @@ fn header(token: &str) -> Result<(Algorithm, Option<String>), String> {
 fn explain(error: &jsonwebtoken::errors::Error) -> String {
     match error.kind() {
         Invalid::ExpiredSignature => "the token has expired".to_owned(),
-        Invalid::ImmatureSignature => "the token is not valid yet; check the clocks".to_owned(),
+        Invalid::ImmatureSignature => "the token is not valid yet; check the clocks of this node and of the token's \
+            issuer".to_owned(),
         _ => format!("the token is not valid: {error}"),
     }
 }

@@ -1,5 +1,5 @@
-//! Ends a long-lived stream when its caller's key is revoked or expires, or its role is removed. The stream also ends
-//! if the node's copy of the rules becomes stale.
+//! Ends a long-lived stream when the caller's API key is revoked or expires, or when the caller loses its role. The
+//! stream also ends if the node's copy of the access rules becomes stale.
 
 use std::{
     pin::Pin,
@@ -52,8 +52,9 @@ pub(super) async fn until_revoked(
         Caller::Known(who) if who.expires_at.0 != 0 => Some(who.expires_at),
         _ => None,
     };
-    // Keep host sessions open even if the rules are stale. This is safe, because a node without a lease runs no turns.
-    // Closing a session would count as a failed attempt for each of its turns.
+    // Keep host sessions open even if the access rules are stale. This is safe: the rules are stale only when the node
+    // has no lease, and a node without a lease runs no turns. Closing a session would count as a failed attempt for
+    // each of its turns.
     let is_exempt = matches!(method.needs, RequiredPermission::Public | RequiredPermission::One(Permission::Host));
     let needs_rules = auth.caller.is_subject_to_rules() && !is_exempt;
     let mut stale = authenticator.0.stale.subscribe();

@@ -24,7 +24,7 @@ struct Versioned {
 }
 
 impl AccessRules {
-    /// Installs the keys and rules of a cluster view. Call it before the view is published.
+    /// Installs the API keys and access rules of a cluster view. Call this method before the view is published.
     pub fn set(&self, view_version: u64, access: Arc<Access>) {
         let next = Arc::new(Versioned { view_version, access });
         let previous = self.0.current.swap(Arc::clone(&next));
@@ -33,7 +33,7 @@ impl AccessRules {
         }
     }
 
-    /// Returns the current keys and rules.
+    /// Returns the current API keys and access rules.
     #[must_use]
     pub fn get(&self) -> Arc<Access> {
         self.with(Arc::clone)
@@ -49,7 +49,7 @@ impl AccessRules {
         self.0.current.load().view_version
     }
 
-    /// Returns a receiver that is notified whenever the keys or rules change.
+    /// Returns a receiver that is notified whenever the API keys or access rules change.
     pub(super) fn changes(&self) -> watch::Receiver<()> {
         self.0.changes.subscribe()
     }

@@ -90,7 +90,7 @@ fn unusable_files_are_rejected_with_the_file_and_the_reason() {
         (&certificate, &other, Part::Key, "another certificate"),
         (&old, &old_key, Part::Certificate, "expired"),
         ("", &key, Part::Certificate, "is empty"),
-        (&key, &key, Part::Certificate, "the two files were swapped"),
+        (&key, &key, Part::Certificate, "the key file were swapped"),
         (&certificate[..200], &key, Part::Certificate, "malformed"),
         (&certificate, locked, Part::Key, "password"),
         (&certificate, &certificate, Part::Key, "specify the key file"),

@@ -48,7 +48,7 @@ struct Shared {
     identity: PeerIdentity,
     to: Target,
     state: Mutex<State>,
-    /// Held by the call that is connecting. Other calls wait for its result.
+    /// The lock that a call holds while it connects. Other calls wait for the result of that attempt.
     dialing: tokio::sync::Mutex<()>,
 }
 

@@ -32,8 +32,8 @@ use super::{
 };
 use crate::{accept::Binding, server, status::from_status};
 
-/// The message for a broken connection. Other code recognizes this error by its text. If the connection broke before
-/// the call, generated clients discard everything but the message.
+/// The message for a broken connection. Other code recognizes this error by its text, because generated clients keep
+/// only the text if the connection broke before the call.
 const BROKEN: &str = "the connection to the peer broke";
 
 /// The identity of the node that responded to a handshake.
@@ -48,7 +48,7 @@ pub struct PeerInfo {
 /// The peer to connect to.
 #[derive(Clone, Debug)]
 pub(super) struct Target {
-    /// [`NodeId::ZERO`] if only the address is known.
+    /// The peer's node id, or [`NodeId::ZERO`] if only its address is known.
     pub(super) node: NodeId,
     pub(super) address: String,
 }
@@ -142,8 +142,8 @@ impl PeerConnection {
         })
     }
 
-    /// Returns true if the connection is open and was authenticated with the id `own`. A node that has received its id
-    /// must open new sessions.
+    /// Returns true if the connection is open and was authenticated with the id `own`. A joining node starts without an
+    /// id, so it must open new sessions once it has been assigned an id.
     pub(super) fn serves(&self, own: NodeId) -> bool {
         self.own == own && !self.wire.sender.is_closed()
     }
@@ -174,7 +174,7 @@ pub(super) async fn first_call<T>(
         // only after the client has finished its handshake, so the rejection shows at the first call.
         Ok(Err(status)) if identity.0.tls.is_mutual() && status.message().contains(BROKEN) => {
             let reason =
-                "it closed the connection after receiving this node's certificate".to_owned();
+                "the peer closed the connection after receiving this node's certificate".to_owned();
             Err(PeerError::Certificate { peer: to.to_string(), reason })
         }
         Ok(Err(status)) => Err(refusal(to, &status)),
@@ -208,7 +208,7 @@ fn check(
 ) -> Result<Digest, PeerError> {
     let peer = || to.to_string();
     let Ok(nonce) = <&Nonce>::try_from(response.nonce.as_ref()) else {
-        let reason = "its nonce is not 32 bytes long".to_owned();
+        let reason = "the nonce in its handshake response is not 32 bytes long".to_owned();
         return Err(PeerError::NotANode { peer: peer(), reason });
     };
     let answer = Answer {

@@ -27,7 +27,7 @@ pub(super) struct DialFailureLog {
 #[derive(Clone, Copy, Debug)]
 struct LastLogged {
     at: Tick,
-    /// True if a connection has succeeded since that log line.
+    /// True if a connection has succeeded since the failure was last logged.
     has_reconnected: bool,
 }
 
@@ -54,12 +54,12 @@ impl DialFailureLog {
         } else if self.has_authenticated_peer.load(Ordering::Relaxed) {
             tracing::warn!(
                 "{to} has a different secret from this node and its peers; set cluster.secret (or \
-                     cluster.secret_file) of {to} to their secret, and restart that node"
+                 cluster.secret_file) of {to} to their secret (the secret that this node uses), and restart {to}"
             );
         } else {
             tracing::warn!(
-                "{to} has a different secret from this node; set cluster.secret (or cluster.secret_file) of \
-                     this node to that of {to}, and restart this node"
+                "{to} has a different secret from this node; set cluster.secret (or cluster.secret_file) of this \
+                 node to the secret that {to} uses, and restart this node"
             );
         }
     }

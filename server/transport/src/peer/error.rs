@@ -22,7 +22,8 @@ pub enum PeerError {
         reason: String,
     },
     /// The server at the address does not implement the peer protocol.
-    #[error("{peer} does not respond like a node: {reason}. Check that this is its peer address")]
+    #[error("{peer} does not respond like a node: {reason}. Check that the address is the node's peer address, not \
+        its gateway or admin address")]
     NotANode {
         /// The peer.
         peer: String,
@@ -45,8 +46,8 @@ pub enum PeerError {
     },
     /// The two nodes have no protocol version in common.
     #[error(
-        "{peer} uses version {theirs} of the peer protocol, but this node supports {min} to {max}; upgrade \
-             the older of the two"
+        "{peer} uses version {theirs} of the peer protocol, but this node supports {min} to {max}; upgrade the node \
+         that runs the older release"
     )]
     Version {
         /// The peer.
@@ -68,9 +69,8 @@ pub enum PeerError {
     },
     /// One node rejected the other's certificate, or only one of them has a certificate.
     #[error(
-        "TLS with {peer} failed: {reason}. Set cluster.tls_cert on all nodes or on none. Each certificate \
-             must be valid for its node's address (or cluster.tls_name) and signed by a CA in every node's \
-             cluster.tls_ca"
+        "TLS with {peer} failed: {reason}. Set cluster.tls_cert on all nodes or on none. Each certificate must be \
+         valid for its node's address (or for cluster.tls_name, if set). Its CA must be in cluster.tls_ca on every node"
     )]
     Certificate {
         /// The peer.
@@ -95,7 +95,7 @@ pub enum PeerError {
         ours: String,
     },
     /// The address belongs to a different node than expected.
-    #[error("{peer} is node {theirs} now")]
+    #[error("expected {peer}, but the node at that address is node {theirs} now")]
     OtherNode {
         /// The expected peer.
         peer: String,

@@ -71,7 +71,8 @@ impl Handshake {
             return Err(refused(SECRET, text));
         };
         if binding.is_none() && protocol >= ENCRYPTED {
-            let text = "both nodes can encrypt, but this connection uses plain text; something between them is blocking TLS";
+            let text = "both nodes support TLS, but this connection uses plain text; check whether a proxy or \
+                firewall between the nodes is blocking TLS";
             return Err(refused("plain_text", text.to_owned()));
         }
         self.check_names(request, nonce)?;
@@ -89,29 +90,29 @@ impl Handshake {
         })
     }
 
-    /// Returns the newest version that both nodes support. The caller sends its newest version, and rejects the result
-    /// if that is too old for it.
+    /// Returns the newest protocol version that both nodes support. `theirs` is the newest version of the connecting
+    /// node. That node rejects the returned version if it no longer supports it.
     fn common_version(&self, theirs: u32) -> Result<u32, Refusal> {
         let (min, max) = (*self.identity.0.protocols.start(), *self.identity.0.protocols.end());
         if theirs >= min {
             return Ok(theirs.min(max));
         }
         let text = format!(
-            "this node supports versions {min} to {max} of the peer protocol, but the other node supports \
-                 only up to {theirs}; upgrade the other node"
+            "the receiving node supports versions {min} to {max} of the peer protocol, but the connecting node \
+             supports only up to {theirs}; upgrade the connecting node"
         );
         Err(("version", CallError::new(ErrorKind::ProtocolVersion, text)))
     }
 
     fn check_names(&self, request: &OpenRequest, nonce: &Nonce) -> Result<(), Refusal> {
         if self.identity.0.dialing.lock().contains(nonce) {
-            return Err(refused(MYSELF, "this is the node itself".to_owned()));
+            return Err(refused(MYSELF, "the node has connected to itself".to_owned()));
         }
         let (cluster_id, own) = (self.identity.cluster_id(), self.identity.node().0);
         if request.to_node != 0 && request.to_node != own {
             let text = match own {
-                0 => "this node has no id yet; it is about to join".to_owned(),
-                own => format!("this is node {own}, not node {}", request.to_node),
+                0 => "the receiving node has no id yet, because it has not joined a cluster".to_owned(),
+                own => format!("the receiving node is node {own}, not node {}", request.to_node),
             };
             return Err(refused(OTHER_NODE, text));
         }
@@ -120,16 +121,16 @@ impl Handshake {
         }
         if !request.cluster_id.is_empty() && request.cluster_id != cluster_id {
             let text = format!(
-                "this node belongs to cluster {cluster_id}, but the other node belongs to {}; check whether \
-                     one of them has the wrong peers or another cluster's data directory",
+                "the receiving node belongs to cluster {cluster_id}, but the connecting node belongs to {}; on both \
+                 nodes, check that the configured peers and the data directory belong to the intended cluster",
                 request.cluster_id
             );
             return Err(refused("cluster", text));
         }
         if request.from_node == own {
             let text = format!(
-                "both nodes claim to be node {own}; if a data directory was copied, give one of the nodes an empty \
-                 data directory"
+                "both nodes claim to be node {own}; if a data directory was copied, stop the node that uses the \
+                 copy, and restart it with an empty data directory"
             );
             return Err(refused("same_node", text));
         }

@@ -65,7 +65,8 @@ impl FromStr for JoinToken {
 
     fn from_str(text: &str) -> Result<Self, String> {
         Self::read(text).ok_or_else(|| {
-            format!("is not a complete join token; create one with `callboard cluster token` (it starts with {PREFIX})")
+            format!("is not a complete join token; a join token starts with {PREFIX}. Create one with `callboard \
+                cluster token`")
         })
     }
 }
@@ -149,7 +150,7 @@ impl PeerIdentity {
         let secrets = self.0.secrets.load();
         let key = secrets.current.join_key(&request.cluster_id, Millis(request.expires_at_ms));
         if !key.verify_claim(Claim::Redeem(binding), &request.proof) {
-            return refuse("was altered, or the cluster's secret has changed since it was created");
+            return refuse("was altered, or the cluster's secret has changed since the token was created");
         }
         if now.0 >= request.expires_at_ms {
             let seconds = now.0.saturating_sub(request.expires_at_ms) / 1_000;

@@ -49,8 +49,8 @@ impl MutualTls {
         verifier.verify_client_cert(&chain[0], &chain[1..], now).map_err(|error| TlsFileError {
             part: Part::Certificate,
             reason: format!(
-                "would be rejected by other nodes ({error}); it must be signed by a CA in cluster.tls_ca and \
-                     allow both serverAuth and clientAuth"
+                "would be rejected by other nodes ({error}); the certificate must be signed by a CA in \
+                 cluster.tls_ca, and its extended key usage must allow both serverAuth and clientAuth"
             ),
         })?;
         let shown = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key)));

@@ -289,7 +289,7 @@ async fn a_node_of_a_foreign_cluster_is_refused_although_it_knows_the_secret() {
 async fn a_node_that_moved_away_is_not_mistaken_for_the_one_at_its_address() {
     let listening = TestListener::start(node(1));
     let (_, error) = refusal(node(2), 3, &listening).await;
-    assert!(error.to_string().contains("this is node 1, not node 3"), "{error}");
+    assert!(error.to_string().contains("is node 1, not node 3"), "{error}");
 }
 
 #[tokio::test]
@@ -323,7 +323,7 @@ async fn nodes_too_old_or_too_new_for_each_other_say_which_one_to_upgrade() {
     let error = old.identify(&listening.address()).await.expect_err("too old");
     let PeerError::Refused { error, .. } = error else { panic!("{error}") };
     assert_eq!(error.kind, ErrorKind::ProtocolVersion);
-    assert!(error.message.contains("upgrade the other node"), "{error}");
+    assert!(error.message.contains("upgrade the connecting node"), "{error}");
     let new = PeerDialer::new(PeerIdentity::with_protocols(SECRET, 4..=5));
     let error = new.identify(&listening.address()).await.expect_err("too new");
     assert!(matches!(error, PeerError::Version { theirs: 3, min: 4, max: 5, .. }), "{error}");

@@ -14,12 +14,12 @@ use crate::{
 /// The character that encloses a placeholder in the stored form. Braces cannot be used, because rules from older
 /// releases may contain them as literal text. No release accepts NUL in a pattern.
 const DELIMITER: char = '\0';
-/// The placeholder for the caller's name without its prefix, such as `jwt:`.
+/// The placeholder for the caller's name without its prefix. For the caller `jwt:alice`, its value is `alice`.
 const SUBJECT: &str = "subject";
 /// The start of a placeholder for a claim.
 const CLAIM: &str = "claim:";
 
-/// Matches systems, types, keys, actions or principals.
+/// A pattern that matches systems, types, actor keys, actions or principals.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Pattern(String);
@@ -52,7 +52,7 @@ impl Pattern {
         let stem = text.strip_suffix('*').unwrap_or(text);
         if stem.contains('*') {
             let text =
-                format!("{field} may contain a * only at its end, where it matches any suffix");
+                format!("the `{field}` pattern may contain a * only at its end, where it matches any suffix");
             return Err(invalid(field, text));
         }
         Ok(if text.is_empty() { Self::any() } else { Self(text.to_owned()) })
@@ -66,12 +66,13 @@ impl Pattern {
         let (mut stored, mut rest) = (String::new(), self.0.as_str());
         while let Some((before, name, after)) = next_placeholder(rest) {
             if name == CLAIM {
-                return Err(invalid(field, format!("{field} has a {{claim:}} without a name")));
+                return Err(invalid(field, format!("the `{field}` pattern has a {{claim:}} without a name; write \
+                    {{claim:NAME}}")));
             }
             if after == "*" || next_placeholder(after).is_some_and(|next| next.0.is_empty()) {
                 let text = format!(
-                    "{field} needs a separator after {{{name}}}, as in {{{name}}}:*. Without one, the rule for \"al\" \
-                     would also match \"alice\""
+                    "the `{field}` pattern needs a separator after {{{name}}}, as in {{{name}}}:*. Without a \
+                     separator, a caller whose value is \"al\" would also match names that belong to \"alice\""
                 );
                 return Err(invalid(field, text));
             }

@@ -77,7 +77,7 @@ pub struct Rule {
     pub actor_type: Pattern,
     /// The actor's key.
     pub key: Pattern,
-    /// The action. Only calls have one.
+    /// The pattern for the action. It applies only to calls, because other requests have no action.
     pub action: Pattern,
 }
 
@@ -185,7 +185,8 @@ impl Rule {
         for (field, pattern) in [("who", &rule.who), ("action", &rule.action)] {
             if pattern.looks_like_placeholder() {
                 let text = format!(
-                    "{field} cannot have a placeholder; only the system, type, key and channel can"
+                    "the `{field}` pattern cannot have a placeholder; an access rule allows placeholders only in \
+                     the system, type, actor key and channel"
                 );
                 return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", field));
             }
@@ -211,7 +212,8 @@ impl Rule {
     ) -> Result<Self, CallError> {
         let [system, actor_type, key, action] = on;
         if who.is_empty() {
-            let text = "the rule has no principal; specify one, or * for all principals";
+            let text = "the access rule has no principal; specify a principal such as key:NAME, or * for all \
+                principals";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
         let stem = who.strip_suffix('*');
@@ -237,7 +239,7 @@ impl Rule {
         };
         if ![Role::Caller, Role::Scheduler].contains(&role) && rule.action != Pattern::any() {
             let text = format!(
-                "the role {} cannot be limited to an action; only caller and scheduler can",
+                "the role {} cannot be limited to an action; only the roles `caller` and `scheduler` can",
                 role.name()
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "action"));
@@ -247,7 +249,7 @@ impl Rule {
             && !(names_channels && rule.key == Pattern::any())
         {
             let text = format!(
-                "the role {} applies only to channels; specify '#NAME' or '#PREFIX*'",
+                "the role {} applies only to channels; specify the channel as '#NAME' or '#PREFIX*'",
                 role.name()
             );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "type"));
@@ -272,7 +274,7 @@ impl Rule {
         patterns.into_iter().any(Pattern::looks_like_placeholder) || self.channel_role().is_some()
     }
 
-    /// Returns true if nodes before command version 12 cannot apply the rule.
+    /// Returns true if the access rule uses a feature that requires Raft command version 12 or later.
     #[must_use]
     pub fn is_extended(&self) -> bool {
         let patterns = [&self.system, &self.actor_type, &self.key];

@@ -90,9 +90,9 @@ impl Issuer {
             return Ok(());
         }
         Err(format!(
-            "the issuer omitted the claim {name:?} because the user has too many groups, so the access rules cannot be \
-             applied. Configure the issuer to send only the groups assigned to the application, or use app roles with \
-             access.jwt_groups = \"roles\""
+            "the token's issuer omitted the claim {name:?} because the user has too many groups. The access rules \
+             cannot be checked without the groups. Configure the issuer to send only the groups assigned to the \
+             application, or use app roles with access.jwt_groups = \"roles\""
         ))
     }
 
@@ -101,8 +101,8 @@ impl Issuer {
             Some(Claim::Text(subject)) if !subject.is_empty() => subject,
             _ => {
                 return Err(format!(
-                    "the token's claim {:?} is missing or is not a non-empty string; set access.jwt_subject \
-                         to the claim that identifies a caller",
+                    "the token's claim {:?} is missing, empty or not a string; set access.jwt_subject to the claim \
+                     that identifies a caller",
                     self.subject
                 ));
             }
@@ -123,8 +123,8 @@ impl Issuer {
             Some(Claim::Texts(groups)) => groups.iter().map(String::as_str).collect(),
             Some(Claim::Integers(_) | Claim::Object(_) | Claim::Other) => {
                 return Err(format!(
-                    "the token's claim {name:?} is neither a string nor an array of strings, so its groups cannot be \
-                     read; check access.jwt_groups"
+                    "the token's claim {name:?} is neither a string nor an array of strings, so the caller's groups \
+                     cannot be read; check access.jwt_groups"
                 ));
             }
         };

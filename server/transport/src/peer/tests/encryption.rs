@@ -54,7 +54,7 @@ async fn a_man_in_the_middle_can_neither_read_nor_downgrade_a_connection() {
     let stripped =
         dialer.identify(&start_interceptor(&listening, Interception::Strips).await).await;
     let text = stripped.expect_err("refused").to_string();
-    assert!(text.contains("both nodes can encrypt"), "{text}");
+    assert!(text.contains("both nodes support TLS"), "{text}");
     dialer.identify(&listening.address()).await.expect("without them all is well");
 }
 
