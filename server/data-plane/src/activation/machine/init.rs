@@ -31,6 +31,11 @@ impl Init {
         self.pending = env.definition.init_action().is_some();
     }
 
+    /// Stops waiting for `init` if a new version of the type no longer has that action.
+    pub(super) fn skip_if_removed(&mut self, env: Env<'_>) {
+        self.pending = self.pending && env.definition.init_action().is_some();
+    }
+
     pub(super) fn delay_until(&mut self, at: Tick) {
         self.not_before = at;
     }

@@ -79,6 +79,7 @@ impl Activation {
         if self.phase != Phase::Active {
             return 0;
         }
+        self.init.skip_if_removed(env);
         self.settle_in_memory(env, fx);
         if self.phase != Phase::Active {
             return 0;

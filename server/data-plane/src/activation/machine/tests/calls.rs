@@ -249,6 +249,23 @@ fn init_runs_first_and_alone_and_its_failure_is_reported_and_retried() {
 }
 
 #[test]
+fn an_actor_whose_init_failed_works_after_a_new_version_removes_init() {
+    let mut fixture = Fixture::new(with_init(Durability::Durable));
+    let mut first = fixture.call("1", "add");
+    let turn = fixture.run()[0];
+    fixture.result(turn, refused("no database"));
+    assert_eq!(first.error(), ErrorKind::InitFailed);
+
+    fixture.definition = definition(Durability::Durable);
+    // A NAMED actor retries `init` even if its mailbox is empty.
+    let turns = fixture
+        .with(|a, env, fx| a.take_run(Env { keep_in_memory: true, ..env }, SESSION, 64, || 99, fx));
+    assert_eq!(turns, 0);
+    let _waiters = [fixture.call("2", "add"), fixture.call("3", "add")];
+    assert_eq!(fixture.run().len(), 2);
+}
+
+#[test]
 fn a_call_whose_deadline_passes_in_the_mailbox_is_never_run() {
     let mut stage = Fixture::durable();
     let mut waiter = stage.call("1", "add");
