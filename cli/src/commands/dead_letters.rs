@@ -49,7 +49,7 @@ pub(crate) struct ListArgs {
     /// Maximum number of dead letters to show, up to 1,000
     #[arg(long, default_value_t = PAGE_DEFAULT, value_name = "N")]
     limit: u32,
-    /// Page token at which to continue the list
+    /// The id of the last dead letter on the previous page. The list continues after it
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TOKEN")]
     after: String,
 }

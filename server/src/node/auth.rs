@@ -19,7 +19,7 @@ pub(super) async fn build_authenticator(
         if rules.get().keys().next().is_some() {
             tracing::warn!(
                 "the cluster has API keys, but authentication is off on this node, so anyone who can reach the node \
-                 has full access; set access.required or access.admin_key_file"
+                 has full access; set access.required to true"
             );
         }
         return Ok(Authenticator::disabled());
