@@ -153,8 +153,11 @@ fn guard_exported_token(global: &mut Global, is_context_typed: bool) {
     };
     // With JSON output, scripts parse stderr as one error document if the command fails, so print no warning.
     if !matches!(global.output, Format::Json | Format::Jsonl) {
-        global.reporter().warn(&format!("the context {:?} has no key to authenticate with, and \
-            {what}", global.context));
+        global.reporter().warn(&format!(
+            "the context {:?} has no key to authenticate with, and \
+            {what}",
+            global.context
+        ));
     }
 }
 

@@ -352,7 +352,9 @@ fn advice_for(reason: &str) -> Option<&'static str> {
         "UNKNOWN_ACTION" => "list the type's actions with `callboard types describe TYPE`",
         "NO_HOST" => "start a host for the type; `callboard hosts list` shows the connected hosts",
         "MAILBOX_FULL" => "wait and retry, or call this actor less often",
-        "REQUEST_ID_REUSED" => "use a different request id (--key), or repeat the original call exactly",
+        "REQUEST_ID_REUSED" => {
+            "use a different request id (--key), or repeat the original call exactly"
+        }
         "REQUEST_EXPIRED" => {
             "read the actor's state to check whether the call ran, then use a new request id (--key)"
         }

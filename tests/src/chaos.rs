@@ -7,7 +7,6 @@
 //! errors with the same request id, on any node.
 
 pub mod actors;
-pub mod schedules;
 pub mod client;
 pub mod clock;
 pub mod cluster;
@@ -28,6 +27,7 @@ pub mod process;
 pub mod report;
 pub mod rolling;
 pub mod run;
+pub mod schedules;
 pub mod self_test;
 pub mod side_effects;
 pub mod testbed;

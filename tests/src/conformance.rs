@@ -8,11 +8,11 @@ pub mod action_stream;
 pub mod calls;
 pub mod channels;
 pub mod check;
+pub mod fixture;
 pub mod gateway;
 pub mod program;
 pub mod server;
 pub mod session;
-pub mod fixture;
 pub mod summary;
 pub mod tools;
 
@@ -39,8 +39,8 @@ mod values;
 mod versions;
 mod workflow;
 
+use fixture::{Fixture, ScenarioFuture};
 use futures::{StreamExt as _, stream};
-use fixture::{ScenarioFuture, Fixture};
 use summary::{Outcome, Summary};
 use tokio::time::Instant;
 

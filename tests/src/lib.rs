@@ -4,9 +4,9 @@
 pub mod chaos;
 pub mod check;
 pub mod conformance;
+pub mod connection;
 pub mod deploys;
 pub mod error;
-pub mod connection;
 pub mod local;
 pub mod mesh;
 pub mod net;

@@ -71,8 +71,11 @@ impl BackupArgs {
             })?;
         }
         new_file::finish(part.path(), path)?;
-        let holds =
-            if self.full { "" } else { "; the backup contains no actors, so use --full to include them" };
+        let holds = if self.full {
+            ""
+        } else {
+            "; the backup contains no actors, so use --full to include them"
+        };
         global
             .reporter()
             .note(&format!("wrote {} ({bytes} bytes, with a checksum){holds}", path.display()));

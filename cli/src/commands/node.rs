@@ -190,7 +190,10 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Store(_)
             if !config.store.url.is_empty() && !config.store.url.starts_with("sqlite:") =>
         {
-            ("STORE", "store.url must contain only a URL, as in postgres://user:password@host/database")
+            (
+                "STORE",
+                "store.url must contain only a URL, as in postgres://user:password@host/database",
+            )
         }
         Error::Store(_) => (
             "STORE",
@@ -200,9 +203,10 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Certificate(_) => {
             ("CERTIFICATE", "create a CA and certificates with `callboard certs`")
         }
-        Error::Cluster(_) => {
-            ("CLUSTER", "compare this node's cluster.* and store.url settings with those of the other nodes")
-        }
+        Error::Cluster(_) => (
+            "CLUSTER",
+            "compare this node's cluster.* and store.url settings with those of the other nodes",
+        ),
         Error::Control(_) => (
             "CONTROL",
             "check that the data directory belongs to this node and is compatible with this version of Callboard",

@@ -95,7 +95,9 @@ impl RolloutCommand {
             Self::Set { actor_type, weights } => {
                 let percents: HashMap<String, u32> = weights.iter().cloned().collect();
                 if percents.len() < weights.len() {
-                    return Err(Failure::usage("a version is named twice; give each version only one weight"));
+                    return Err(Failure::usage(
+                        "a version is named twice; give each version only one weight",
+                    ));
                 }
                 (Change::Weights(RolloutWeights { percents }), actor_type)
             }

@@ -133,8 +133,11 @@ impl JoiningNode<'_> {
                     return Ok(Some(Identity::member(cluster_id, group, node_id)));
                 }
                 Ok(_) => {
-                    tracing::warn!(address, "a cluster member replied to this node's join request without \
-                        assigning a node id");
+                    tracing::warn!(
+                        address,
+                        "a cluster member replied to this node's join request without \
+                        assigning a node id"
+                    );
                 }
                 Err(error) if error.retry() == Retry::Never => {
                     let address = address.clone();

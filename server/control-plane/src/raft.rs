@@ -1,13 +1,13 @@
 //! Replicates the state machine with openraft: provides the durable log, snapshots and the network. No other crate
 //! depends on openraft.
 
-pub(crate) mod snapshot_trigger;
 pub(crate) mod codec;
 pub(crate) mod file;
 pub(crate) mod log_store;
 pub(crate) mod network;
 mod snapshot_format;
 pub(crate) mod snapshot_store;
+pub(crate) mod snapshot_trigger;
 pub(crate) mod state_machine;
 pub(crate) mod types;
 

@@ -6,10 +6,10 @@
 
 mod batch;
 mod check;
+mod clock_set_back;
 mod firing_result;
 mod firings;
 mod late;
-mod clock_set_back;
 mod times;
 pub(crate) mod zones;
 

@@ -31,8 +31,8 @@ use crate::{
     propose::Proposer,
     raft::{
         self,
-        snapshot_trigger::SnapshotTrigger,
         file::CloseSignal,
+        snapshot_trigger::SnapshotTrigger,
         state_machine::{Replicated, StateMachine},
         types::Raft,
     },
@@ -127,7 +127,8 @@ impl OpenedControlPlane {
         let closed = [log.closed(), snapshots.closed()];
         let snapshot_trigger = SnapshotTrigger::new(options.snapshot_entries);
         let state = Arc::clone(&replicated);
-        let machine = StateMachine::new(state, snapshots, publisher.clone(), snapshot_trigger.clone());
+        let machine =
+            StateMachine::new(state, snapshots, publisher.clone(), snapshot_trigger.clone());
         let raft = match Raft::new(identity.node_id, config, peers.clone(), log, machine).await {
             Ok(raft) => raft,
             Err(error) => {
@@ -140,8 +141,15 @@ impl OpenedControlPlane {
         let clock = if alone { ClusterClock::own() } else { ClusterClock::unsynced() };
         let proposer = Proposer { raft, replicated, publisher, peers, clock };
         // Box the future: it contains every part of the control plane, and callers keep it on their stacks.
-        let running =
-            ControlPlane::run(options, identity, peer_context, proposer, incarnations, closed, snapshot_trigger);
+        let running = ControlPlane::run(
+            options,
+            identity,
+            peer_context,
+            proposer,
+            incarnations,
+            closed,
+            snapshot_trigger,
+        );
         Box::pin(running).await
     }
 }

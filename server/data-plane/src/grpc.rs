@@ -1,5 +1,6 @@
 //! The data plane's gRPC services, which decode requests, pass them on and encode the responses.
 
+mod admin_operations;
 pub mod control;
 pub mod convert;
 mod data;
@@ -9,5 +10,4 @@ pub mod gateway;
 pub mod host;
 pub mod insight;
 pub mod stats_query;
-mod admin_operations;
 mod type_removal;

@@ -68,7 +68,9 @@ pub(super) fn setting<'a>(key: &str, raw: &'a str) -> Result<Cleaned<'a>, String
     if let Some(flaw) =
         flaw(text).filter(|_| key.starts_with("access.jwt_") && !Path::new(text).exists())
     {
-        return Err(format!("the value {text:?} of {key} contains {flaw}; remove the stray characters from the value"));
+        return Err(format!(
+            "the value {text:?} of {key} contains {flaw}; remove the stray characters from the value"
+        ));
     }
     Ok(Cleaned { text, warning: None })
 }

@@ -100,7 +100,10 @@ mod tests {
                 lease.extend_to(Tick::NEVER);
                 ready(false)
             });
-            assert_eq!(isolation.run_unless_isolated(GRACE, tokio::time::sleep(4 * GRACE)).await, Some(()));
+            assert_eq!(
+                isolation.run_unless_isolated(GRACE, tokio::time::sleep(4 * GRACE)).await,
+                Some(())
+            );
         }
     }
 

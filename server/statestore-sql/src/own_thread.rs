@@ -28,6 +28,7 @@ pub(crate) async fn start<Run: Future<Output = ()>>(
     });
     spawned
         .map_err(|error| Error::Refused(format!("the store's thread did not start: {error}")))?;
-    open.await
-        .unwrap_or_else(|_| Err(Error::Fatal("the store's thread ended before the database was open".into())))
+    open.await.unwrap_or_else(|_| {
+        Err(Error::Fatal("the store's thread ended before the database was open".into()))
+    })
 }

@@ -7,9 +7,9 @@
 
 #[cfg(feature = "test-util")]
 pub mod conformance;
-pub mod encrypted;
 #[cfg(feature = "test-util")]
 pub mod delegate;
+pub mod encrypted;
 #[cfg(feature = "test-util")]
 pub mod memory;
 pub mod record;

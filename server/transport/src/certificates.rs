@@ -307,7 +307,9 @@ fn name_of<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, String> 
     });
     match (uris.next(), uris.next()) {
         (Some(uri), None) => return Ok(uri),
-        (Some(_), Some(_)) => return Err("its subject alternative names include more than one URI".to_owned()),
+        (Some(_), Some(_)) => {
+            return Err("its subject alternative names include more than one URI".to_owned());
+        }
         (None, _) => {}
     }
     let dns = names.iter().find_map(|name| match name {

@@ -131,20 +131,29 @@ impl TypeSettings {
                 ));
             }
             if subscription.deliver == Deliver::Every && durability != Durability::Durable {
-                return wrong("a channel subscription with `deliver` set to EVERY requires a durable type".into());
+                return wrong(
+                    "a channel subscription with `deliver` set to EVERY requires a durable type"
+                        .into(),
+                );
             }
         }
         match self.pool {
-            Some(_) if kind != Kind::Pooled => wrong("only a type of kind POOLED can set a minimum or maximum pool \
-                size".into()),
+            Some(_) if kind != Kind::Pooled => wrong(
+                "only a type of kind POOLED can set a minimum or maximum pool \
+                size"
+                    .into(),
+            ),
             Some(pool) if pool.max == 0 || pool.max > limits::POOL_MAX || pool.min > pool.max => {
                 wrong(format!(
                     "the maximum pool size must be 1 to {}, and the minimum size must not exceed the maximum",
                     limits::POOL_MAX
                 ))
             }
-            None if kind == Kind::Pooled => wrong("a type of kind POOLED requires a minimum and a maximum pool \
-                size".into()),
+            None if kind == Kind::Pooled => wrong(
+                "a type of kind POOLED requires a minimum and a maximum pool \
+                size"
+                    .into(),
+            ),
             _ if kind == Kind::Pooled && durability != Durability::Volatile => {
                 wrong("a type of kind POOLED is stateless; do not set a durability".into())
             }

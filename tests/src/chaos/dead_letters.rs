@@ -42,7 +42,9 @@ pub async fn retry_until(
             () = &mut done => return report,
             () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
-        let Some(connection) = ports.next().and_then(|port| shared.usable_connection(port)) else { continue };
+        let Some(connection) = ports.next().and_then(|port| shared.usable_connection(port)) else {
+            continue;
+        };
         // Ignore errors, because the next poll repeats a failed listing or retry.
         for dead_letter in connection.dead_letters().await.unwrap_or_default() {
             let words = describe(&dead_letter);

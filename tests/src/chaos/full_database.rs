@@ -43,7 +43,8 @@ pub async fn run(options: &Options) -> Result<Summary, Error> {
         nemesis.heal().await?;
         let begun = super::now();
         writes::write_through_all_nodes(testbed.started).await?;
-        testbed.recorder
+        testbed
+            .recorder
             .log(format!("the nodes committed again {:?} after space was freed", begun.elapsed()));
         rejected
     })

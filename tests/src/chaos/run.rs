@@ -14,7 +14,7 @@ use std::{
 use tokio::task::JoinSet;
 
 use super::{
-    CALL_TIMEOUT, Error, Options, schedules,
+    CALL_TIMEOUT, Error, Options,
     client::{self, Shared},
     dead_letters,
     history::{self, Recorder},
@@ -22,6 +22,7 @@ use super::{
     nemesis::Nemesis,
     plan::{self, Plan},
     report::{self, Report},
+    schedules,
     testbed::{self, Testbed},
 };
 

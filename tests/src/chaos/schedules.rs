@@ -145,7 +145,11 @@ pub fn name(alarm: u64) -> String {
 }
 
 /// Sends a request to random nodes until it succeeds. Returns false on a permanent error or a timeout.
-async fn send_with_retries(shared: &Shared, random: &mut StdRng, request: &ScheduleRequest) -> bool {
+async fn send_with_retries(
+    shared: &Shared,
+    random: &mut StdRng,
+    request: &ScheduleRequest,
+) -> bool {
     let give_up = super::now() + CALL_TIMEOUT;
     while super::now() < give_up {
         if let Some(client) = shared.pick_port(random).and_then(connect) {

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
-    session::{Session, is_cancelled, reply, run, turn},
     fixture::Fixture,
+    session::{Session, is_cancelled, reply, run, turn},
     typed::{run_typed_turn, typed},
 };
 

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::{
     Scenario,
     check::{Check, ensure, same},
-    session::{Session, reply, run, turn},
     fixture::Fixture,
+    session::{Session, reply, run, turn},
 };
 
 const ACTORS: u64 = 100;

@@ -6,8 +6,8 @@ use serde_json::json;
 use super::{
     Scenario,
     check::{Check, same},
-    session::{actor, error, reply, run, turn},
     fixture::Fixture,
+    session::{actor, error, reply, run, turn},
     typed::{run_typed_turn, stored, typed, without_nulls},
 };
 

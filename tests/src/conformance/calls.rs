@@ -10,10 +10,10 @@ use tokio::time::timeout;
 use super::{
     channels::{IncomingPublication, IncomingSubscription},
     check::{Failure, ensure},
+    fixture::{Fixture, START_TIMEOUT},
     gateway::{Event, IncomingCall, Transport},
     program::{Program, Role},
     server::FakeServer,
-    fixture::{START_TIMEOUT, Fixture},
     tools::ControlCall,
 };
 

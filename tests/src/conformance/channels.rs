@@ -16,8 +16,8 @@ use tonic::Status;
 
 use super::{
     check::{Failure, json},
-    gateway,
     fixture::START_TIMEOUT,
+    gateway,
 };
 
 /// The publication time of all channel messages in scenarios, in Unix milliseconds.

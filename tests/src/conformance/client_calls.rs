@@ -16,8 +16,8 @@ use super::{
     Scenario,
     calls::{Client, server_error},
     check::{Check, Failure, ensure, read_json, same},
-    gateway::{Event, IncomingCall, Transport},
     fixture::Fixture,
+    gateway::{Event, IncomingCall, Transport},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client":

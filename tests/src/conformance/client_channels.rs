@@ -15,9 +15,9 @@ use super::{
     calls::{Client, server_error},
     channels::{IncomingPublication, PUBLISHED_AT_MS, channel_message},
     check::{Check, Failure, ensure, json as payload, read_json, same},
+    fixture::{Fixture, START_TIMEOUT},
     gateway::{Event, Transport},
     program::{Mode, Role},
-    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["channels":

@@ -11,10 +11,10 @@ use super::{
     Scenario,
     calls::{add_command, server_error},
     check::{Check, Failure, ensure, same},
+    fixture::{Fixture, START_TIMEOUT},
     gateway::{Event, IncomingCall, Transport},
     program::{Mode, Program, Role},
     server::FakeServer,
-    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover":

@@ -10,8 +10,8 @@ use super::{
     Scenario,
     calls::{Client, server_error},
     check::{Check, ensure, same},
-    gateway::Transport,
     fixture::Fixture,
+    gateway::Transport,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client limits":

@@ -11,8 +11,8 @@ use super::{
     Scenario,
     calls::{Client, server_error},
     check::{Check, ensure, same},
+    fixture::{Fixture, START_TIMEOUT},
     gateway::{IncomingCall, Transport},
-    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client retries":

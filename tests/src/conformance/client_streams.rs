@@ -12,8 +12,8 @@ use super::{
     action_stream::{IncomingStream, entries},
     calls::{Client, server_error},
     check::{Check, Failure, ensure, same},
-    gateway::{Event, Transport, status},
     fixture::Fixture,
+    gateway::{Event, Transport, status},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client streaming":

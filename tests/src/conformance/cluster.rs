@@ -9,11 +9,11 @@ use callboard_proto::{
 use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
+    fixture::{Fixture, START_TIMEOUT},
     lifecycle::{EXIT_TIMEOUT, let_finish, start_waiting, wait_for_drain},
     program::{Mode, Program, Role},
     server::FakeServer,
     session::{End, Session},
-    fixture::{START_TIMEOUT, Fixture},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["cluster":

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::{
     Scenario,
     check::{Check, ensure, json as payload, same},
-    session::{Session, is_cancelled, reply, run, turn},
     fixture::Fixture,
+    session::{Session, is_cancelled, reply, run, turn},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["control":

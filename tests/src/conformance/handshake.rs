@@ -12,12 +12,12 @@ use uuid::Uuid;
 use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
+    fixture::Fixture,
     gateway,
     program::HOST_VERSION,
     server::Outgoing,
     session::{reply, run, turn},
     settings,
-    fixture::Fixture,
 };
 
 /// The time within which a rejected program must exit.

@@ -15,9 +15,9 @@ use tonic::Status;
 use super::{
     Scenario,
     check::{Check, Failure, ensure, json as payload, same},
+    fixture::{Fixture, START_TIMEOUT},
     server::Outgoing,
     session::{End, Session, error, reply, run, turn},
-    fixture::{START_TIMEOUT, Fixture},
 };
 
 /// The time within which a signalled program must exit after its work is done.

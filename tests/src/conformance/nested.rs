@@ -10,8 +10,8 @@ use super::{
     Scenario,
     calls::server_error,
     check::{Check, json as payload, read_json, same},
-    session::{Session, error, is_cancelled, reply, run, turn},
     fixture::Fixture,
+    session::{Session, error, is_cancelled, reply, run, turn},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["calls inside turns":

@@ -9,8 +9,8 @@ use serde_json::json;
 use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
-    session::{actor, reply, run, state, turn},
     fixture::Fixture,
+    session::{actor, reply, run, state, turn},
 };
 
 const POOL: &str = "ConformancePool";

@@ -11,9 +11,9 @@ use super::{
     Scenario,
     action_stream::entries,
     check::{Check, Failure, ensure, read_json, same},
+    fixture::Fixture,
     session::{Session, error, is_cancelled, run, state, turn},
     settings,
-    fixture::Fixture,
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["streaming":

@@ -9,8 +9,8 @@ use serde_json::json;
 use super::{
     Scenario,
     check::{Check, ensure, same},
-    session::{EPOCH, actor, error, reply, run, state, turn},
     fixture::Fixture,
+    session::{EPOCH, actor, error, reply, run, state, turn},
     typed::{TYPED, stored, typed},
 };
 

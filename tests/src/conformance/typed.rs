@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::{
     Scenario,
     check::{Check, Failure, same},
-    session::{Session, actor, reply, run, state, turn},
     fixture::Fixture,
+    session::{Session, actor, reply, run, state, turn},
 };
 
 /// The type's name.

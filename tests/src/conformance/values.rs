@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::{
     Scenario,
     check::{Check, Failure, ensure, same},
-    session::{error, reply, run, turn},
     fixture::Fixture,
+    session::{error, reply, run, turn},
     typed::{run_typed_turn, stored, typed, typed_state, without_nulls},
 };
 

@@ -10,9 +10,9 @@ use serde_json::json;
 use super::{
     Scenario,
     check::{Check, ensure, same},
+    fixture::Fixture,
     session::{Session, actor, error, reply, run, state, turn},
     settings::definition,
-    fixture::Fixture,
     typed::{TYPED, run_typed_turn, stored, typed, typed_state, without_nulls},
 };
 

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use super::{
     Scenario,
     check::{Check, Failure, ensure, json as payload, read_json, same},
-    session::{error, reply, run, state, turn},
     fixture::Fixture,
+    session::{error, reply, run, state, turn},
 };
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["workflow":

@@ -45,7 +45,11 @@ pub async fn verify(shared: &Shared) -> Result<(Vec<String>, usize), Error> {
                 return Ok((vec![describe_dead_letter(&dead_letter)], dead_letters));
             }
             dead_letters += 1;
-            shared.connection.retry_dead_letter(dead_letter.id).await.map_err(|error| failed(&error))?;
+            shared
+                .connection
+                .retry_dead_letter(dead_letter.id)
+                .await
+                .map_err(|error| failed(&error))?;
         }
         let accounts = read(shared, waiting.keys().copied()).await?;
         waiting.retain(|actor, numbers| {

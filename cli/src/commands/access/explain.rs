@@ -114,7 +114,9 @@ impl ExplainArgs {
         if !self.action.is_empty()
             && ![PermissionArg::Invoke, PermissionArg::Schedule].contains(&self.what)
         {
-            return Err(Failure::usage("only the permissions `invoke` and `schedule` take an action"));
+            return Err(Failure::usage(
+                "only the permissions `invoke` and `schedule` take an action",
+            ));
         }
         let (actor_type, key) = self.on.as_ref().map(|on| on.parts(false)).unwrap_or_default();
         let request = ExplainAccessRequest {

@@ -105,8 +105,7 @@ impl CancelArgs {
         let request = CancelCallRequest { actor, request_id };
         let answer = connection.call(connection.actors().cancel_call(request)).await?;
         if !answer.cancelled && !is_named {
-            let advice =
-                "select a queued call with --request-id; `callboard actors get` lists the queued calls";
+            let advice = "select a queued call with --request-id; `callboard actors get` lists the queued calls";
             let text = format!("{} has no running call", self.actor);
             return Err(Failure::new(Exit::NotFound, "UNKNOWN_CALL", text).advice(advice));
         }

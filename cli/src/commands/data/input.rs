@@ -83,8 +83,10 @@ impl Input {
         let mut batch = Batch::default();
         for _ in 1..self.from_line {
             if reader.skip_until(b'\n').map_err(unreadable)? == 0 {
-                return Err(Failure::usage("the input ends before this line; pass a lower --from-line")
-                    .at(&self.place(self.from_line)));
+                return Err(Failure::usage(
+                    "the input ends before this line; pass a lower --from-line",
+                )
+                .at(&self.place(self.from_line)));
             }
         }
         for number in self.from_line.max(1).. {

@@ -138,9 +138,8 @@ impl PurgeArgs {
             if actors.len() > ACTORS_MAX {
                 let text =
                     format!("more than {ACTORS_MAX} actors are selected; nothing was deleted");
-                return Err(
-                    Failure::usage(text).advice("select fewer actors at a time with --type or --prefix")
-                );
+                return Err(Failure::usage(text)
+                    .advice("select fewer actors at a time with --type or --prefix"));
             }
         }
         // If the user gave both a type and a key, include that actor even if the scan did not find it. It may exist

@@ -64,9 +64,8 @@ impl BulkAction {
         args: &FilterArgs,
     ) -> Result<(), Failure> {
         if args.has_empty_source() {
-            return Err(
-                Failure::usage("--source is empty").advice("give an actor type, or use --all to select every type")
-            );
+            return Err(Failure::usage("--source is empty")
+                .advice("give an actor type, or use --all to select every type"));
         }
         let (mut client, mut summary) = (connection.dead_letters(), Summary::default());
         let selected = args.to_proto();

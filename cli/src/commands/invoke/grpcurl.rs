@@ -21,7 +21,11 @@ pub(super) fn command(request: &InvokeRequest, stream: bool, route: &Route) -> S
     let (method, message) =
         if stream { ("StreamAction", json!({ "call": call })) } else { ("Invoke", call) };
     let flags = connection_flags(route);
-    format!("grpcurl {flags}-d {} {} {SERVICE}/{method}", quoted(&message.to_string()), route.address)
+    format!(
+        "grpcurl {flags}-d {} {} {SERVICE}/{method}",
+        quoted(&message.to_string()),
+        route.address
+    )
 }
 
 /// Returns grpcurl's connection flags, each followed by a space. The token is referenced by its environment variable.

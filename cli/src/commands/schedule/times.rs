@@ -116,8 +116,10 @@ impl Times {
             (_, _, Some(Interval::Months(months)), _) => When::IntervalMonths(months),
             (.., Some(line)) => When::Cron(line.clone()),
             (None, None, None, None) => {
-                return Err(Failure::usage("the command does not specify when the schedule fires".to_owned())
-                    .advice("pass one of --at, --in, --every or --cron"));
+                return Err(Failure::usage(
+                    "the command does not specify when the schedule fires".to_owned(),
+                )
+                .advice("pass one of --at, --in, --every or --cron"));
             }
         };
         let overlap = match self.overlap {

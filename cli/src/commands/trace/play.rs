@@ -194,7 +194,8 @@ impl PlayArgs {
 fn can_be_played(turn: &Turn) -> bool {
     let is_init = turn.request_id.starts_with("init-")
         && ["init", "setup"].contains(&&*turn.action.to_lowercase());
-    let ended = turn.error.as_ref().is_none_or(|error| !RUNTIME_ERROR_REASONS.contains(&&*error.reason));
+    let ended =
+        turn.error.as_ref().is_none_or(|error| !RUNTIME_ERROR_REASONS.contains(&&*error.reason));
     !is_init && ended && turn.values().all(|(_, value)| value.data.is_some())
 }
 
@@ -208,7 +209,9 @@ async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> 
             turn.r#type,
             connection.address()
         );
-        return Err(Failure::new(Exit::Unavailable, "NO_HOST", text).advice("connect a host to that node"));
+        return Err(
+            Failure::new(Exit::Unavailable, "NO_HOST", text).advice("connect a host to that node")
+        );
     }
     let definition = found.definition.unwrap_or_default();
     let stores = definition.durability() != Durability::Volatile;

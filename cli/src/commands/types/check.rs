@@ -151,7 +151,9 @@ async fn try_states(
         match (actors.get(at), error) {
             (Some(actor), Some(error)) => unreadable.push(Unreadable::new(actor, error)),
             (Some(_), None) => {}
-            (None, _) => return Err(host::invalid_host_error("answered a turn that it was not given")),
+            (None, _) => {
+                return Err(host::invalid_host_error("answered a turn that it was not given"));
+            }
         }
     }
     unreadable.sort_by(|one, other| one.actor.cmp(&other.actor));

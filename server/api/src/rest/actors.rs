@@ -182,8 +182,10 @@ fn negotiate(req: &RestRequest, rule: Option<&Rule>) -> Result<Option<Framing>, 
     let (name, default) = offers[0];
     accept.choose(offers).or((!accept.excludes(name)).then_some(default)).ok_or_else(|| {
         let names = offers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        let text = format!("the Accept header allows none of the available response formats ({names}); the action \
-            was not run");
+        let text = format!(
+            "the Accept header allows none of the available response formats ({names}); the action \
+            was not run"
+        );
         HttpError { status: StatusCode::NOT_ACCEPTABLE, error: invalid(text) }
     })
 }

@@ -38,13 +38,17 @@ pub(super) fn request(
             .map_err(|why| invalid(format!("invalid query parameter: {why}")))?;
         let path = &parameter.path;
         if rule.body.as_ref().is_some_and(|body| overlap(path, body)) {
-            return Err(invalid(format!("the field {name} belongs in the body, not in the query")).into());
+            return Err(
+                invalid(format!("the field {name} belongs in the body, not in the query")).into()
+            );
         }
         match bound.iter().find(|(field, _)| overlap(path, field)) {
             Some((field, value)) if *field == path && value == text => continue,
             Some(_) if text.is_empty() && rule.method.key.as_ref() == Some(path) => continue,
             Some(_) => {
-                let text = format!("the path and the query give {name} different values; remove the query parameter");
+                let text = format!(
+                    "the path and the query give {name} different values; remove the query parameter"
+                );
                 return Err(invalid(text).into());
             }
             None => given.add(name, path)?,
@@ -64,7 +68,9 @@ fn from_body(req: &RestRequest, rule: &Rule, body: Bytes) -> Result<DynamicMessa
             for (name, value) in [("content_type", content_type), ("data", Value::Bytes(body))] {
                 let set = nested_message(&mut message, path)?.try_set_field_by_name(name, value);
                 set.map_err(|_| {
-                    invalid(format!("the registered google.api.HttpBody has no valid field `{name}`"))
+                    invalid(format!(
+                        "the registered google.api.HttpBody has no valid field `{name}`"
+                    ))
                 })?;
             }
         }

@@ -51,7 +51,9 @@ impl RestRequest {
                 let value = format!("Bearer {token}").parse();
                 head.headers_mut().insert(
                     AUTHORIZATION,
-                    value.map_err(|_| invalid("the query parameter `access_token` is not a valid token"))?,
+                    value.map_err(|_| {
+                        invalid("the query parameter `access_token` is not a valid token")
+                    })?,
                 );
             }
         }
@@ -94,7 +96,9 @@ impl RestRequest {
         let mut named = self.parameters("system");
         match named.next() {
             Some(system) if named.all(|other| other == system) => Ok(system.to_owned()),
-            Some(_) => Err(invalid("the query parameter `system` has conflicting values; specify only one system")),
+            Some(_) => Err(invalid(
+                "the query parameter `system` has conflicting values; specify only one system",
+            )),
             None => Ok(headers::system(self.head.headers())?.into_owned()),
         }
     }

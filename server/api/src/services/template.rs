@@ -63,7 +63,9 @@ impl Template {
             }
             "**" => Segment::Many,
             _ if text.contains(['{', '}', '*', '?']) => {
-                return Err("a literal segment contains one of the reserved characters `{`, `}`, `*` and `?`");
+                return Err(
+                    "a literal segment contains one of the reserved characters `{`, `}`, `*` and `?`",
+                );
             }
             _ => Segment::Literal(text.to_owned()),
         };

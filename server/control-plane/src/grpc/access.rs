@@ -72,8 +72,7 @@ impl AccessControl {
 
     async fn revoke(&self, auth: &AuthContext, name: String) -> Result<(), CallError> {
         if api_key::looks_like_key(&name) {
-            let text =
-                "the value given as the name looks like an API key's secret; specify the key's name, as shown by \
+            let text = "the value given as the name looks like an API key's secret; specify the key's name, as shown by \
                  `callboard keys list`";
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "name"));
         }
@@ -157,8 +156,10 @@ fn rules_of(name: &str, rules: Vec<pb::Rule>) -> Result<Vec<Rule>, CallError> {
     let who = format!("{KEY}{name}");
     let rules = rules.into_iter().map(|mut rule| {
         if !rule.who.is_empty() && rule.who != who {
-            let text = format!("the access rules of a new API key can apply only to that key: set \"who\" to \
-                {who}, or leave it empty");
+            let text = format!(
+                "the access rules of a new API key can apply only to that key: set \"who\" to \
+                {who}, or leave it empty"
+            );
             return Err(CallError::new(ErrorKind::InvalidArgument, text).with("field", "who"));
         }
         rule.who.clone_from(&who);

@@ -92,7 +92,10 @@ pub(super) fn check<'a>(
         return refuse(ErrorKind::PeerRefused, text.into());
     }
     if envelope.to_node != own.node_id {
-        let text = format!("the request reached node {}, but was addressed to node {}", own.node_id, envelope.to_node);
+        let text = format!(
+            "the request reached node {}, but was addressed to node {}",
+            own.node_id, envelope.to_node
+        );
         return refuse(ErrorKind::PeerRefused, text);
     }
     let from = NodeId(envelope.from_node);

@@ -10,8 +10,8 @@
 
 pub mod change;
 mod dedup;
-mod due;
 pub mod delayed_calls;
+mod due;
 pub mod record;
 pub mod requests;
 pub mod spec;

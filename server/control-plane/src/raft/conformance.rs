@@ -10,7 +10,7 @@ use openraft::{
 use tempfile::TempDir;
 
 use super::{
-    snapshot_trigger::SnapshotTrigger, log_store::LogStore, snapshot_store::SnapshotStore,
+    log_store::LogStore, snapshot_store::SnapshotStore, snapshot_trigger::SnapshotTrigger,
     state_machine::StateMachine, types::TypeConfig,
 };
 use crate::view::Publisher;
@@ -25,7 +25,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for TempDirStoreB
         let snapshots =
             SnapshotStore::open(&directory.path().join("snapshot.redb"), NoCipher::shared())
                 .expect("no snapshot");
-        let (publisher, snapshot_trigger) = (Publisher::new(NodeId(1)), SnapshotTrigger::new(1_000));
+        let (publisher, snapshot_trigger) =
+            (Publisher::new(NodeId(1)), SnapshotTrigger::new(1_000));
         let machine = StateMachine::new(Arc::default(), snapshots, publisher, snapshot_trigger);
         Ok((directory, log, machine))
     }

@@ -13,10 +13,10 @@ use openraft::{
 use parking_lot::RwLock;
 
 use super::{
-    snapshot_trigger::SnapshotTrigger,
     codec::CodecError,
     snapshot_format::{self, StoredState},
     snapshot_store::{SnapshotBytes, SnapshotStore},
+    snapshot_trigger::SnapshotTrigger,
     types::{Entry, LogId, Membership, Reply, Snapshot, SnapshotMeta, TypeConfig},
 };
 use crate::{

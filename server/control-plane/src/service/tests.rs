@@ -3,6 +3,7 @@
 //! killed.
 
 mod access;
+mod clock_set_back;
 mod cluster;
 mod copies;
 mod evolution;
@@ -16,6 +17,5 @@ mod peer;
 mod quotas;
 mod requests;
 mod schedules;
-mod clock_set_back;
 mod snapshots;
 mod stopwatch;

@@ -121,7 +121,10 @@ pub const WITHDRAW_ACTION: &str = "$withdraw";
 #[must_use]
 pub fn withdraw_call(row: (u64, Millis), own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let row = octets(postcard::to_stdvec(&row).expect("plain data always encodes"));
-    Call { action: WITHDRAW_ACTION.to_owned(), ..AdminOperation::Checkpoint.call(row, own_id, now, to) }
+    Call {
+        action: WITHDRAW_ACTION.to_owned(),
+        ..AdminOperation::Checkpoint.call(row, own_id, now, to)
+    }
 }
 
 /// Builds the reply to [`WITHDRAW_ACTION`] and [`STOP_ACTION`]. Its payload is empty unless the call is known to be
@@ -141,7 +144,10 @@ pub const STOP_ACTION: &str = "$cancel";
 #[must_use]
 pub fn stop_call(request_id: &str, own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
     let named = octets(request_id.as_bytes().to_vec());
-    Call { action: STOP_ACTION.to_owned(), ..AdminOperation::Checkpoint.call(named, own_id, now, to) }
+    Call {
+        action: STOP_ACTION.to_owned(),
+        ..AdminOperation::Checkpoint.call(named, own_id, now, to)
+    }
 }
 
 /// A state that is sent to an actor to be restored or imported.

@@ -33,7 +33,7 @@ use self::{
     target_queues::{QueueKey, Row, State, TargetQueue, TargetQueues},
 };
 pub use self::{
-    confirms::{CONFIRM_BATCH_MAX, CONFIRM_BATCH_DELAY_MS, CONFIRMS_PENDING_MAX},
+    confirms::{CONFIRM_BATCH_DELAY_MS, CONFIRM_BATCH_MAX, CONFIRMS_PENDING_MAX},
     messages::{Attempt, Effect, FailedDelivery, Now, Page, StoredRow},
 };
 use super::{

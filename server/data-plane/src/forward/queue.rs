@@ -173,7 +173,9 @@ impl Forwarder {
         }
         if call.reply_to.message_sink().is_some_and(MessageSink::is_used) {
             let why = |_: &PendingForward| {
-                interrupted("the actor has moved to another node, or the connection to the actor's node was lost")
+                interrupted(
+                    "the actor has moved to another node, or the connection to the actor's node was lost",
+                )
             };
             return pending.refuse(&mut self.answers, why);
         }

@@ -90,13 +90,18 @@ pub(super) fn size(call: &ForwardedCall) -> usize {
 pub(crate) fn from_wire(call: ForwardedCall, now: Tick) -> Result<Call, CallError> {
     let argument = convert::payload_from_proto(call.payload);
     // The argument of a restore or import is a state, which was checked against the state size limit instead.
-    if !matches!(AdminOperation::from_action(&call.action), Some(AdminOperation::Restore | AdminOperation::Import { .. })) {
+    if !matches!(
+        AdminOperation::from_action(&call.action),
+        Some(AdminOperation::Restore | AdminOperation::Import { .. })
+    ) {
         convert::check_size(argument.data.len())?;
     }
     convert::check_metadata(&call.metadata)?;
     let invalid = |what: &str| CallError::new(ErrorKind::InvalidArgument, what);
     if call.request_id.len() > REQUEST_ID_BYTES_MAX {
-        return Err(invalid("the request id of the forwarded call is too long; the call was not run"));
+        return Err(invalid(
+            "the request id of the forwarded call is too long; the call was not run",
+        ));
     }
     if call.chain.len() > limits::CHAIN_MAX {
         let text = "the chain of calls is too long: too many actors are waiting for nested calls. Make one of the \

@@ -184,7 +184,9 @@ impl StreamReader {
             _ if error.from_actor.is_some() || error.retry() == Retry::Never => error,
             ErrorKind::DeadlineExceeded | ErrorKind::StreamInterrupted => error,
             // This caller is still connected, so the cancellation came from elsewhere.
-            ErrorKind::Cancelled => interrupted("a node or a host that serves the call is stopping"),
+            ErrorKind::Cancelled => {
+                interrupted("a node or a host that serves the call is stopping")
+            }
             _ if self.begun => interrupted(error.reason()).retry_after(error.retry_after_ms),
             _ => error,
         }

@@ -20,7 +20,7 @@ use super::{
     convert,
 };
 use crate::{
-    activation::operate::{PastState, AdminOperation, stop_call, withdraw_call},
+    activation::operate::{AdminOperation, PastState, stop_call, withdraw_call},
     call::{Call, Payload, Reply, ReplyTo},
     router::{Requester, Route},
     store::read_error,
@@ -49,8 +49,10 @@ impl Actors {
         argument: Payload,
     ) -> Result<Reply, CallError> {
         let route = self.one_actor(id)?;
-        self.call_internal(route, |request_id, now, to| operation.call(argument, request_id, now, to))
-            .await
+        self.call_internal(route, |request_id, now, to| {
+            operation.call(argument, request_id, now, to)
+        })
+        .await
     }
 
     /// Permanently cancels a call at the actor's owner. Returns true if the call was found.
@@ -87,7 +89,8 @@ impl Actors {
                 return if reply.payload.data.is_empty() { Err(is_due) } else { Ok(true) };
             }
             if Tick::now() > until {
-                let text = "the call could not be removed from the store in time; retry the cancellation";
+                let text =
+                    "the call could not be removed from the store in time; retry the cancellation";
                 return Err(CallError::new(ErrorKind::StoreUnavailable, text));
             }
             let reply = self
@@ -184,7 +187,8 @@ impl Actors {
             None => None,
         };
         let past = PastState::from(self.past(&route, at).await?);
-        let reply = self.run_admin_operation(request.actor, AdminOperation::Restore, past.encode()).await?;
+        let reply =
+            self.run_admin_operation(request.actor, AdminOperation::Restore, past.encode()).await?;
         Ok(RestoreActorResponse { revision: reply.revision.0, restored: past.revision.0 })
     }
 

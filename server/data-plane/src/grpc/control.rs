@@ -137,7 +137,8 @@ impl ActorsService for Actors {
     ) -> Result<Response<CheckpointActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
         let actor = request.into_inner().actor;
-        let reply = self.run_admin_operation(actor, AdminOperation::Checkpoint, Payload::default()).await;
+        let reply =
+            self.run_admin_operation(actor, AdminOperation::Checkpoint, Payload::default()).await;
         let revision = reply.map_err(|error| to_status(&error))?.revision.0;
         Ok(Response::new(CheckpointActorResponse { revision }))
     }
@@ -148,7 +149,8 @@ impl ActorsService for Actors {
     ) -> Result<Response<DeactivateActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
         let actor = request.into_inner().actor;
-        let reply = self.run_admin_operation(actor, AdminOperation::Deactivate, Payload::default()).await;
+        let reply =
+            self.run_admin_operation(actor, AdminOperation::Deactivate, Payload::default()).await;
         reply.map_err(|error| to_status(&error))?;
         Ok(Response::new(DeactivateActorResponse {}))
     }
@@ -159,7 +161,8 @@ impl ActorsService for Actors {
     ) -> Result<Response<DeleteActorResponse>, Status> {
         self.admit(&request, request.get_ref().actor.as_ref())?;
         let actor = request.into_inner().actor;
-        let reply = self.run_admin_operation(actor, AdminOperation::Delete, Payload::default()).await;
+        let reply =
+            self.run_admin_operation(actor, AdminOperation::Delete, Payload::default()).await;
         let revision = reply.map_err(|error| to_status(&error))?.revision.0;
         Ok(Response::new(DeleteActorResponse { revision }))
     }

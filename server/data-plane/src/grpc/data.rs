@@ -18,9 +18,9 @@ use futures::future::join_all;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
-use super::{control::Actors, convert, admin_operations::stopped};
+use super::{admin_operations::stopped, control::Actors, convert};
 use crate::{
-    activation::operate::{ImportOutcome, PastState, AdminOperation},
+    activation::operate::{AdminOperation, ImportOutcome, PastState},
     budget::MemoryCategory,
     call::{Payload, Reply, ReplyTo, generate_id},
     router::Route,

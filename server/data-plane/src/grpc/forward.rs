@@ -167,9 +167,12 @@ impl ForwardService for Forwarding {
     ) -> Result<Response<SurveyResponse>, Status> {
         sender(&request)?;
         let about = request.into_inner().about;
-        let about =
-            about.ok_or_else(|| Status::unimplemented("this node does not support the statistics query; upgrade the \
-                node"))?;
+        let about = about.ok_or_else(|| {
+            Status::unimplemented(
+                "this node does not support the statistics query; upgrade the \
+                node",
+            )
+        })?;
         Ok(Response::new(self.stats.query_local(about).await))
     }
 
@@ -278,7 +281,9 @@ impl Reader {
         while let Ok(Some(request)) = calls.message().await {
             if !request.cancelled.is_empty() {
                 if request.cancelled.len() > limits::FORWARDS_IN_FLIGHT_MAX {
-                    return Err(protocol_error("the peer cancelled more calls than it can have in flight"));
+                    return Err(protocol_error(
+                        "the peer cancelled more calls than it can have in flight",
+                    ));
                 }
                 let calls: HashSet<(u64, u64)> =
                     request.cancelled.iter().map(|id| (self.sink.id, *id)).collect();

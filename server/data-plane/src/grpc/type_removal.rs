@@ -19,7 +19,10 @@ impl Actors {
         check_name("system", system)?;
         check_name("type", name)?;
         if hosts > 0 {
-            return Err(type_in_use(name, "a host offers it; `callboard hosts list` shows the connected hosts"));
+            return Err(type_in_use(
+                name,
+                "a host offers it; `callboard hosts list` shows the connected hosts",
+            ));
         }
         let stored = self
             .store
@@ -47,7 +50,10 @@ impl Actors {
             let calls =
                 self.store.inbox(&shard, 0, 1).await.map_err(|error| store_unavailable(&error))?;
             if !calls.is_empty() {
-                return Err(type_in_use(name, "a call to one of its actors was accepted and has not run yet"));
+                return Err(type_in_use(
+                    name,
+                    "a call to one of its actors was accepted and has not run yet",
+                ));
             }
             let until = Millis(i64::MAX);
             let outbox = self.store.outbox(&shard, (Millis(0), 0), until, 1).await;

@@ -35,7 +35,12 @@ pub fn check_trace(asked: TraceTurnsRequest) -> Result<TraceTurnsRequest, CallEr
         system: system_or_default(&asked.system).to_owned(),
         count: within("count", asked.count, TRACE_TURNS_DEFAULT, TRACE_TURNS_MAX)?,
         rate: within("rate", asked.rate, TRACE_RATE_DEFAULT, TRACE_RATE_MAX)?,
-        lasts_ms: within("duration in milliseconds", asked.lasts_ms, TRACE_DEFAULT_MS, TRACE_MAX_MS)?,
+        lasts_ms: within(
+            "duration in milliseconds",
+            asked.lasts_ms,
+            TRACE_DEFAULT_MS,
+            TRACE_MAX_MS,
+        )?,
         value_bytes: within("value size in bytes", asked.value_bytes, BYTES, BYTES_MAX)?,
         ..asked
     })

@@ -116,7 +116,8 @@ impl Admission {
         if executor.backlog.blocks(&routed) {
             return self.parked.push(routed);
         }
-        let deactivates = AdminOperation::from_action(&routed.call.action) == Some(AdminOperation::Deactivate);
+        let deactivates =
+            AdminOperation::from_action(&routed.call.action) == Some(AdminOperation::Deactivate);
         if deactivates && executor.find(&routed).is_none() {
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }

@@ -110,7 +110,8 @@ impl Backlog {
             if cannot_run || (cx.round.draining && !has_waiting_calls(shard)) {
                 continue;
             }
-            if let Some(state) = cx.shards.get(shard).filter(|state| state.is_claimed_and_not_moving())
+            if let Some(state) =
+                cx.shards.get(shard).filter(|state| state.is_claimed_and_not_moving())
                 && let Some(id) = cx.shards.id(shard)
                 && let Some(backlog) = self.shards.get_mut(&shard)
                 && let Some(Page { after, limit, bytes }) = backlog.next_page(capacity)

@@ -1,6 +1,7 @@
 //! A test harness that drives a worker one round at a time. It uses an in-memory store with the real writer and
 //! readers, a scripted catalog, and a host session whose frames the test reads.
 
+mod admin_operations;
 mod backlog;
 mod deliveries;
 mod draining;
@@ -9,7 +10,6 @@ mod lease;
 mod moves;
 mod streams;
 mod timers;
-mod admin_operations;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 

@@ -71,8 +71,14 @@ fn ranges(name: &str, part: Part<'_>) -> Result<(), CallError> {
         }
         _ => false,
     };
-    if overlaps { Err(unreadable(format!("{name} uses a reserved number for a field or an enum \
-        value"))) } else { Ok(()) }
+    if overlaps {
+        Err(unreadable(format!(
+            "{name} uses a reserved number for a field or an enum \
+        value"
+        )))
+    } else {
+        Ok(())
+    }
 }
 
 /// Sorts the files so that each comes after its imports. Rejects cycles, missing imports and excessive depth.

@@ -166,8 +166,10 @@ impl Reader<'_> {
         for (key, json) in object {
             let key = scalar::map_key(&keys, key)?;
             if map.insert(key, self.value(owner, &values, json)?).is_some() {
-                return Err(Error::new("the map has a duplicate key: two keys are different spellings of the same \
-                    number"));
+                return Err(Error::new(
+                    "the map has a duplicate key: two keys are different spellings of the same \
+                    number",
+                ));
             }
         }
         Ok(Value::Map(map))
@@ -185,7 +187,9 @@ impl Reader<'_> {
             Some(Json::String(type_url)) => type_url,
             Some(other) => return Err(expected("a type URL", &other).within("@type")),
             None if object.is_empty() => return Ok(prost_types::Any::default()),
-            None => return Err(Error::new("a non-empty google.protobuf.Any needs the field \"@type\"")),
+            None => {
+                return Err(Error::new("a non-empty google.protobuf.Any needs the field \"@type\""));
+            }
         };
         let descriptor = packed_type(&[self.root.parent_pool()], &type_url)?;
         // Go's library writes an `Empty` with `"value": {}`.
@@ -194,8 +198,10 @@ impl Reader<'_> {
         let message = if is_wrapped {
             let json = object.remove("value").filter(|_| object.is_empty()).ok_or_else(|| {
                 let name = descriptor.full_name();
-                Error::new(format!("a google.protobuf.Any that contains a {name} must have exactly the fields \
-                    \"@type\" and \"value\""))
+                Error::new(format!(
+                    "a google.protobuf.Any that contains a {name} must have exactly the fields \
+                    \"@type\" and \"value\""
+                ))
             })?;
             self.message(&descriptor, json, None).map_err(|error| error.within("value"))?
         } else {

@@ -54,7 +54,10 @@ impl MySqlSession {
         for piece in template::chunks(parameters) {
             let text = template::fill(text, parameters, &piece, self.is_mariadb);
             if text.len() + 1 >= self.packet_bytes {
-                let why = format!("a row of {} bytes exceeds the database server's max_allowed_packet setting", text.len());
+                let why = format!(
+                    "a row of {} bytes exceeds the database server's max_allowed_packet setting",
+                    text.len()
+                );
                 return Err(Error::Rejected(why).into());
             }
             rows.extend(script(&mut self.connection, text).await?);

@@ -17,8 +17,7 @@ const MYSQL_MIN: [u32; 3] = [8, 0, 19];
 /// and its outcomes, encoded in hexadecimal.
 const PACKET_BYTES_MIN: usize = 16 * 1024 * 1024;
 
-const SETTINGS_QUERY: &str =
-    "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname', 'port', 'server_id', 'read_only', \
+const SETTINGS_QUERY: &str = "SHOW VARIABLES WHERE Variable_name IN ('version', 'hostname', 'port', 'server_id', 'read_only', \
     'innodb_read_only', 'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'binlog_format', 'max_allowed_packet', \
     'wsrep_on', 'group_replication_single_primary_mode', 'tx_isolation', 'transaction_isolation', 'autocommit', 'sql_mode', \
     'innodb_lock_wait_timeout', 'lock_wait_timeout', 'net_read_timeout', 'net_write_timeout', 'wsrep_sync_wait', \

@@ -66,11 +66,13 @@ impl Address {
     /// Parses a URL, reading libpq's environment variables through `env`.
     fn parse_with(url: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, String> {
         let family = Family::of(url).ok_or("the URL must start with postgres:// or mysql://")?;
-        let parts = Parts::of(url)
-            .ok_or("the URL is not of the form user:password@host:port,host:port/database?name=value")?;
+        let parts = Parts::of(url).ok_or(
+            "the URL is not of the form user:password@host:port,host:port/database?name=value",
+        )?;
         if parts.database.contains('=') {
             return Err(
-                "the URL's parameters must follow the database's name as ?name=value&name=value".into()
+                "the URL's parameters must follow the database's name as ?name=value&name=value"
+                    .into(),
             );
         }
         let mut parameters = parts.parameters();

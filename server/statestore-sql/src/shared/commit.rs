@@ -68,7 +68,10 @@ impl PartitionWriter {
                 Err(CommitError::Unknown(why)) => self.resolve_commit(batch, results, why).await,
             };
         }
-        Err(Error::Unavailable("the commit repeatedly conflicted with the cleanup of expired call outcomes".into()).into())
+        Err(Error::Unavailable(
+            "the commit repeatedly conflicted with the cleanup of expired call outcomes".into(),
+        )
+        .into())
     }
 
     /// Writes everything inside a transaction and leaves it open.

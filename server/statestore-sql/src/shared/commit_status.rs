@@ -73,11 +73,11 @@ impl PartitionWriter {
         match status {
             CommitStatus::Committed => Ok(results),
             CommitStatus::RolledBack => Err(why.into_retryable()),
-            CommitStatus::Unknowable => {
-                Err(Error::OutcomeUnknown(format!("{why}; the commit's status cannot be looked up, because its \
-                    shards have a new owner"))
-                    .into())
-            }
+            CommitStatus::Unknowable => Err(Error::OutcomeUnknown(format!(
+                "{why}; the commit's status cannot be looked up, because its \
+                    shards have a new owner"
+            ))
+            .into()),
         }
     }
 

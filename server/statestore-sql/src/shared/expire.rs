@@ -47,7 +47,8 @@ impl PartitionWriter {
         };
         let slot = first.position(0)?;
         if slot >= self.slots.len() {
-            let text = format!("the spill_slot table refers to spill table {slot}, which does not exist");
+            let text =
+                format!("the spill_slot table refers to spill table {slot}, which does not exist");
             return Err(Error::Fatal(text).into());
         }
         if self.delete_batch(Statement::EmptySpillTable(slot), first.number(1)?, PACKS_MAX).await? {

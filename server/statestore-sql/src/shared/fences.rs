@@ -10,8 +10,8 @@ use callboard_types::{Epoch, Millis, NodeId, ShardId};
 
 use super::{
     dialect::Failure,
-    reconnect::ReconnectingSession,
     partition_writer::PartitionWriter,
+    reconnect::ReconnectingSession,
     rows::{Parameters, Row},
     sql::{self, Statement},
 };

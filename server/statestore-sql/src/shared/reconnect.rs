@@ -27,7 +27,9 @@ macro_rules! retry_on_conflict {
         let mut conflicts = 0;
         loop {
             match $transaction.await {
-                Err(Failure::Conflict(_)) if $crate::shared::reconnect::back_off(conflicts).await => {
+                Err(Failure::Conflict(_))
+                    if $crate::shared::reconnect::back_off(conflicts).await =>
+                {
                     conflicts += 1;
                 }
                 done => break done.map_err(Failure::into_error),

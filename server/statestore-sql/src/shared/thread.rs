@@ -9,8 +9,9 @@ use tokio::{
 };
 
 use super::{
-    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, reconnect::ReconnectingSession,
-    partition_writer::PartitionWriter, reader::Reader, server::Server,
+    Dialect, SharedOptions, address::Address, dispatch::Dispatcher,
+    partition_writer::PartitionWriter, reader::Reader, reconnect::ReconnectingSession,
+    server::Server,
 };
 use crate::{
     QUEUE_CAPACITY, SqlStore,

@@ -87,7 +87,9 @@ fn sqlite(extended: i32, text: String) -> Error {
         // For example, too many open files. The database file that is already open is unaffected.
         code::CANTOPEN => Error::Unavailable(format!("a file cannot be opened: {text}")),
         code::IOERR => Error::Fatal(format!("reading or writing failed: {text}")),
-        code::CORRUPT | code::NOTADB => Error::Fatal(format!("the database file is damaged: {text}")),
+        code::CORRUPT | code::NOTADB => {
+            Error::Fatal(format!("the database file is damaged: {text}"))
+        }
         code::ERROR if text.contains("within a transaction") => {
             Error::Fatal(format!("an earlier transaction could not be ended: {text}"))
         }

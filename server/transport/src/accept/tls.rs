@@ -165,7 +165,9 @@ impl Wire {
                 _ if handshakes.tls.takes_plain => false,
                 _ => return Poll::Ready(Err(Refusal::PlainText)),
             };
-            if let Self::AwaitingFirstByte(stream, handshakes) = std::mem::replace(self, Self::Closed) {
+            if let Self::AwaitingFirstByte(stream, handshakes) =
+                std::mem::replace(self, Self::Closed)
+            {
                 *self = match is_tls {
                     true => Self::Opening(handshakes.begin(stream)),
                     false => Self::Plain(stream),

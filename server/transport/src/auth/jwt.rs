@@ -143,8 +143,11 @@ fn header(token: &str) -> Result<(Algorithm, Option<String>), String> {
 fn explain(error: &jsonwebtoken::errors::Error) -> String {
     match error.kind() {
         Invalid::ExpiredSignature => "the token has expired".to_owned(),
-        Invalid::ImmatureSignature => "the token is not valid yet; check the clocks of this node and of the token's \
-            issuer".to_owned(),
+        Invalid::ImmatureSignature => {
+            "the token is not valid yet; check the clocks of this node and of the token's \
+            issuer"
+                .to_owned()
+        }
         _ => format!("the token is not valid: {error}"),
     }
 }

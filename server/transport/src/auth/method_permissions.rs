@@ -10,8 +10,10 @@ use prost_reflect::{DescriptorPool, ServiceDescriptor};
 const OPTION: &str = "callboard.options.v1.permission";
 /// The permissions of the standard gRPC services on this port. Reflection is open to callers with any permission, and
 /// reveals nothing to other callers.
-const OTHERS: [(&str, RequiredPermission); 2] =
-    [("/grpc.health.v1.Health/", RequiredPermission::Public), ("/grpc.reflection.", RequiredPermission::Any)];
+const OTHERS: [(&str, RequiredPermission); 2] = [
+    ("/grpc.health.v1.Health/", RequiredPermission::Public),
+    ("/grpc.reflection.", RequiredPermission::Any),
+];
 
 /// The permission that a method requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,9 +58,9 @@ static METHODS: LazyLock<HashMap<&str, Method>> = LazyLock::new(|| {
             let declared = method.options().get_extension(&option).as_enum_number();
             let needs = match Declared::try_from(declared.unwrap_or_default()) {
                 Ok(Declared::None) => RequiredPermission::Public,
-                Ok(Declared::Call | Declared::Publish | Declared::Subscribe | Declared::Schedule) => {
-                    RequiredPermission::One(Permission::Call)
-                }
+                Ok(
+                    Declared::Call | Declared::Publish | Declared::Subscribe | Declared::Schedule,
+                ) => RequiredPermission::One(Permission::Call),
                 Ok(Declared::Host) => RequiredPermission::One(Permission::Host),
                 Ok(Declared::View) => RequiredPermission::One(Permission::View),
                 Ok(Declared::Operate) => RequiredPermission::One(Permission::Operate),
@@ -107,7 +109,10 @@ mod tests {
             needs("/callboard.gateway.v1.GatewayService/Invoke"),
             RequiredPermission::One(Permission::Call)
         );
-        assert_eq!(needs("/callboard.nobody.v1.Knows/This"), RequiredPermission::One(Permission::Admin));
+        assert_eq!(
+            needs("/callboard.nobody.v1.Knows/This"),
+            RequiredPermission::One(Permission::Admin)
+        );
         assert_eq!(needs("/grpc.health.v1.Health/Check"), RequiredPermission::Public);
     }
 }

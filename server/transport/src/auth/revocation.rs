@@ -55,7 +55,10 @@ pub(super) async fn until_revoked(
     // Keep host sessions open even if the access rules are stale. This is safe: the rules are stale only when the node
     // has no lease, and a node without a lease runs no turns. Closing a session would count as a failed attempt for
     // each of its turns.
-    let is_exempt = matches!(method.needs, RequiredPermission::Public | RequiredPermission::One(Permission::Host));
+    let is_exempt = matches!(
+        method.needs,
+        RequiredPermission::Public | RequiredPermission::One(Permission::Host)
+    );
     let needs_rules = auth.caller.is_subject_to_rules() && !is_exempt;
     let mut stale = authenticator.0.stale.subscribe();
     let mut seen: Option<Arc<Access>> = None;

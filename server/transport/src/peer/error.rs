@@ -22,8 +22,10 @@ pub enum PeerError {
         reason: String,
     },
     /// The server at the address does not implement the peer protocol.
-    #[error("{peer} does not respond like a node: {reason}. Check that the address is the node's peer address, not \
-        its gateway or admin address")]
+    #[error(
+        "{peer} does not respond like a node: {reason}. Check that the address is the node's peer address, not \
+        its gateway or admin address"
+    )]
     NotANode {
         /// The peer.
         peer: String,

@@ -68,15 +68,16 @@ impl<S> Guarded<S> {
     ) -> Result<PeerNode, (&'static str, String)> {
         let mut tokens = headers.get_all(SESSION_KEY).iter();
         let (Some(token), None) = (tokens.next(), tokens.next()) else {
-            let text =
-                "the request has no peer session. This port is only for the nodes of a cluster, and a node must \
+            let text = "the request has no peer session. This port is only for the nodes of a cluster, and a node must \
                  open a session first";
             return Err(("no_session", text.to_owned()));
         };
         let session = token_of(token).and_then(|token| self.identity.session(&token, remote));
         let Some(peer) = session else {
-            let text = "the peer session is unknown or was evicted; repeat the handshake to open a new \
-                session".to_owned();
+            let text =
+                "the peer session is unknown or was evicted; repeat the handshake to open a new \
+                session"
+                    .to_owned();
             return Err(("unknown_session", text));
         };
         if peer.0 == NodeId::ZERO && !JOIN_METHODS.contains(&path) {

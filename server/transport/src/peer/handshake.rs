@@ -111,7 +111,8 @@ impl Handshake {
         let (cluster_id, own) = (self.identity.cluster_id(), self.identity.node().0);
         if request.to_node != 0 && request.to_node != own {
             let text = match own {
-                0 => "the receiving node has no id yet, because it has not joined a cluster".to_owned(),
+                0 => "the receiving node has no id yet, because it has not joined a cluster"
+                    .to_owned(),
                 own => format!("the receiving node is node {own}, not node {}", request.to_node),
             };
             return Err(refused(OTHER_NODE, text));

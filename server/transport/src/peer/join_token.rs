@@ -150,7 +150,9 @@ impl PeerIdentity {
         let secrets = self.0.secrets.load();
         let key = secrets.current.join_key(&request.cluster_id, Millis(request.expires_at_ms));
         if !key.verify_claim(Claim::Redeem(binding), &request.proof) {
-            return refuse("was altered, or the cluster's secret has changed since the token was created");
+            return refuse(
+                "was altered, or the cluster's secret has changed since the token was created",
+            );
         }
         if now.0 >= request.expires_at_ms {
             let seconds = now.0.saturating_sub(request.expires_at_ms) / 1_000;

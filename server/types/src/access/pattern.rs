@@ -51,8 +51,9 @@ impl Pattern {
         check_field(field, text, bytes_max + 1)?;
         let stem = text.strip_suffix('*').unwrap_or(text);
         if stem.contains('*') {
-            let text =
-                format!("the `{field}` pattern may contain a * only at its end, where it matches any suffix");
+            let text = format!(
+                "the `{field}` pattern may contain a * only at its end, where it matches any suffix"
+            );
             return Err(invalid(field, text));
         }
         Ok(if text.is_empty() { Self::any() } else { Self(text.to_owned()) })
@@ -66,8 +67,13 @@ impl Pattern {
         let (mut stored, mut rest) = (String::new(), self.0.as_str());
         while let Some((before, name, after)) = next_placeholder(rest) {
             if name == CLAIM {
-                return Err(invalid(field, format!("the `{field}` pattern has a {{claim:}} without a name; write \
-                    {{claim:NAME}}")));
+                return Err(invalid(
+                    field,
+                    format!(
+                        "the `{field}` pattern has a {{claim:}} without a name; write \
+                    {{claim:NAME}}"
+                    ),
+                ));
             }
             if after == "*" || next_placeholder(after).is_some_and(|next| next.0.is_empty()) {
                 let text = format!(

@@ -48,7 +48,8 @@ impl Shared {
     /// # Errors
     /// Fails if an address is invalid.
     pub fn new(options: &Options, ports: &[Port], recorder: Arc<Recorder>) -> Result<Self, Error> {
-        let connection = |port: &Port| Ok::<_, Error>((*port, Connection::new(&node::gateway(*port))?));
+        let connection =
+            |port: &Port| Ok::<_, Error>((*port, Connection::new(&node::gateway(*port))?));
         Ok(Self {
             connections: ports.iter().map(connection).collect::<Result<_, _>>()?,
             usable: AtomicU64::new(0),

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 use super::{Entry, Event, Reply, Report};
 use crate::{
     chaos::{
-        schedules,
         history::CallKind,
+        schedules,
         side_effects::{ALARM, SUBSCRIBER, SUBSCRIBER_KEYS, TELLER},
     },
     check::once::{self, Cause, CauseStatus, ExpectedMark, Mark, Marks, Observations},

@@ -79,8 +79,11 @@ impl Story {
     pub(super) fn play(&self) {
         let fixture = Fixture::prepare(&format!("{}-{}-steps", self.name, self.steps.len()));
         let script = self.script();
-        fs::write(fixture.folder.join("story.sh"), script.replace("7070", &fixture.port.to_string()))
-            .expect("the folder can be written to");
+        fs::write(
+            fixture.folder.join("story.sh"),
+            script.replace("7070", &fixture.port.to_string()),
+        )
+        .expect("the folder can be written to");
         let output = Command::new("bash")
             .arg("../story.sh")
             .current_dir(fixture.folder.join("clone"))

@@ -65,7 +65,8 @@ fn avoided_words_are_found_in_identifiers_but_not_inside_other_words() {
 fn avoided_words(line: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let same_word = |before: &u8, after: &u8| {
         before.is_ascii_alphabetic()
-            && (after.is_ascii_lowercase() || before.is_ascii_uppercase() && after.is_ascii_uppercase())
+            && (after.is_ascii_lowercase()
+                || before.is_ascii_uppercase() && after.is_ascii_uppercase())
     };
     line.as_bytes().chunk_by(same_word).filter(|word| word.len() > 1).filter_map(|word| {
         let singular = word.strip_suffix(b"s").or_else(|| word.strip_suffix(b"S")).unwrap_or(word);

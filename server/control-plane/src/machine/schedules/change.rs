@@ -551,7 +551,8 @@ pub(crate) fn over_quota(system: &str, limit: u64) -> CallError {
 
 /// Returns the error for a change whose times were computed from an outdated version of the schedule.
 fn concurrent_change() -> CallError {
-    let text = "the schedule changed while this request was being processed; nothing was done. Try again";
+    let text =
+        "the schedule changed while this request was being processed; nothing was done. Try again";
     CallError::new(ErrorKind::ScheduleConflict, text).with(RACED, "true")
 }
 

@@ -96,7 +96,9 @@ fn put(
         }
         Write::Vote { vote, done } => {
             waiting.push(Waiter::Done(done));
-            transaction.open_table(META)?.insert(VOTE, codec::encode_checksummed(&vote).as_slice())?;
+            transaction
+                .open_table(META)?
+                .insert(VOTE, codec::encode_checksummed(&vote).as_slice())?;
         }
         Write::Committed { committed, done } => {
             waiting.push(Waiter::Done(done));
@@ -109,7 +111,9 @@ fn put(
         }
         Write::Purge { upto, done } => {
             waiting.push(Waiter::Done(done));
-            transaction.open_table(META)?.insert(PURGED, codec::encode_checksummed(&upto).as_slice())?;
+            transaction
+                .open_table(META)?
+                .insert(PURGED, codec::encode_checksummed(&upto).as_slice())?;
             transaction.open_table(LOG)?.retain_in(..=upto.index, |_, _| false)?;
         }
     }

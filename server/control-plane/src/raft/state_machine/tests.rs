@@ -63,7 +63,10 @@ async fn a_snapshot_that_is_built_late_does_not_replace_a_newer_one_from_the_lea
 
     let mut late = machine.get_snapshot_builder().await;
     let leaders = state_at(20);
-    machine.install_snapshot(&leaders.meta(), leaders.encode_snapshot().into()).await.expect("installed");
+    machine
+        .install_snapshot(&leaders.meta(), leaders.encode_snapshot().into())
+        .await
+        .expect("installed");
     late.build_snapshot().await.expect("built");
     assert_eq!(stored_version(), 20);
 

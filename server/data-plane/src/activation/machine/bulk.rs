@@ -4,7 +4,7 @@ use callboard_types::{CallError, Durability, ErrorKind};
 
 use super::{Activation, Effect, Env, QueuedCall, Work, completion::payload_of};
 use crate::{
-    activation::operate::{ImportOutcome, PastState, AdminOperation},
+    activation::operate::{AdminOperation, ImportOutcome, PastState},
     call::Reply,
 };
 
@@ -54,7 +54,8 @@ impl Activation {
     /// start the timers of actors that were never called.
     pub(super) fn deactivate_after_import(&mut self, env: Env<'_>) {
         let Some(busy) = self.busy.as_ref().filter(|busy| !busy.mailbox.is_empty()) else { return };
-        let imports = |item: &QueuedCall| matches!(item.work, Work::Admin(AdminOperation::Import { .. }));
+        let imports =
+            |item: &QueuedCall| matches!(item.work, Work::Admin(AdminOperation::Import { .. }));
         if !env.keep_in_memory && busy.mailbox.iter().all(imports) {
             self.queue_deactivation(env);
         }

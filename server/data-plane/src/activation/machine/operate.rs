@@ -4,7 +4,7 @@ use callboard_types::{CallError, Durability, ErrorKind, Kind, Tick};
 
 use super::{Activation, Effect, Env, Phase, QueuedCall, Work};
 use crate::{
-    activation::operate::{PastState, AdminOperation},
+    activation::operate::{AdminOperation, PastState},
     call::{Call, Payload, Reply, ReplyTo},
 };
 
@@ -13,7 +13,12 @@ const DEACTIVATE_RECHECK_MS: u64 = 50;
 
 impl Activation {
     /// Executes the operation at the front of the mailbox. No turn may be running. Returns false if it has to wait.
-    pub(super) fn run_admin_operation(&mut self, env: Env<'_>, operation: AdminOperation, fx: &mut Vec<Effect>) -> bool {
+    pub(super) fn run_admin_operation(
+        &mut self,
+        env: Env<'_>,
+        operation: AdminOperation,
+        fx: &mut Vec<Effect>,
+    ) -> bool {
         let Some(busy) = self.busy.as_mut() else { return false };
         if busy.mailbox.front().is_none_or(|item| item.checking) {
             return false;

@@ -309,8 +309,11 @@ impl Activation {
         head.calls_made += 1;
         head.called.push((call.target.clone(), call.call.request_id.clone()));
         if head.calls_made > limits::TURN_CALLS_MAX {
-            let error = CallError::new(ErrorKind::InvalidArgument, "the turn makes too many calls to other actors; \
-                this call was not made. Split the work over several turns");
+            let error = CallError::new(
+                ErrorKind::InvalidArgument,
+                "the turn makes too many calls to other actors; \
+                this call was not made. Split the work over several turns",
+            );
             return Err(Some(error.with("limit", limits::TURN_CALLS_MAX)));
         }
         if busy.settled.iter().any(|settled| settled.undurable) {

@@ -127,7 +127,9 @@ fn check(asked: &ListActorsRequest) -> Result<(), CallError> {
     check_field("page_token", &asked.page_token, limits::KEY_BYTES_MAX)?;
     let refused = |text: &str| Err(CallError::new(ErrorKind::InvalidArgument, text));
     if ActorFilter::try_from(asked.only).is_err() || ActorOrder::try_from(asked.order).is_err() {
-        return refused("this server does not support the requested filter or sort order; upgrade the server");
+        return refused(
+            "this server does not support the requested filter or sort order; upgrade the server",
+        );
     }
     if crate::call::size_of_metadata(&asked.tags) > limits::TAGS_BYTES_MAX {
         return refused("the tags in the filter exceed the size limit for an actor's tags");

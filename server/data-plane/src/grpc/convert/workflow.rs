@@ -82,8 +82,10 @@ fn effect(target: ActorId, from: pb_host::Effect, now: Millis) -> Result<SideEff
     }
     let delay_ms = i64::try_from(from.delay_ms).ok().filter(|delay| *delay <= DELAY_MAX_MS);
     if delay_ms.is_none() || !(0..=DUE_MAX_MS).contains(&from.due_at_ms) {
-        return Err(invalid("an effect's delay or due time is out of range: the delay may be at most 100 years, and \
-            the due time must be in the years 1970 to 9999"));
+        return Err(invalid(
+            "an effect's delay or due time is out of range: the delay may be at most 100 years, and \
+            the due time must be in the years 1970 to 9999",
+        ));
     }
     check_action(&from.action)?;
     check_size(from.payload.as_ref().map_or(0, |payload| payload.data.len()))?;

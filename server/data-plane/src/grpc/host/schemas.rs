@@ -71,8 +71,9 @@ impl ConnectedHosts {
         offered: &Candidate,
     ) -> RegistrationReason {
         let is_newest = || {
-            let known =
-                view.type_of(system, &offered.definition.name).filter(|it| may_promote_schemas(view, it))?;
+            let known = view
+                .type_of(system, &offered.definition.name)
+                .filter(|it| may_promote_schemas(view, it))?;
             let history = &view.evolutions.get(&known.id)?.history;
             let rank = history.rank(offered.schema)?;
             let others = self.schemas(known.id, history);

@@ -9,7 +9,7 @@ use crate::{
     counter::signed,
     sqlite::{
         connection::Parameters,
-        sql::{Flow, Shape, chunks, padded_to_eight, padded, power_of_two_chunks},
+        sql::{Flow, Shape, chunks, padded, padded_to_eight, power_of_two_chunks},
     },
     workflow::{HistoryChanges, Steps, outbox_rows, tombstones},
 };

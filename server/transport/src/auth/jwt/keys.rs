@@ -14,7 +14,9 @@ pub(super) struct Key {
 /// Parses a key set. Keys that cannot verify a token are skipped, as section 5 of RFC 7517 recommends.
 pub(super) fn read(json: &str) -> Result<Vec<Key>, String> {
     let set: Value = serde_json::from_str(json).map_err(|error| error.to_string())?;
-    let keys = set["keys"].as_array().ok_or("the document is not a JSON Web Key Set: it has no array \"keys\"")?;
+    let keys = set["keys"]
+        .as_array()
+        .ok_or("the document is not a JSON Web Key Set: it has no array \"keys\"")?;
     Ok(keys.iter().filter_map(Key::of).collect())
 }
 

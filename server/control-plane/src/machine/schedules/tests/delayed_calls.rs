@@ -65,7 +65,10 @@ fn the_hash_of_a_delayed_call_is_frozen() {
     json.spec.argument.content_type = "application/json".into();
     json.spec.argument.data = r#"{"cents": 5}"#.into();
     let made = cluster.change(0, Change::Later(json)).expect("made").expect("there");
-    assert_eq!(made.delayed_call_hash_by_value(), 61_208_865_978_465_737_157_785_151_532_473_542_846);
+    assert_eq!(
+        made.delayed_call_hash_by_value(),
+        61_208_865_978_465_737_157_785_151_532_473_542_846
+    );
 }
 
 #[test]

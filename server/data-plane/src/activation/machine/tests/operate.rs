@@ -4,7 +4,7 @@ use callboard_statestore::HistoryCutoff;
 use callboard_types::settings::History;
 
 use super::*;
-use crate::activation::operate::{PastState, AdminOperation};
+use crate::activation::operate::{AdminOperation, PastState};
 
 impl Fixture {
     fn operation(&mut self, id: &str, operation: AdminOperation) -> Waiter {
@@ -174,7 +174,9 @@ fn a_turn_that_asks_for_a_checkpoint_is_answered_when_it_is_saved() {
 
 #[test]
 fn admin_operations_need_no_initialised_actor_and_no_host() {
-    for operation in [AdminOperation::Checkpoint, AdminOperation::Delete, AdminOperation::Deactivate] {
+    for operation in
+        [AdminOperation::Checkpoint, AdminOperation::Delete, AdminOperation::Deactivate]
+    {
         let mut stage = Fixture::new(with_init(Durability::Durable));
         let mut answered = stage.operation("1", operation);
         assert!(stage.run().is_empty(), "{operation:?}");
