@@ -51,7 +51,7 @@ fn actions_may_return_streams_but_not_accept_them() {
 fn actor_services_need_actions() {
     insta::assert_snapshot!(faults(&format!("{ACTOR} }}")), @r#"
     t.proto:3:1: actor service S has no methods
-      help: add at least one rpc; each is an action
+      help: add at least one rpc; each rpc defines an action
     "#);
 }
 
@@ -135,7 +135,7 @@ service A {
 }";
     insta::assert_snapshot!(faults(text), @r#"
     t.proto:4:1: service A has both (callboard.options.v1.actor) and (spawn.actors.actor)
-      help: remove one of them; they are equivalent
+      help: remove one of the two options; they are equivalent
     "#);
 }
 

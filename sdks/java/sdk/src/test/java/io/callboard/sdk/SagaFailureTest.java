@@ -74,7 +74,7 @@ class SagaFailureTest {
   }
 
   @Test
-  void aCalledActorThatCrashedIsCalledAgainUnderANewId() {
+  void aCalledActorThatCrashedIsCalledAgainWithNewId() {
     TestKit<State> kit = TestKit.of(coordinator(saga().step("pay", SagaFailureTest::charge).build()), "s");
     assertEquals(List.of("ID/pay/0", "ID/pay/0/1", "ID/pay/0/2"), play(kit, 2, SagaFailureTest::crash));
     assertEquals(SagaStatus.DONE, kit.state().saga().status());

@@ -258,7 +258,7 @@ class SagaTest {
   }
 
   @Test
-  void aRefusedCompensationIsTriedUnderANewId() {
+  void aRefusedCompensationIsTriedWithNewId() {
     List<String> ids = new ArrayList<>();
     kit.stub(
         "Counter",
