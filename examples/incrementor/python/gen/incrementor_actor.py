@@ -84,11 +84,11 @@ IncrementorDef: ActorDef[IncrementorState] = ActorDef(
         "callboard.examples.incrementor.v1.CastRequest.amount": "The amount to add. May be negative.",
         "callboard.examples.incrementor.v1.CastResponse": "The empty response of Cast.",
         "callboard.examples.incrementor.v1.Incrementor": "One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.",
-        "callboard.examples.incrementor.v1.Incrementor.Add": "Adds, and answers the new total.",
+        "callboard.examples.incrementor.v1.Incrementor.Add": "Adds an amount and returns the new total.",
         "callboard.examples.incrementor.v1.Incrementor.Cast": "Adds an amount without returning the total. Intended for asynchronous calls.",
         "callboard.examples.incrementor.v1.Incrementor.Init": "Runs first in each activation of a counter, and counts the activations.",
         "callboard.examples.incrementor.v1.Incrementor.Stop": "Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.",
-        "callboard.examples.incrementor.v1.Incrementor.Total": "Answers the total.",
+        "callboard.examples.incrementor.v1.Incrementor.Total": "Returns the total.",
         "callboard.examples.incrementor.v1.IncrementorState": "The stored state of a counter.",
         "callboard.examples.incrementor.v1.IncrementorState.additions": "The number of amounts that were added.",
         "callboard.examples.incrementor.v1.IncrementorState.lives": "The number of times that the counter has been activated.",
@@ -125,7 +125,7 @@ class IncrementorRef(ActorRef):
     def add(
         self, request: AddRequest, /, **options: Unpack[CallOptions]
     ) -> Call[AddResponse]:
-        """Adds, and answers the new total."""
+        """Adds an amount and returns the new total."""
         return Call(self._caller, self._id, _INCREMENTOR_ADD, request, options)
 
     def cast(
@@ -137,7 +137,7 @@ class IncrementorRef(ActorRef):
     def total(
         self, request: TotalRequest | None = None, /, **options: Unpack[CallOptions]
     ) -> Call[TotalResponse]:
-        """Answers the total."""
+        """Returns the total."""
         return Call(self._caller, self._id, _INCREMENTOR_TOTAL, request, options)
 
     def stop(
@@ -164,7 +164,7 @@ class IncrementorSend(SendRef):
     async def add(
         self, request: AddRequest, /, **options: Unpack[SendOptions]
     ) -> Accepted:
-        """Adds, and answers the new total."""
+        """Adds an amount and returns the new total."""
         return await self._sender.submit(self._id, _INCREMENTOR_ADD, request, options)
 
     async def cast(
@@ -176,7 +176,7 @@ class IncrementorSend(SendRef):
     async def total(
         self, request: TotalRequest | None = None, /, **options: Unpack[SendOptions]
     ) -> Accepted:
-        """Answers the total."""
+        """Returns the total."""
         return await self._sender.submit(self._id, _INCREMENTOR_TOTAL, request, options)
 
     async def stop(
@@ -228,7 +228,7 @@ class IncrementorActor(Actor[IncrementorState, IncrementorRef], ABC):
     def add(
         self, ctx: IncrementorCtx, request: AddRequest, /
     ) -> MaybeAwaitable[Answer[AddRequest, AddResponse]]:
-        """Adds, and answers the new total."""
+        """Adds an amount and returns the new total."""
         raise NotImplementedError
 
     @abstractmethod
@@ -242,7 +242,7 @@ class IncrementorActor(Actor[IncrementorState, IncrementorRef], ABC):
     def total(
         self, ctx: IncrementorReadCtx, request: TotalRequest, /
     ) -> MaybeAwaitable[TotalResponse]:
-        """Answers the total."""
+        """Returns the total."""
         raise NotImplementedError
 
     @abstractmethod

@@ -27,10 +27,10 @@ class Incrementor:
     INIT = Rpc("/callboard.examples.incrementor.v1.Incrementor/Init", InitRequest, InitResponse)
     """Runs first in each activation of a counter, and counts the activations."""
     ADD = Rpc("/callboard.examples.incrementor.v1.Incrementor/Add", AddRequest, AddResponse)
-    """Adds, and answers the new total."""
+    """Adds an amount and returns the new total."""
     CAST = Rpc("/callboard.examples.incrementor.v1.Incrementor/Cast", CastRequest, CastResponse)
     """Adds an amount without returning the total. Intended for asynchronous calls."""
     TOTAL = Rpc("/callboard.examples.incrementor.v1.Incrementor/Total", TotalRequest, TotalResponse)
-    """Answers the total."""
+    """Returns the total."""
     STOP = Rpc("/callboard.examples.incrementor.v1.Incrementor/Stop", StopRequest, StopResponse)
     """Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED."""

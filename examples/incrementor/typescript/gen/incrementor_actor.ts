@@ -33,11 +33,11 @@ export const IncrementorDef = {
     "callboard.examples.incrementor.v1.CastRequest.amount": "The amount to add. May be negative.",
     "callboard.examples.incrementor.v1.CastResponse": "The empty response of Cast.",
     "callboard.examples.incrementor.v1.Incrementor": "One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.",
-    "callboard.examples.incrementor.v1.Incrementor.Add": "Adds, and answers the new total.",
+    "callboard.examples.incrementor.v1.Incrementor.Add": "Adds an amount and returns the new total.",
     "callboard.examples.incrementor.v1.Incrementor.Cast": "Adds an amount without returning the total. Intended for asynchronous calls.",
     "callboard.examples.incrementor.v1.Incrementor.Init": "Runs first in each activation of a counter, and counts the activations.",
     "callboard.examples.incrementor.v1.Incrementor.Stop": "Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.",
-    "callboard.examples.incrementor.v1.Incrementor.Total": "Answers the total.",
+    "callboard.examples.incrementor.v1.Incrementor.Total": "Returns the total.",
     "callboard.examples.incrementor.v1.IncrementorState": "The stored state of a counter.",
     "callboard.examples.incrementor.v1.IncrementorState.additions": "The number of amounts that were added.",
     "callboard.examples.incrementor.v1.IncrementorState.lives": "The number of times that the counter has been activated.",
@@ -77,7 +77,7 @@ export abstract class IncrementorActor extends Actor<MessageInitShape<typeof Inc
     request: InitRequest,
   ): Awaitable<MessageInitShape<typeof InitResponseSchema> | void | Next<InitRequest, InitResponse>>;
 
-  /** Adds, and answers the new total. */
+  /** Adds an amount and returns the new total. */
   abstract add(
     ctx: IncrementorCtx,
     request: AddRequest,
@@ -89,7 +89,7 @@ export abstract class IncrementorActor extends Actor<MessageInitShape<typeof Inc
     request: CastRequest,
   ): Awaitable<MessageInitShape<typeof CastResponseSchema> | void | Next<CastRequest, CastResponse>>;
 
-  /** Answers the total. */
+  /** Returns the total. */
   abstract total(
     ctx: IncrementorReadCtx,
     request: TotalRequest,
@@ -112,7 +112,7 @@ export class IncrementorRef extends ActorRef {
     return this.$call(IncrementorDef.actions.init, request, options);
   }
 
-  /** Adds, and answers the new total. */
+  /** Adds an amount and returns the new total. */
   add(
     request: MessageInitShape<typeof AddRequestSchema>,
     options?: CallOptions,
@@ -128,7 +128,7 @@ export class IncrementorRef extends ActorRef {
     return this.$call(IncrementorDef.actions.cast, request, options);
   }
 
-  /** Answers the total. */
+  /** Returns the total. */
   total(
     request: MessageInitShape<typeof TotalRequestSchema> = {},
     options?: CallOptions,

@@ -135,7 +135,7 @@ export const Incrementor: GenService<{
     input: typeof InitRequestSchema;
     output: typeof InitResponseSchema;
   };
-  /** Adds, and answers the new total. */
+  /** Adds an amount and returns the new total. */
   add: {
     methodKind: "unary";
     input: typeof AddRequestSchema;
@@ -147,7 +147,7 @@ export const Incrementor: GenService<{
     input: typeof CastRequestSchema;
     output: typeof CastResponseSchema;
   };
-  /** Answers the total. */
+  /** Returns the total. */
   total: {
     methodKind: "unary";
     input: typeof TotalRequestSchema;

@@ -10,9 +10,9 @@ export const file_google_api_http: GenFile = /*@__PURE__*/ fileDesc(
   "ChVnb29nbGUvYXBpL2h0dHAucHJvdG8SCmdvb2dsZS5hcGkiVAoESHR0cBIjCgVydWxlcxgBIAMoCzIULmdvb2dsZS5hcGkuSHR0cFJ1bGUSJwofZnVsbHlfZGVjb2RlX3Jlc2VydmVkX2V4cGFuc2lvbhgCIAEoCCKBAgoISHR0cFJ1bGUSEAoIc2VsZWN0b3IYASABKAkSDQoDZ2V0GAIgASgJSAASDQoDcHV0GAMgASgJSAASDgoEcG9zdBgEIAEoCUgAEhAKBmRlbGV0ZRgFIAEoCUgAEg8KBXBhdGNoGAYgASgJSAASLwoGY3VzdG9tGAggASgLMh0uZ29vZ2xlLmFwaS5DdXN0b21IdHRwUGF0dGVybkgAEgwKBGJvZHkYByABKAkSFQoNcmVzcG9uc2VfYm9keRgMIAEoCRIxChNhZGRpdGlvbmFsX2JpbmRpbmdzGAsgAygLMhQuZ29vZ2xlLmFwaS5IdHRwUnVsZUIJCgdwYXR0ZXJuIi8KEUN1c3RvbUh0dHBQYXR0ZXJuEgwKBGtpbmQYASABKAkSDAoEcGF0aBgCIAEoCUIdCg5jb20uZ29vZ2xlLmFwaUIJSHR0cFByb3RvUAFiBnByb3RvMw",
 );
 
-/** Rules that are kept apart from their methods, in a service configuration. */
+/** HTTP rules that are defined in a service configuration instead of on their methods. */
 export type Http = Message<"google.api.Http"> & {
-  /** Each names its method by `selector`. */
+  /** The rules. Each identifies its method by `selector`. */
   rules: HttpRule[];
 
   /** Whether variables that span segments are percent-decoded whole. */
@@ -56,7 +56,7 @@ export type HttpRule = Message<"google.api.HttpRule"> & {
     }
     | { case: undefined; value?: undefined };
 
-  /** The request field that the body fills; `*` for all that the path leaves. */
+  /** The request field that the body maps to, or `*` for all fields that the path does not bind. */
   body: string;
 
   /** The reply field that is sent; empty for the whole reply. */

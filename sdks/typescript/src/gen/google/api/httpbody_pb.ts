@@ -13,15 +13,15 @@ export const file_google_api_httpbody: GenFile = /*@__PURE__*/ fileDesc(
   [file_google_protobuf_any],
 );
 
-/** A body that travels as it is. */
+/** A raw HTTP body, which is sent without conversion. */
 export type HttpBody = Message<"google.api.HttpBody"> & {
-  /** Its Content-Type. */
+  /** The value of the Content-Type header. */
   contentType: string;
 
-  /** Its bytes. */
+  /** The bytes of the body. */
   data: Uint8Array;
 
-  /** For the application; no part of the body. */
+  /** Application-specific metadata, which is not part of the body. */
   extensions: Any[];
 };
 

@@ -17,13 +17,13 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 
 class Http(_message.Message):
-    """Rules that are kept apart from their methods, in a service configuration."""
+    """HTTP rules that are defined in a service configuration instead of on their methods."""
     DESCRIPTOR: _descriptor.Descriptor
     RULES_FIELD_NUMBER: _typing.Literal[1]
     FULLY_DECODE_RESERVED_EXPANSION_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def rules(self) -> _containers.RepeatedCompositeFieldContainer[HttpRule]:
-        """Each names its method by `selector`."""
+        """The rules. Each identifies its method by `selector`."""
         ...
     fully_decode_reserved_expansion: _builtins.bool
     """Whether variables that span segments are percent-decoded whole."""
@@ -59,7 +59,7 @@ class HttpRule(_message.Message):
     def custom(self) -> CustomHttpPattern:
         ...
     body: _builtins.str
-    """The request field that the body fills; `*` for all that the path leaves."""
+    """The request field that the body maps to, or `*` for all fields that the path does not bind."""
     response_body: _builtins.str
     """The reply field that is sent; empty for the whole reply."""
     @_builtins.property

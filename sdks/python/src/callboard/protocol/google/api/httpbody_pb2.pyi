@@ -18,18 +18,18 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 
 class HttpBody(_message.Message):
-    """A body that travels as it is."""
+    """A raw HTTP body, which is sent without conversion."""
     DESCRIPTOR: _descriptor.Descriptor
     CONTENT_TYPE_FIELD_NUMBER: _typing.Literal[1]
     DATA_FIELD_NUMBER: _typing.Literal[2]
     EXTENSIONS_FIELD_NUMBER: _typing.Literal[3]
     content_type: _builtins.str
-    """Its Content-Type."""
+    """The value of the Content-Type header."""
     data: _builtins.bytes
-    """Its bytes."""
+    """The bytes of the body."""
     @_builtins.property
     def extensions(self) -> _containers.RepeatedCompositeFieldContainer[_google_protobuf_any_pb2.Any]:
-        """For the application; no part of the body."""
+        """Application-specific metadata, which is not part of the body."""
         ...
     def __init__(
         self,

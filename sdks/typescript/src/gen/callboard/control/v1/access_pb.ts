@@ -14,9 +14,13 @@ export const file_callboard_control_v1_access: GenFile = /*@__PURE__*/ fileDesc(
 );
 
 /**
- * Grants or denies a role to principals. A pattern is literal text with an optional trailing `*` that matches any
- * suffix; empty means `*`. In the system, type and key, `{subject}` is replaced by the caller's name without its
- * prefix, and `{claim:NAME}` by a claim of the caller's token.
+ * Grants or denies a role to principals.
+ *
+ * Most fields are patterns. A pattern is literal text with an optional trailing `*`, which matches any suffix. An empty
+ * pattern means `*`. The patterns for the system, type and actor key may contain placeholders:
+ *
+ * - `{subject}` is the caller's name without its prefix, such as `alice` for `jwt:alice`.
+ * - `{claim:NAME}` is the value of a claim in the caller's token.
  */
 export type Rule = Message<"callboard.control.v1.Rule"> & {
   /** True to deny the role's permissions. Deny rules override all allow rules. */
@@ -41,8 +45,8 @@ export type Rule = Message<"callboard.control.v1.Rule"> & {
   action: string;
 
   /**
-   * True if `{subject}` and `{claim:NAME}` are text and not placeholders, and `publish` and `subscribe` are names of
-   * actions.
+   * True to take the patterns literally. `{subject}` and `{claim:NAME}` are then plain text instead of placeholders.
+   * Likewise, `publish` and `subscribe` are then ordinary action names instead of channel operations.
    */
   literal: boolean;
 };
@@ -96,10 +100,10 @@ export type CreateApiKeyRequest = Message<"callboard.control.v1.CreateApiKeyRequ
   /** The key's name: ASCII letters, digits, '.', '_' and '-'. */
   name: string;
 
-  /** How long the key is valid, in milliseconds; 0 means no expiry. */
+  /** How long the API key is valid, in milliseconds; 0 means no expiry. */
   lastsMs: bigint;
 
-  /** The rules to add for the key. The server fills in `who`. */
+  /** The access rules to add for the API key. The server sets `who` in each rule to `key:NAME`. */
   rules: Rule[];
 };
 
@@ -140,7 +144,7 @@ export const ListApiKeysResponseSchema: GenMessage<ListApiKeysResponse> = /*@__P
 
 /** The request for RevokeApiKey. */
 export type RevokeApiKeyRequest = Message<"callboard.control.v1.RevokeApiKeyRequest"> & {
-  /** Its name. */
+  /** The name of the key to revoke. */
   name: string;
 };
 
@@ -212,7 +216,7 @@ export const ListRulesResponseSchema: GenMessage<ListRulesResponse> = /*@__PURE_
 
 /** The request for ExplainAccess. */
 export type ExplainAccessRequest = Message<"callboard.control.v1.ExplainAccessRequest"> & {
-  /** The caller's name, as in a rule, without a pattern. */
+  /** The principal to check, such as `key:web`. It must be an exact name, not a pattern. */
   principal: string;
 
   /** The caller's groups, as `group:NAME`. */
@@ -262,7 +266,10 @@ export type ExplainAccessResponse = Message<"callboard.control.v1.ExplainAccessR
   /** The deciding rule. Unset if no rule matches. */
   rule?: Rule | undefined;
 
-  /** A reason for the denial that the rule does not show: an internal action, or a placeholder without a usable value. */
+  /**
+   * An additional reason for a denial: the action is internal, or the caller has no usable value for a placeholder in
+   * an access rule.
+   */
   cause: string;
 };
 
@@ -319,13 +326,13 @@ export const AccessService: GenService<{
     input: typeof ListApiKeysRequestSchema;
     output: typeof ListApiKeysResponseSchema;
   };
-  /** Revokes an API key and removes the rules that apply only to it. */
+  /** Revokes an API key and removes the access rules that apply only to that key. */
   revokeApiKey: {
     methodKind: "unary";
     input: typeof RevokeApiKeyRequestSchema;
     output: typeof RevokeApiKeyResponseSchema;
   };
-  /** Adds a rule. Has no effect if the rule already exists. */
+  /** Adds an access rule. Has no effect if the rule already exists. */
   addRule: {
     methodKind: "unary";
     input: typeof AddRuleRequestSchema;

@@ -51,7 +51,7 @@ export const SystemSchema: GenMessage<System> = /*@__PURE__*/
 
 /** The request for ListActorTypes. */
 export type ListActorTypesRequest = Message<"callboard.control.v1.ListActorTypesRequest"> & {
-  /** Only this system. Empty means all. */
+  /** The system whose types to list. Empty means all systems. */
   system: string;
 };
 
@@ -143,10 +143,10 @@ export const RemoveActorTypeResponseSchema: GenMessage<RemoveActorTypeResponse> 
 
 /** The request for CancelCall. */
 export type CancelCallRequest = Message<"callboard.control.v1.CancelCallRequest"> & {
-  /** The actor that receives the call, or that lists it in Actor.pending. */
+  /** The actor that receives the call. To cancel a call listed in Actor.pending, specify the sending actor instead. */
   actor?: ActorId | undefined;
 
-  /** The call's request id. Empty means the call that runs. */
+  /** The call's request id. Empty means the call that is currently running. */
   requestId: string;
 };
 
@@ -172,7 +172,7 @@ export type ShardOwner = Message<"callboard.control.v1.ShardOwner"> & {
   /** The owning node. 0 if the shard has no owner. */
   nodeId: bigint;
 
-  /** Raised each time the shard changes owner. */
+  /** The shard's epoch, which increases each time the shard changes owner. */
   epoch: bigint;
 };
 
@@ -188,7 +188,7 @@ export type ListActorsRequest = Message<"callboard.control.v1.ListActorsRequest"
   /** The type's name. */
   type: string;
 
-  /** Only keys with this prefix. */
+  /** The prefix that an actor's key must have. */
   keyPrefix: string;
 
   /** The maximum number of actors to return; 0 means 100, and 1,000 is the limit. */
@@ -197,7 +197,7 @@ export type ListActorsRequest = Message<"callboard.control.v1.ListActorsRequest"
   /** The next_page_token of the previous page. */
   pageToken: string;
 
-  /** Only actors that have all these tags. A page may then be short or empty, and still have a next one. */
+  /** The tags that each actor must have. With this filter, a page can be short or empty even if more pages follow. */
   tags: { [key: string]: string };
 
   /** A filter on the actors' activity. */
@@ -219,13 +219,13 @@ export type HeldCall = Message<"callboard.control.v1.HeldCall"> & {
   /** The call's request id. */
   requestId: string;
 
-  /** When its turn began, or when it arrived if it waits, in Unix milliseconds. */
+  /** The start time of a running call, or the arrival time of a queued call, in Unix milliseconds. */
   sinceMs: bigint;
 
   /** The number of times the call was dispatched to a host. */
   attempts: number;
 
-  /** The host that runs it. Unset if it waits. */
+  /** The host that is running the call. Unset if the call is queued. */
   host?: HostRef | undefined;
 };
 
@@ -254,13 +254,13 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
   /** The actor's name. */
   actor?: ActorId | undefined;
 
-  /** True if it is in memory at its owner. */
+  /** True if the actor is in memory on the node that owns it. */
   active: boolean;
 
-  /** The revision of its committed state; 0 if it has none. */
+  /** The revision of the actor's committed state; 0 if it has none. */
   revision: bigint;
 
-  /** Size of its committed state in bytes. */
+  /** The size of the actor's committed state in bytes. */
   stateBytes: bigint;
 
   /** The number of queued and running calls. */
@@ -269,7 +269,7 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
   /** The actor's shard. */
   shard?: ShardOwner | undefined;
 
-  /** When it was last committed, in Unix milliseconds; 0 if never. */
+  /** The time of the actor's last commit, in Unix milliseconds; 0 if there was none. */
   updatedAtMs: bigint;
 
   /** The latest error that blocks the actor's calls. */
@@ -284,12 +284,12 @@ export type Actor = Message<"callboard.control.v1.Actor"> & {
   /** The running call, if any. */
   running?: HeldCall | undefined;
 
-  /** The first 20 calls that wait in its mailbox. Only in GetActor. */
+  /** The first 20 calls that are queued in the actor's mailbox. Only GetActor sets this field. */
   waiting: HeldCall[];
 
   /**
-   * The first 100 named timers, tells and broadcasts of this actor that are not delivered yet, by due time. Only in
-   * GetActor, and only for durable types.
+   * The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor sets this
+   * field, and only for durable types.
    */
   pending: PendingCall[];
 
@@ -306,7 +306,7 @@ export type GetActorRequest = Message<"callboard.control.v1.GetActorRequest"> & 
   /** The actor's name. */
   actor?: ActorId | undefined;
 
-  /** If set, Actor.pending lists only the named timer with this name. */
+  /** The name of a timer. If it is set, Actor.pending lists only that timer. */
   timer: string;
 };
 
@@ -379,7 +379,7 @@ export type Host = Message<"callboard.control.v1.Host"> & {
   /** The host's address. */
   remoteAddress: string;
 
-  /** The version of its code (the label "version" of its Hello); empty if it names none. */
+  /** The version of the host's code, from the label "version" in its Hello frame; empty if there is no such label. */
   version: string;
 
   /** The node that holds the session. */
@@ -409,7 +409,7 @@ export type GetClusterStatusResponse = Message<"callboard.control.v1.GetClusterS
   /** The leader of the control plane; 0 if none is known. */
   leaderId: bigint;
 
-  /** The term of the control plane. */
+  /** The current Raft term. */
   term: bigint;
 
   /** The version of the cluster view that this response is based on. */
@@ -418,7 +418,7 @@ export type GetClusterStatusResponse = Message<"callboard.control.v1.GetClusterS
   /** The nodes by id. */
   nodes: Node[];
 
-  /** The Raft command version in use. It increases once every node supports the next version. */
+  /** The version of the Raft command format in use. It increases once every node supports the next version. */
   clusterVersion: number;
 
   /** True if the responding node holds a valid lease and may serve its shards. */
@@ -434,25 +434,25 @@ export const GetClusterStatusResponseSchema: GenMessage<GetClusterStatusResponse
 
 /** One node. */
 export type Node = Message<"callboard.control.v1.Node"> & {
-  /** The node's number. */
+  /** The node's id. */
   nodeId: bigint;
 
-  /** host:port of its gateway. */
+  /** The address of the node's gateway, as host:port. */
   address: string;
 
-  /** True if it votes. */
+  /** True if the node is a Raft voter. */
   voter: boolean;
 
-  /** How many shards it owns. */
+  /** The number of shards that the node owns. */
   shardsOwned: number;
 
   /** The node's state in the cluster metadata. */
   state: NodeState;
 
-  /** host:port at which other nodes reach it. Empty on a standalone node. */
+  /** The address at which other nodes reach the node, as host:port. Empty on a standalone node. */
   peerAddress: string;
 
-  /** The version of Callboard that it runs, as the leader knows it. */
+  /** The node's Callboard version, as last reported to the leader. */
   version: string;
 
   /** The number of shards moving away from the node. */
@@ -473,7 +473,7 @@ export type Node = Message<"callboard.control.v1.Node"> & {
   /** The version of the node's time zone database, as last reported to the leader; for example `2026f`. */
   timeZones: string;
 
-  /** True if the node is not down yet, but the leader has missed several of its renewals or did not answer. */
+  /** True if the node is not marked as down yet, but it missed several lease renewals or the leader did not respond. */
   unresponsive: boolean;
 };
 
@@ -551,7 +551,7 @@ export type UndrainNodeRequest = Message<"callboard.control.v1.UndrainNodeReques
 export const UndrainNodeRequestSchema: GenMessage<UndrainNodeRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 30);
 
-/** The node takes shards again. */
+/** Confirms that the node can be assigned shards again. */
 export type UndrainNodeResponse = Message<"callboard.control.v1.UndrainNodeResponse"> & {
 };
 
@@ -720,7 +720,7 @@ export type ListRevisionsRequest = Message<"callboard.control.v1.ListRevisionsRe
   /** The maximum number of revisions, at most 1,000; 0 means 100. */
   pageSize: number;
 
-  /** Only revisions below this one; 0 begins with the newest. */
+  /** The exclusive upper bound for the revision numbers to list. 0 starts with the newest revision. */
   below: bigint;
 };
 
@@ -728,7 +728,7 @@ export type ListRevisionsRequest = Message<"callboard.control.v1.ListRevisionsRe
 export const ListRevisionsRequestSchema: GenMessage<ListRevisionsRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 48);
 
-/** Kept revisions. */
+/** A page of an actor's history. */
 export type ListRevisionsResponse = Message<"callboard.control.v1.ListRevisionsResponse"> & {
   /** The revisions, newest first. */
   revisions: Revision[];
@@ -738,15 +738,15 @@ export type ListRevisionsResponse = Message<"callboard.control.v1.ListRevisionsR
 export const ListRevisionsResponseSchema: GenMessage<ListRevisionsResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_control, 49);
 
-/** A kept revision. */
+/** A revision in an actor's history. */
 export type Revision = Message<"callboard.control.v1.Revision"> & {
   /** The revision's number. */
   revision: bigint;
 
-  /** When it was committed, in milliseconds since 1970. */
+  /** When the revision was committed, in Unix milliseconds. */
   committedAtMs: bigint;
 
-  /** Size of its state in bytes. */
+  /** The size of the state at this revision, in bytes. */
   stateBytes: bigint;
 };
 
@@ -762,18 +762,18 @@ export type GetRevisionRequest = Message<"callboard.control.v1.GetRevisionReques
   /** The revision or time that selects the state. */
   at:
     | {
-      /** A kept revision. */
+      /** The number of a revision in the actor's history. */
       value: bigint;
       case: "revision";
     }
     | {
-      /** The newest kept revision that was committed at or before this time, in milliseconds since 1970. */
+      /** Selects the newest revision in the history that was committed at or before this time, in Unix milliseconds. */
       value: bigint;
       case: "timeMs";
     }
     | { case: undefined; value?: undefined };
 
-  /** Convert the state to JSON. */
+  /** True to convert the state to JSON. */
   asJson: boolean;
 };
 
@@ -783,16 +783,16 @@ export const GetRevisionRequestSchema: GenMessage<GetRevisionRequest> = /*@__PUR
 
 /** A past state. */
 export type GetRevisionResponse = Message<"callboard.control.v1.GetRevisionResponse"> & {
-  /** The revision's number. */
+  /** The revision's number, commit time and size. */
   revision?: Revision | undefined;
 
   /** The state. Its content type is empty if the actor had no state. */
   state?: Payload | undefined;
 
-  /** Set if JSON was asked for. */
+  /** The state as JSON, if the request set as_json. */
   json?: Value | undefined;
 
-  /** The revision's tags at that time. */
+  /** The actor's tags at that revision. */
   tags: { [key: string]: string };
 };
 
@@ -808,12 +808,12 @@ export type RestoreActorRequest = Message<"callboard.control.v1.RestoreActorRequ
   /** The revision or time that selects the state. */
   at:
     | {
-      /** A kept revision. */
+      /** The number of a revision in the actor's history. */
       value: bigint;
       case: "revision";
     }
     | {
-      /** The newest kept revision that was committed at or before this time, in milliseconds since 1970. */
+      /** Selects the newest revision in the history that was committed at or before this time, in Unix milliseconds. */
       value: bigint;
       case: "timeMs";
     }
@@ -843,7 +843,7 @@ export const ActorFilter = {
   UNSPECIFIED: 0,
   /** Actors with queued or running calls. */
   BUSY: 1,
-  /** Actors with queued or running calls that have completed none for five seconds. */
+  /** Actors that have queued or running calls, but have not completed a call for five seconds. */
   STUCK: 2,
   /** In-memory actors that are blocked by an error (see Actor.trouble). */
   FAILING: 3,
@@ -860,7 +860,7 @@ export const ActorFilterSchema: GenEnum<ActorFilter> = /*@__PURE__*/
 export const ActorOrder = {
   /** Ordered by key. */
   UNSPECIFIED: 0,
-  /** The actors with the most queued or running calls. There is no next page. */
+  /** By the number of queued and running calls, highest first. Only one page is returned. */
   MAILBOX: 1,
   /**
    * By state size. Sizes are not indexed, so each page has the largest states among the next 20,000 keys. Merge all
@@ -882,11 +882,11 @@ export const ActorCondition = {
   UNSPECIFIED: 0,
   /** The actor has no queued or running calls. */
   IDLE: 1,
-  /** A host runs a turn. */
+  /** A host is running a turn. */
   RUNNING: 2,
-  /** It waits for the store to read its state, or an outcome. */
+  /** The actor is waiting for the store to load its state or a stored outcome. */
   LOADING: 3,
-  /** It waits for the store to make turns durable. */
+  /** The actor is waiting for the store to commit its turns. */
   COMMITTING: 4,
   /** No connected host implements the next call's action. */
   NO_HOST: 5,
@@ -932,17 +932,17 @@ export const ClusterEventKind = {
   NODE_JOINED: 1,
   /** A node was removed. */
   NODE_LEFT: 2,
-  /** A node serves. */
+  /** A node started serving. */
   NODE_UP: 3,
   /** A node started draining. */
   NODE_DRAINING: 4,
-  /** A node missed its lease. */
+  /** A node's lease expired. */
   NODE_DOWN: 5,
   /** A node's address changed. */
   NODE_MOVED: 6,
-  /** A node votes now. */
+  /** A node became a Raft voter. */
   VOTER_ADDED: 7,
-  /** A node no longer votes. */
+  /** A node is no longer a Raft voter. */
   VOTER_REMOVED: 8,
   /** The leader changed, or the cluster lost its leader. */
   LEADER_CHANGED: 9,
@@ -970,7 +970,7 @@ export const SystemsService: GenService<{
 
 /** Actor types that hosts have registered. */
 export const ActorTypesService: GenService<{
-  /** Lists the types of a system, or of all, by system and name. */
+  /** Lists the actor types of one system or of all systems, ordered by system and name. */
   listActorTypes: {
     methodKind: "unary";
     input: typeof ListActorTypesRequestSchema;
@@ -993,7 +993,7 @@ export const ActorTypesService: GenService<{
 
 /** Inspects and manages individual actors. */
 export const ActorsService: GenService<{
-  /** Lists one page of a type's actors: stored actors, and in-memory actors on any node that have calls or state. */
+  /** Lists one page of a type's actors. It includes stored actors, and in-memory actors that have calls or state. */
   listActors: {
     methodKind: "unary";
     input: typeof ListActorsRequestSchema;
@@ -1005,7 +1005,7 @@ export const ActorsService: GenService<{
     input: typeof GetActorRequestSchema;
     output: typeof GetActorResponseSchema;
   };
-  /** Saves a snapshot actor now. Without effect for durable ones, which are always saved. */
+  /** Saves a snapshot actor's state now. Has no effect on durable actors, which are saved after every turn. */
   checkpointActor: {
     methodKind: "unary";
     input: typeof CheckpointActorRequestSchema;
@@ -1023,7 +1023,7 @@ export const ActorsService: GenService<{
     input: typeof DeleteActorRequestSchema;
     output: typeof DeleteActorResponseSchema;
   };
-  /** Lists the revisions of an actor that are kept, the newest first. */
+  /** Lists the revisions in an actor's history, newest first. */
   listRevisions: {
     methodKind: "unary";
     input: typeof ListRevisionsRequestSchema;
@@ -1052,7 +1052,7 @@ export const ActorsService: GenService<{
 
 /** Host sessions. */
 export const HostsService: GenService<{
-  /** Lists the sessions by id. */
+  /** Lists the host sessions, ordered by id. */
   listHosts: {
     methodKind: "unary";
     input: typeof ListHostsRequestSchema;

@@ -38,16 +38,16 @@ export type ExportActorsRequest = Message<"callboard.control.v1.ExportActorsRequ
   /** The type. */
   type: string;
 
-  /** Only keys with this prefix. */
+  /** The prefix that an actor's key must have. */
   keyPrefix: string;
 
-  /** Only this key; empty for any. */
+  /** The key of a single actor to export. Empty means any key. */
   onlyKey: string;
 
-  /** Only actors that have all these tags. */
+  /** The tags that each exported actor must have. */
   tags: { [key: string]: string };
 
-  /** Only keys above this one. */
+  /** The actor key after which this page starts. Pass the next_after_key of the previous page. */
   afterKey: string;
 
   /** True to leave states and tags out. */
@@ -63,7 +63,7 @@ export type ExportActorsResponse = Message<"callboard.control.v1.ExportActorsRes
   /** The actors, ordered by key. A page can be empty even if more pages follow. */
   actors: ActorData[];
 
-  /** The after_key of the next page; empty after the last one. */
+  /** The after_key to request the next page with; empty on the last page. */
   nextAfterKey: string;
 };
 
@@ -73,10 +73,10 @@ export const ExportActorsResponseSchema: GenMessage<ExportActorsResponse> = /*@_
 
 /** A batch of actors. */
 export type ImportActorsRequest = Message<"callboard.control.v1.ImportActorsRequest"> & {
-  /** At most 2,048, of registered types that store their state. */
+  /** The actors to import, at most 2,048. Their types must be registered and must store their state. */
   actors: ActorData[];
 
-  /** True to overwrite actors that have another state or other tags. */
+  /** True to overwrite existing actors whose state or tags differ from the imported ones. */
   replace: boolean;
 
   /** True to check names, sizes and permissions, and change nothing. */
@@ -89,7 +89,7 @@ export const ImportActorsRequestSchema: GenMessage<ImportActorsRequest> = /*@__P
 
 /** The results of an import batch. */
 export type ImportActorsResponse = Message<"callboard.control.v1.ImportActorsResponse"> & {
-  /** One per actor, in order; none with validate_only. */
+  /** One result for each actor, in the order of the request. Empty if validate_only was set. */
   results: ImportResult[];
 };
 
@@ -99,7 +99,7 @@ export const ImportActorsResponseSchema: GenMessage<ImportActorsResponse> = /*@_
 
 /** Actors to be purged. */
 export type PurgeActorsRequest = Message<"callboard.control.v1.PurgeActorsRequest"> & {
-  /** At most 2,048. */
+  /** The actors to purge, at most 2,048. */
   actors: ActorId[];
 };
 
@@ -142,7 +142,7 @@ export const ImportResult = {
   UNSPECIFIED: 0,
   /** The actor had no state and no tags before the import. */
   CREATED: 1,
-  /** The actor's different state or tags were overwritten. */
+  /** The actor had a different state or different tags, which were overwritten. */
   REPLACED: 2,
   /** The actor already had the same state and tags. */
   UNCHANGED: 3,
@@ -165,7 +165,7 @@ export const ImportResultSchema: GenEnum<ImportResult> = /*@__PURE__*/
  * changed, and the batch can be retried safely.
  */
 export const DataService: GenService<{
-  /** Reads the stored actors of a type in the order of their keys' bytes, a page at a time. */
+  /** Reads one page of a type's stored actors, ordered bytewise by key. */
   exportActors: {
     methodKind: "unary";
     input: typeof ExportActorsRequestSchema;

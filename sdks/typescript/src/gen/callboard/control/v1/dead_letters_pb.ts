@@ -19,13 +19,13 @@ export type DeadLetter = Message<"callboard.control.v1.DeadLetter"> & {
   /** The dead letter's id. */
   id: string;
 
-  /** The actor whose turn produced it. For an accepted call from an external client, the actor that was called. */
+  /** The actor that sent the call or message. If an external client made the call, this is the called actor instead. */
   source?: ActorId | undefined;
 
   /** The target actor; unset for channel messages. */
   target?: ActorId | undefined;
 
-  /** The action that it calls; empty for messages. */
+  /** The action that was called; empty for channel messages. */
   action: string;
 
   /** The argument, or the message, as bytes. */
@@ -34,13 +34,13 @@ export type DeadLetter = Message<"callboard.control.v1.DeadLetter"> & {
   /** The request id of its call, or the id of the message. */
   requestId: string;
 
-  /** Why it could not be delivered. */
+  /** The error that prevented the delivery. */
   error?: CallError | undefined;
 
-  /** How often it was tried. */
+  /** The number of delivery attempts. */
   attempts: number;
 
-  /** When its turn committed it, or when it was called, in milliseconds since 1970. */
+  /** When the sending turn committed, or when the external client made the call, in Unix milliseconds. */
   createdAtMs: bigint;
 
   /** When it became a dead letter, in Unix milliseconds. */
@@ -59,7 +59,7 @@ export type ListDeadLettersRequest = Message<"callboard.control.v1.ListDeadLette
   /** The source's system; empty means `default`. */
   system: string;
 
-  /** Only dead letters from this source type; empty for all. */
+  /** The type of the source actor whose dead letters to list. Empty means all types. */
   sourceType: string;
 
   /** The maximum number of dead letters, at most 1,000; 0 means 100. */
@@ -90,10 +90,10 @@ export type DeadLetterFilter = Message<"callboard.control.v1.DeadLetterFilter"> 
   /** The reason of the error, such as `UNKNOWN_ACTION`. Case-insensitive. */
   reason: string;
 
-  /** Only dead letters that failed at or after this time, in Unix milliseconds. */
+  /** The earliest failure time to include, in Unix milliseconds. */
   diedSinceMs: bigint;
 
-  /** Only dead letters that failed before this time, in Unix milliseconds. */
+  /** The exclusive upper bound for the failure time, in Unix milliseconds. */
   diedBeforeMs: bigint;
 };
 
@@ -150,18 +150,18 @@ export type DropDeadLetterResponse = Message<"callboard.control.v1.DropDeadLette
 export const DropDeadLetterResponseSchema: GenMessage<DropDeadLetterResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 7);
 
-/** Asks to retry the next batch of matching dead letters. Letters that appear after the first request are left alone. */
+/** Retries the next batch of matching dead letters. Dead letters created after the first request are skipped. */
 export type RetryDeadLettersRequest = Message<"callboard.control.v1.RetryDeadLettersRequest"> & {
   /** The source's system; empty means `default`. */
   system: string;
 
-  /** Only dead letters from this source type; empty for all. */
+  /** The type of the source actor whose dead letters to retry. Empty means all types. */
   sourceType: string;
 
   /** An optional filter; unset for all. */
   filter?: DeadLetterFilter | undefined;
 
-  /** From the previous response; empty for the first request. */
+  /** The next_page_token of the previous response; empty for the first request. */
   pageToken: string;
 };
 
@@ -177,7 +177,7 @@ export type RetryDeadLettersResponse = Message<"callboard.control.v1.RetryDeadLe
   /** The dead letters that failed again and are kept, at most 100. */
   failures: DeadLetterFailure[];
 
-  /** For the next request; empty after the last batch. */
+  /** The page_token for the next request; empty after the last batch. */
   nextPageToken: string;
 };
 
@@ -185,18 +185,18 @@ export type RetryDeadLettersResponse = Message<"callboard.control.v1.RetryDeadLe
 export const RetryDeadLettersResponseSchema: GenMessage<RetryDeadLettersResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_dead_letters, 9);
 
-/** Asks to drop the next batch of matching dead letters. Letters that appear after the first request are left alone. */
+/** Deletes the next batch of matching dead letters. Dead letters created after the first request are skipped. */
 export type DropDeadLettersRequest = Message<"callboard.control.v1.DropDeadLettersRequest"> & {
   /** The source's system; empty means `default`. */
   system: string;
 
-  /** Only dead letters from this source type; empty for all. */
+  /** The type of the source actor whose dead letters to delete. Empty means all types. */
   sourceType: string;
 
   /** An optional filter; unset for all. */
   filter?: DeadLetterFilter | undefined;
 
-  /** From the previous response; empty for the first request. */
+  /** The next_page_token of the previous response; empty for the first request. */
   pageToken: string;
 };
 
@@ -212,7 +212,7 @@ export type DropDeadLettersResponse = Message<"callboard.control.v1.DropDeadLett
   /** The dead letters that could not be deleted, at most 100. */
   failures: DeadLetterFailure[];
 
-  /** For the next request; empty after the last batch. */
+  /** The page_token for the next request; empty after the last batch. */
   nextPageToken: string;
 };
 
@@ -242,9 +242,9 @@ export const DeadLettersService: GenService<{
     output: typeof ListDeadLettersResponseSchema;
   };
   /**
-   * Delivers a dead letter again with its original request id, or with a derived id if an error is stored under the
-   * original. The dead letter is deleted once its target has accepted it, or every subscribing shard has recorded it. A
-   * repeated request finds no dead letter and delivers nothing.
+   * Delivers a dead letter again. The delivery uses the original request id, unless an error is stored for that id. In
+   * that case it uses a derived id. The dead letter is deleted once the target has accepted the call or, for a channel
+   * message, once every subscribing shard has recorded it. After the deletion, repeating the request delivers nothing.
    */
   retryDeadLetter: {
     methodKind: "unary";
@@ -258,15 +258,15 @@ export const DeadLettersService: GenService<{
     output: typeof DropDeadLetterResponseSchema;
   };
   /**
-   * Retries the dead letters that match a filter, oldest first, one batch for each request. Letters that fail again are
-   * kept.
+   * Retries the dead letters that match a filter, oldest first. Each request handles one batch. Dead letters that fail
+   * again are kept.
    */
   retryDeadLetters: {
     methodKind: "unary";
     input: typeof RetryDeadLettersRequestSchema;
     output: typeof RetryDeadLettersResponseSchema;
   };
-  /** Deletes the dead letters that match a filter, one batch for each request. */
+  /** Deletes the dead letters that match a filter. Each request handles one batch. */
   dropDeadLetters: {
     methodKind: "unary";
     input: typeof DropDeadLettersRequestSchema;

@@ -14,7 +14,10 @@ export const file_callboard_control_v1_evolution: GenFile = /*@__PURE__*/ fileDe
 
 /** The percentage of a type's actors that each host version runs. */
 export type RolloutWeights = Message<"callboard.control.v1.RolloutWeights"> & {
-  /** Percent by host version, at most 100 together. The rest runs on hosts whose version is not named here. */
+  /**
+   * The percentage of actors for each host version. The sum must be at most 100. The remaining actors run on hosts
+   * whose version is not listed.
+   */
   percents: { [key: string]: number };
 };
 
@@ -59,8 +62,8 @@ export type Evolution = Message<"callboard.control.v1.Evolution"> & {
   stateVersion: number;
 
   /**
-   * Fields, enum values and actions that stay registered although the current schema lacks them. Only if one type was
-   * asked for.
+   * The fields, enum values and actions that were removed from the schema but are still registered. Set only if the
+   * request named a single type.
    */
   removed: string[];
 };
@@ -74,7 +77,7 @@ export type ListEvolutionsRequest = Message<"callboard.control.v1.ListEvolutions
   /** The system. Empty means "default". */
   system: string;
 
-  /** One type. Empty means all types that have a rollout or a non-default policy. */
+  /** The type to list. Empty means all types that have a rollout or a non-default policy. */
   type: string;
 };
 
@@ -84,7 +87,7 @@ export const ListEvolutionsRequestSchema: GenMessage<ListEvolutionsRequest> = /*
 
 /** The types. */
 export type ListEvolutionsResponse = Message<"callboard.control.v1.ListEvolutionsResponse"> & {
-  /** The evolutions, ordered by name. */
+  /** The policy and rollout of each type, ordered by type name. */
   evolutions: Evolution[];
 };
 
@@ -108,17 +111,20 @@ export type UpdateEvolutionRequest = Message<"callboard.control.v1.UpdateEvoluti
       case: "policy";
     }
     | {
-      /** Replaces the weights. Actors leave a version only if its weight falls. */
+      /**
+       * The new weights, which replace all existing weights. Actors move away from a host version only if that version's
+       * weight decreases.
+       */
       value: RolloutWeights;
       case: "weights";
     }
     | {
-      /** Adds a pin, or gives it another version. */
+      /** The pin to add. If the pin already exists, its host version is changed. */
       value: RolloutPin;
       case: "pin";
     }
     | {
-      /** Removes a pin. Its version is ignored. */
+      /** The pin to remove. Its `version` field is ignored. */
       value: RolloutPin;
       case: "unpin";
     }
@@ -165,7 +171,7 @@ export type PruneActorTypeResponse = Message<"callboard.control.v1.PruneActorTyp
 export const PruneActorTypeResponseSchema: GenMessage<PruneActorTypeResponse> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_evolution, 8);
 
-/** Which breaking changes registration refuses. */
+/** Determines which breaking schema changes are rejected when a host registers a type. */
 export const CompatibilityPolicy = {
   /** No policy specified. */
   UNSPECIFIED: 0,
@@ -179,7 +185,7 @@ export const CompatibilityPolicy = {
   STRICT: 4,
 } as const;
 
-/** Which breaking changes registration refuses. */
+/** Determines which breaking schema changes are rejected when a host registers a type. */
 export type CompatibilityPolicy = (typeof CompatibilityPolicy)[keyof typeof CompatibilityPolicy] | UnknownEnum;
 
 /** Describes the enum callboard.control.v1.CompatibilityPolicy. */
@@ -188,7 +194,7 @@ export const CompatibilityPolicySchema: GenEnum<CompatibilityPolicy> = /*@__PURE
 
 /** Manages compatibility policies and rollouts. Changes take effect on every node within a second. */
 export const EvolutionService: GenService<{
-  /** Lists the policy and rollout of each type in a system that the caller may view, ordered by name. */
+  /** Lists the policies and rollouts of a system's types, ordered by name. Omits types that the caller may not view. */
   listEvolutions: {
     methodKind: "unary";
     input: typeof ListEvolutionsRequestSchema;
@@ -200,7 +206,10 @@ export const EvolutionService: GenService<{
     input: typeof UpdateEvolutionRequestSchema;
     output: typeof UpdateEvolutionResponseSchema;
   };
-  /** Removes the fields, enum values, messages and actions of a type that no host on the connected node defines. */
+  /**
+   * Removes unused fields, enum values, messages and actions from a type. An element is unused if no host on the
+   * connected node defines it.
+   */
   pruneActorType: {
     methodKind: "unary";
     input: typeof PruneActorTypeRequestSchema;

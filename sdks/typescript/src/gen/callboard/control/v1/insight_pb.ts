@@ -16,10 +16,10 @@ export const file_callboard_control_v1_insight: GenFile = /*@__PURE__*/ fileDesc
 
 /** The request for GetActivity. */
 export type GetActivityRequest = Message<"callboard.control.v1.GetActivityRequest"> & {
-  /** Only this system. Empty means all. */
+  /** The system to report on. Empty means all systems. */
   system: string;
 
-  /** Only this type. Empty means all. */
+  /** The actor type to report on. Empty means all types. */
   type: string;
 };
 
@@ -32,10 +32,13 @@ export type GetActivityResponse = Message<"callboard.control.v1.GetActivityRespo
   /** The types, ordered by system and name. */
   types: TypeActivity[];
 
-  /** The upper bounds of the buckets of every Timing, in microseconds. A last bucket has the rest. */
+  /**
+   * The upper bounds of the histogram buckets, in microseconds. They are the same for every Timing. A histogram has one
+   * extra bucket for durations above the last bound.
+   */
   boundsMicros: bigint[];
 
-  /** When they were read, in Unix milliseconds. */
+  /** When the counters were read, in Unix milliseconds. */
   atMs: bigint;
 
   /** Nodes that did not respond. Their data is missing from the result. */
@@ -60,10 +63,10 @@ export type TypeActivity = Message<"callboard.control.v1.TypeActivity"> & {
   /** Actors with queued or running calls. */
   busy: bigint;
 
-  /** Actors with queued or running calls that have completed none for five seconds. */
+  /** Actors that have queued or running calls, but have not completed a call for five seconds. */
   stuck: bigint;
 
-  /** Calls that wait in mailboxes or run. */
+  /** The number of queued and running calls. */
   mailboxCalls: bigint;
 
   /** Accepted calls that wait in the store until memory is available. */
@@ -80,12 +83,15 @@ export type TypeActivity = Message<"callboard.control.v1.TypeActivity"> & {
 export const TypeActivitySchema: GenMessage<TypeActivity> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 2);
 
-/** The turns of an action. */
+/** The turn statistics of one action. */
 export type ActionActivity = Message<"callboard.control.v1.ActionActivity"> & {
-  /** The action's name, or "(other)" for the actions beyond the node's limit on separate counters. */
+  /**
+   * The action's name. A node keeps separate counters for a limited number of actions, and combines the rest under the
+   * name "(other)".
+   */
   action: string;
 
-  /** From a call's arrival at its actor until its turn began. */
+  /** The time from a call's arrival at its actor until the start of its turn. */
   wait?: Timing | undefined;
 
   /** The time from the start of the turn until the host's result arrived. Its count is the number of turns. */
@@ -102,15 +108,15 @@ export type ActionActivity = Message<"callboard.control.v1.ActionActivity"> & {
 export const ActionActivitySchema: GenMessage<ActionActivity> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_insight, 3);
 
-/** A histogram of times. */
+/** A histogram of durations. */
 export type Timing = Message<"callboard.control.v1.Timing"> & {
-  /** The number of recorded times. */
+  /** The number of recorded durations. */
   count: bigint;
 
-  /** Their sum, in microseconds. */
+  /** The sum of the recorded durations, in microseconds. */
   sumMicros: bigint;
 
-  /** How many of them fell into each bucket, not cumulative. Empty if there are none. */
+  /** The number of recorded durations in each bucket, not cumulative. Empty if `count` is 0. */
   buckets: bigint[];
 };
 
@@ -123,16 +129,16 @@ export type ListFailuresRequest = Message<"callboard.control.v1.ListFailuresRequ
   /** The system. Empty means "default". */
   system: string;
 
-  /** Only of this type. Empty means all. */
+  /** The actor type whose failures to list. Empty means all types. */
   type: string;
 
-  /** Only of the actor with this key. Empty means all. */
+  /** The key of the actor whose failures to list. Empty means all actors. */
   key: string;
 
-  /** How many at most; 0 means 20, and 200 is the limit. */
+  /** The maximum number of failures to return, at most 200; 0 means 20. */
   limit: number;
 
-  /** Only of the call with this request id. Empty means all. */
+  /** The request id of the call whose failures to list. Empty means all calls. */
   requestId: string;
 };
 
@@ -142,7 +148,7 @@ export const ListFailuresRequestSchema: GenMessage<ListFailuresRequest> = /*@__P
 
 /** Recent failed turns. */
 export type ListFailuresResponse = Message<"callboard.control.v1.ListFailuresResponse"> & {
-  /** The failures, newest first, without values. */
+  /** The failed turns, newest first, without their arguments, replies and states. */
   failures: EndedTurn[];
 
   /** Nodes that did not respond. Their failures are missing from the result. */
@@ -173,16 +179,16 @@ export type EndedTurn = Message<"callboard.control.v1.EndedTurn"> & {
   /** How long the host took, including the network round trip. */
   hostMicros: bigint;
 
-  /** How long it took from then until it was durable; 0 without a commit. */
+  /** The time from the host's result until the turn was durable; 0 if nothing was committed. */
   commitMicros: bigint;
 
-  /** How often the call has been handed to a host, counted from 1. */
+  /** The attempt number: how many times the call has been sent to a host, starting at 1. */
   attempt: number;
 
   /** The node that owns the actor. */
   nodeId: bigint;
 
-  /** The host that ran it. */
+  /** The host that ran the turn. */
   host?: HostRef | undefined;
 
   /** The actor that made the call. Unset for calls from outside. */
@@ -191,13 +197,16 @@ export type EndedTurn = Message<"callboard.control.v1.EndedTurn"> & {
   /** The W3C trace id of the call, in hexadecimal. Empty if it has none. */
   traceId: string;
 
-  /** Set if the turn failed. Without details and metadata, and with at most 2 KiB of its message. */
+  /** The error, if the turn failed. Its details and metadata are omitted, and its message is truncated to 2 KiB. */
   error?: CallError | undefined;
 
-  /** Where in the host's code it failed, as the host prints it; at most 8 KiB. Empty for errors that the action declared. */
+  /** The host's stack trace, at most 8 KiB. Empty for an error that the action returned deliberately. */
   stackTrace: string;
 
-  /** The argument. This field and the next three are set only if values were requested and the value exists. */
+  /**
+   * The call's argument. The argument, the reply and the two states are set only if TraceTurnsRequest.values is true. A
+   * value that does not exist is left unset.
+   */
   argument?: TracedValue | undefined;
 
   /** The reply. */
@@ -228,7 +237,7 @@ export type HostRef = Message<"callboard.control.v1.HostRef"> & {
   /** The host's address. */
   remoteAddress: string;
 
-  /** The version of its code; empty if it names none. */
+  /** The version of the host's code; empty if the host did not report one. */
   version: string;
 };
 
@@ -238,16 +247,19 @@ export const HostRefSchema: GenMessage<HostRef> = /*@__PURE__*/
 
 /** An argument, a reply or a state. */
 export type TracedValue = Message<"callboard.control.v1.TracedValue"> & {
-  /** The value; without its data if it is cut. */
+  /** The encoded value. Its data is omitted if `cut` is true. */
   payload?: Payload | undefined;
 
   /** The value's size in bytes. */
   bytes: bigint;
 
-  /** True if it is larger than the trace allows. */
+  /** True if the data was omitted because it is larger than TraceTurnsRequest.value_bytes. */
   cut: boolean;
 
-  /** The value as JSON text. Empty if it is cut, or neither JSON nor a message of the type's protos. */
+  /**
+   * The value as JSON text. Empty if `cut` is true, or if the value is neither JSON nor a protobuf message that the
+   * actor type has registered.
+   */
   json: string;
 };
 
@@ -263,31 +275,34 @@ export type TraceTurnsRequest = Message<"callboard.control.v1.TraceTurnsRequest"
   /** The actor type to trace. */
   type: string;
 
-  /** Only of the actor with this key. Empty means all. */
+  /** The key of the actor to trace. Empty means all actors. */
   key: string;
 
-  /** Only of this action. Empty means all. */
+  /** The action to trace. Empty means all actions. */
   action: string;
 
-  /** Only turns that failed. */
+  /** True to trace only turns that failed. */
   errors: boolean;
 
-  /** Only turns whose wait, host and commit times add up to at least this many microseconds. */
+  /**
+   * The minimum duration of a traced turn, in microseconds. The duration is the sum of wait_micros, host_micros and
+   * commit_micros.
+   */
   slowerThanMicros: bigint;
 
-  /** Send arguments, replies and states too. */
+  /** True to send arguments, replies and states too. */
   values: boolean;
 
-  /** End after this many turns; 0 means 100, and 100,000 is the limit. */
+  /** The number of turns after which the trace ends. 0 means 100, and 100,000 is the limit. */
   count: number;
 
   /** The maximum turns per second from each node; additional turns are dropped. 0 means 10, and 1,000 is the limit. */
   rate: number;
 
-  /** End after this many milliseconds; 0 means a minute, and an hour is the limit. */
+  /** How long the trace runs, in milliseconds. 0 means a minute, and an hour is the limit. */
   lastsMs: bigint;
 
-  /** Cut values that are larger than this many bytes; 0 means 4 KiB, and 256 KiB is the limit. */
+  /** The size above which a value's data is omitted, in bytes. 0 means 4 KiB, and 256 KiB is the limit. */
   valueBytes: number;
 };
 
@@ -303,7 +318,7 @@ export type TraceTurnsResponse = Message<"callboard.control.v1.TraceTurnsRespons
   /** The number of turns dropped since the previous message, because of the rate limit or a slow reader. */
   dropped: bigint;
 
-  /** Nodes whose turns are missing from here on. */
+  /** Nodes that did not respond. Their turns are missing from the rest of the trace. */
   silentNodes: bigint[];
 };
 
@@ -325,13 +340,13 @@ export type PendingCall = Message<"callboard.control.v1.PendingCall"> & {
   /** The channel of a broadcast. */
   channel: string;
 
-  /** The request id. CancelCall takes it until the call is due. */
+  /** The request id. Until the call is due, you can cancel it by passing this id to CancelCall. */
   requestId: string;
 
-  /** When it is due, in Unix milliseconds; 0 for at once. */
+  /** When the call is due, in Unix milliseconds; 0 means immediately. */
   dueAtMs: bigint;
 
-  /** When its turn ended, in Unix milliseconds. */
+  /** When the turn that created the call ended, in Unix milliseconds. */
   createdAtMs: bigint;
 };
 
@@ -347,7 +362,10 @@ export const InsightService: GenService<{
     input: typeof GetActivityRequestSchema;
     output: typeof GetActivityResponseSchema;
   };
-  /** Lists the newest turns that failed, as their hosts saw them. Nodes keep a few of each action and reason, in memory. */
+  /**
+   * Lists the most recent failed turns, with the errors that their hosts reported. Nodes keep only a few failures in
+   * memory for each combination of action and error reason.
+   */
   listFailures: {
     methodKind: "unary";
     input: typeof ListFailuresRequestSchema;

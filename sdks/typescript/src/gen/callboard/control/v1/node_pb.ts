@@ -22,7 +22,7 @@ export const GetLogFilterRequestSchema: GenMessage<GetLogFilterRequest> = /*@__P
 
 /** The filter. */
 export type GetLogFilterResponse = Message<"callboard.control.v1.GetLogFilterResponse"> & {
-  /** In the form of the setting `log.filter`. */
+  /** The filter, in the format of the setting `log.filter`. */
   filter: string;
 };
 
@@ -48,7 +48,7 @@ export const SetLogFilterRequestSchema: GenMessage<SetLogFilterRequest> = /*@__P
 
 /** The filter now in effect. */
 export type SetLogFilterResponse = Message<"callboard.control.v1.SetLogFilterResponse"> & {
-  /** In the form of the setting `log.filter`. */
+  /** The filter, in the format of the setting `log.filter`. */
   filter: string;
 };
 
@@ -58,7 +58,7 @@ export const SetLogFilterResponseSchema: GenMessage<SetLogFilterResponse> = /*@_
 
 /** The request for CreateJoinToken. */
 export type CreateJoinTokenRequest = Message<"callboard.control.v1.CreateJoinTokenRequest"> & {
-  /** How long it is valid, in milliseconds: more than 0, and at most seven days. */
+  /** How long the token is valid, in milliseconds: more than 0, and at most seven days. */
   lastsMs: bigint;
 };
 
@@ -68,10 +68,10 @@ export const CreateJoinTokenRequestSchema: GenMessage<CreateJoinTokenRequest> = 
 
 /** A join token. The cluster keeps no copy. */
 export type CreateJoinTokenResponse = Message<"callboard.control.v1.CreateJoinTokenResponse"> & {
-  /** For the setting `cluster.join_token` of a new node. */
+  /** The token. Use it as the setting `cluster.join_token` of a new node. */
   token: string;
 
-  /** When it expires, in milliseconds since 1970. */
+  /** When the token expires, in Unix milliseconds. */
   expiresAtMs: bigint;
 };
 
@@ -87,13 +87,16 @@ export const NodeService: GenService<{
     input: typeof GetLogFilterRequestSchema;
     output: typeof GetLogFilterResponseSchema;
   };
-  /** Changes the node's log filter until the given time passes, an empty filter is set, or the node restarts. */
+  /** Changes the node's log filter until the given duration has elapsed, an empty filter is set, or the node restarts. */
   setLogFilter: {
     methodKind: "unary";
     input: typeof SetLogFilterRequestSchema;
     output: typeof SetLogFilterResponseSchema;
   };
-  /** Issues a token that new nodes exchange for the cluster's secret at any member, until it expires or the secret changes. */
+  /**
+   * Creates a join token. A new node presents the token to any member to obtain the cluster's secret. The token is
+   * valid until it expires or the secret changes.
+   */
   createJoinToken: {
     methodKind: "unary";
     input: typeof CreateJoinTokenRequestSchema;

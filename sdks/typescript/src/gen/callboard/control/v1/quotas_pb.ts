@@ -12,12 +12,12 @@ export const file_callboard_control_v1_quotas: GenFile = /*@__PURE__*/ fileDesc(
   [file_callboard_options_v1_permission],
 );
 
-/** A system's limits or usage. An unset field means unlimited for limits, and not measured for usage. */
+/** Either a system's limits or its usage. An unset limit means "unlimited". An unset usage means "not measured". */
 export type Amounts = Message<"callboard.control.v1.Amounts"> & {
   /** Calls per second. */
   callsPerSecond?: bigint | undefined;
 
-  /** Calls that run or wait at a time. */
+  /** The number of calls that are queued or running at the same time. */
   concurrentCalls?: bigint | undefined;
 
   /** Actors with a stored state. */
@@ -29,7 +29,7 @@ export type Amounts = Message<"callboard.control.v1.Amounts"> & {
   /** Schedules, including delayed calls. */
   schedules?: bigint | undefined;
 
-  /** Streams of calls and subscriptions that are open at a time. */
+  /** The number of call streams and subscriptions that are open at the same time. */
   streams?: bigint | undefined;
 };
 
@@ -89,7 +89,7 @@ export type DeleteQuotaRequest = Message<"callboard.control.v1.DeleteQuotaReques
 export const DeleteQuotaRequestSchema: GenMessage<DeleteQuotaRequest> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_quotas, 4);
 
-/** The system has no quota. */
+/** Confirms that the system no longer has a quota. */
 export type DeleteQuotaResponse = Message<"callboard.control.v1.DeleteQuotaResponse"> & {
 };
 

@@ -18,7 +18,7 @@ export const file_callboard_control_v1_schedules: GenFile = /*@__PURE__*/ fileDe
 
 /** The timing and the call of a schedule. */
 export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
-  /** The actor that is called; an empty system is the schedule's own. */
+  /** The actor to call. An empty system means the schedule's system. */
   target?: ActorId | undefined;
 
   /** The action that it calls. */
@@ -41,32 +41,39 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
   /** Metadata to send with each call. */
   metadata: { [key: string]: string };
 
-  /** When it is due. */
+  /** When the schedule fires. */
   when:
     | {
-      /** Once, at this time, in milliseconds since 1970. */
+      /** The time at which the schedule fires once, in Unix milliseconds. */
       value: bigint;
       case: "atMs";
     }
     | {
-      /** Once, this many milliseconds after the schedule is created. */
+      /** The delay after which the schedule fires once, in milliseconds from its creation. */
       value: bigint;
       case: "delayMs";
     }
     | {
-      /** Repeatedly at this interval in milliseconds, from starts_at_ms or the creation time. At least 100. */
+      /**
+       * The interval between firings, in milliseconds. It must be at least 100. The intervals are counted from
+       * starts_at_ms, or from the creation time if starts_at_ms is not set.
+       */
       value: bigint;
       case: "intervalMs";
     }
     | {
-      /** A cron line with five or six fields (seconds first) or one of @hourly, @daily, @weekly, @monthly, @yearly. */
+      /**
+       * A cron expression: five fields, six fields with seconds first, or one of @hourly, @daily, @weekly, @monthly,
+       * @yearly.
+       */
       value: string;
       case: "cron";
     }
     | {
       /**
-       * Repeatedly at this interval in calendar months, on the day and time of starts_at_ms or of the creation time. A
-       * month without that day uses its last day: January 31 is followed by February 28 and March 31.
+       * The interval between firings, in calendar months. The day of the month and the time of day come from
+       * starts_at_ms, or else from the creation time. A month without that day uses its last day: January 31 is followed
+       * by February 28 and March 31.
        */
       value: number;
       case: "intervalMonths";
@@ -74,10 +81,14 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
     | { case: undefined; value?: undefined };
 
   /**
-   * The time zone for cron and interval_months, such as `Europe/Berlin`; empty means UTC. When the clocks change, a
-   * skipped time fires at the first instant after the gap, and a repeated time fires only the first time. An hourly
-   * expression such as `0 * * * *` does not fire for the gap and keeps firing in the repeated hour. An expression with
-   * a wildcard or step in its minutes or hours, such as `*\/15 1-2 * * *`, also keeps firing in the repeated hour.
+   * The time zone for cron and interval_months, such as `Europe/Berlin`; empty means UTC.
+   *
+   * If the clocks move forward and skip a due time, the schedule fires at the first instant after the gap. An hourly
+   * expression such as `0 * * * *` is an exception: it does not make up for the skipped time.
+   *
+   * If the clocks move back and repeat a due time, the schedule fires only the first time. However, an expression with
+   * a wildcard or step in its minutes or hours keeps firing in the repeated hour. Examples are `0 * * * *` and
+   * `*\/15 1-2 * * *`.
    */
   timeZone: string;
 
@@ -88,18 +99,20 @@ export type ScheduleSpec = Message<"callboard.control.v1.ScheduleSpec"> & {
   overlap: Overlap;
 
   /**
-   * The maximum delay of a late occurrence, in milliseconds; after that it counts as missed. With 0, a late occurrence
-   * fires until the next one is due, and for at least a minute. A one-time schedule then fires after any delay.
+   * How late an occurrence may fire, in milliseconds. An occurrence that is later than this counts as missed.
+   *
+   * 0 selects the default: a late occurrence may fire until the next one is due, and always within the first minute. A
+   * one-time schedule has no default limit.
    */
   catchupWindowMs: bigint;
 
-  /** No occurrence before this time; 0 for none. */
+  /** The earliest time at which the schedule may fire, in Unix milliseconds; 0 means no limit. */
   startsAtMs: bigint;
 
-  /** No occurrence after this time; 0 for none. */
+  /** The latest time at which the schedule may fire, in Unix milliseconds; 0 means no limit. */
   endsAtMs: bigint;
 
-  /** Ends after this many firings; 0 for no limit. */
+  /** The number of firings after which the schedule ends. 0 means no limit. */
   maxFirings: bigint;
 };
 
@@ -121,28 +134,28 @@ export type Schedule = Message<"callboard.control.v1.Schedule"> & {
   /** True if the schedule is paused. */
   paused: boolean;
 
-  /** Raised with each update; a part of the request ids of its calls. */
+  /** A counter that increases with each update. It is part of the request id of each call that the schedule makes. */
   generation: bigint;
 
-  /** When it is due next, in milliseconds since 1970, jitter included; 0 if it has ended. */
+  /** The next due time including jitter, in Unix milliseconds; 0 if the schedule has ended. */
   nextMs: bigint;
 
-  /** How often it fired. */
+  /** The number of times that the schedule has fired. */
   fired: bigint;
 
-  /** How many occurrences were missed: too late, paused, or skipped. */
+  /** The number of occurrences that did not fire because they were too late, were due during a pause, or were skipped. */
   missed: bigint;
 
-  /** How many firings ended with an error of the call. */
+  /** The number of firings whose call failed. */
   failed: bigint;
 
-  /** The newest firing, in milliseconds since 1970; 0 if there was none. */
+  /** When the schedule last fired, in Unix milliseconds; 0 if it has never fired. */
   lastFiredMs: bigint;
 
   /** Why the newest firing failed; empty if it did not. */
   lastError: string;
 
-  /** When it was made, in milliseconds since 1970. */
+  /** When the schedule was created, in Unix milliseconds. */
   createdMs: bigint;
 };
 
@@ -155,7 +168,10 @@ export type CreateScheduleRequest = Message<"callboard.control.v1.CreateSchedule
   /** The system; empty means `default`. It is created if it does not exist. */
   system: string;
 
-  /** Unique within the system: 1 to 128 bytes without control characters. Generated if empty. */
+  /**
+   * The schedule's name, which is unique within the system. It must have 1 to 128 bytes and no control characters. If
+   * it is empty, the server generates a name.
+   */
   name: string;
 
   /** The schedule's timing and call. */
@@ -165,16 +181,18 @@ export type CreateScheduleRequest = Message<"callboard.control.v1.CreateSchedule
   paused: boolean;
 
   /**
-   * The idempotency key, at most 128 bytes. A retry within ten minutes creates nothing, and a delay is measured from
-   * the attempt that created the schedule. Use a new UUID for each schedule and keep it for all attempts. If empty, a
-   * retry does nothing while the schedule exists, or once it has fired at its at_ms. Ignored while the cluster has
-   * nodes of an older version.
+   * The idempotency key, at most 128 bytes. Generate a new UUID for each schedule, and send it with every attempt. A
+   * retry within ten minutes then neither creates a second schedule nor restarts the schedule's delay.
+   *
+   * Without an idempotency key, a retry is recognised only if the schedule still exists, or if it has already fired at
+   * its at_ms. The key is ignored while the cluster has nodes of an older version.
    */
   requestId: string;
 
   /**
-   * True to replace the spec of an existing schedule with this name, as UpdateSchedule does; a delay is measured from
-   * now. If false, an existing schedule with a different spec is a conflict. Older nodes treat this as false.
+   * Decides what happens if a schedule with this name exists. If true, its spec is replaced as by UpdateSchedule, and
+   * delay_ms is counted from now. If false, the request fails with a conflict unless the specs are equal. Older nodes
+   * treat this field as false.
    */
   replace: boolean;
 };
@@ -185,7 +203,7 @@ export const CreateScheduleRequestSchema: GenMessage<CreateScheduleRequest> = /*
 
 /** The result of CreateSchedule. */
 export type CreateScheduleResponse = Message<"callboard.control.v1.CreateScheduleResponse"> & {
-  /** The schedule. If `gone` is true, it is the schedule as requested, without a next time. */
+  /** The schedule. If `gone` is true, this field only repeats the requested schedule, and has no next due time. */
   schedule?: Schedule | undefined;
 
   /** True if an earlier attempt with this request id created the schedule, and it has since fired or been deleted. */
@@ -207,7 +225,7 @@ export type UpdateScheduleRequest = Message<"callboard.control.v1.UpdateSchedule
   /** The new timing and call. */
   spec?: ScheduleSpec | undefined;
 
-  /** Refuse unless the schedule has this generation; 0 for any. */
+  /** The expected Schedule.generation. The update is rejected if the schedule has another generation. 0 skips the check. */
   ifGeneration: bigint;
 };
 
@@ -253,7 +271,7 @@ export type ListSchedulesRequest = Message<"callboard.control.v1.ListSchedulesRe
   /** The system; empty means `default`. */
   system: string;
 
-  /** Only names with this prefix. */
+  /** The prefix that a schedule's name must have. */
   namePrefix: string;
 
   /** The maximum number of schedules, at most 1,000; 0 means 100. */
@@ -362,7 +380,7 @@ export type DeleteScheduleRequest = Message<"callboard.control.v1.DeleteSchedule
 
   /**
    * The idempotency key, as in CreateScheduleRequest. A retry within ten minutes does not delete a newer schedule with
-   * the same name. If empty, a retry deletes again.
+   * the same name. Without an idempotency key, a retry would delete that newer schedule.
    */
   requestId: string;
 };
@@ -384,10 +402,10 @@ export type PreviewScheduleRequest = Message<"callboard.control.v1.PreviewSchedu
   /** The spec to preview. */
   spec?: ScheduleSpec | undefined;
 
-  /** The number of times to return, at most 1,000; 0 means 5. */
+  /** The number of firing times to return, at most 1,000; 0 means 5. */
   count: number;
 
-  /** Return times after this one, in Unix milliseconds; 0 means now. */
+  /** The time after which the preview starts, in Unix milliseconds; 0 means now. */
   afterMs: bigint;
 };
 
@@ -397,7 +415,7 @@ export const PreviewScheduleRequestSchema: GenMessage<PreviewScheduleRequest> = 
 
 /** The times at which a spec fires. */
 export type PreviewScheduleResponse = Message<"callboard.control.v1.PreviewScheduleResponse"> & {
-  /** In milliseconds since 1970, without jitter. Fewer than asked for if the schedule ends. */
+  /** The times in Unix milliseconds, without jitter. There are fewer than `count` if the schedule would end earlier. */
   timesMs: bigint[];
 };
 
@@ -437,8 +455,8 @@ export const SchedulesService: GenService<{
     output: typeof CreateScheduleResponseSchema;
   };
   /**
-   * Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. An
-   * interval without starts_at_ms restarts when the spec changes.
+   * Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. If the
+   * spec changes and has no starts_at_ms, its interval is counted from the time of the update.
    */
   updateSchedule: {
     methodKind: "unary";

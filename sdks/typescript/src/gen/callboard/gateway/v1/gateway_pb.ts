@@ -33,9 +33,11 @@ export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
     }
     | {
       /**
-       * The argument as JSON, for clients without the actor's protos. If the action has a protobuf request type the
-       * server converts by the ProtoJSON rules, otherwise the actor receives the JSON text. The reply comes back as JSON; a
-       * number that a double cannot hold comes as a string there, as ProtoJSON writes 64-bit integers.
+       * The argument as JSON, for clients without the actor's protos. If the action takes a protobuf message, the server
+       * converts the JSON by the ProtoJSON rules. Otherwise the actor receives the JSON text.
+       *
+       * The reply is returned as JSON too. A number in the reply that does not fit in a double is returned as a string,
+       * like a 64-bit integer in ProtoJSON.
        */
       value: Value;
       case: "json";
@@ -48,38 +50,43 @@ export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
     | { case: undefined; value?: undefined };
 
   /**
-   * The idempotency key, unique per actor and the same on every retry, 1 to 128 bytes. An action is applied at most
-   * once per id. If empty, the server generates one, so a retry counts as a new call.
+   * The idempotency key, 1 to 128 bytes long. Use a different id for each call to an actor, and reuse that id when you
+   * retry the call. An action is applied at most once per id. If the field is empty, the server generates an id, so a
+   * retry counts as a new call.
    */
   requestId: string;
 
   /**
-   * The time of the first attempt, in Unix milliseconds by the caller's clock; the same on every retry. Calls older
-   * than the server's outcome window are rejected with REQUEST_EXPIRED. 0 means unknown. In that case, unless age_ms is
-   * set, the server uses the timestamp in the request id if that is a hyphenated UUIDv7. For other ids it searches all
-   * stored outcomes, which is slower, and cannot distinguish a retry from a new call once the window has passed.
+   * The time of the first attempt, in Unix milliseconds by the caller's clock. Send the same value on every retry. If
+   * the call is so old that its stored outcome may have expired, the server rejects it with REQUEST_EXPIRED.
+   *
+   * 0 means unknown. If age_ms is not set either, the behaviour depends on the request id:
+   *
+   * - If the id is a hyphenated UUIDv7, the server uses the timestamp in the id.
+   * - Otherwise the server searches all stored outcomes, which is slower. A retry that arrives after its outcome has
+   *   expired runs as a new call.
    */
   createdAtMs: bigint;
 
   /**
-   * How long the caller waits, in milliseconds. 0 means the default (30 s). On Invoke, grpc-timeout counts too and the
-   * shorter one wins.
+   * How long the caller waits, in milliseconds. 0 means the default (30 s). If an Invoke request also has a
+   * grpc-timeout header, the shorter timeout applies.
    */
   timeoutMs: number;
 
   /**
-   * Text that travels with the call to the action: at most 64 entries and 8 KiB in all. "traceparent" and "tracestate"
-   * carry W3C trace context.
+   * Key-value pairs that are passed to the action: at most 64 entries and 8 KiB in total. The entries "traceparent" and
+   * "tracestate" carry the W3C trace context.
    */
   metadata: { [key: string]: string };
 
   /** Whether to wait for the action to end. */
   mode: InvokeMode;
 
-  /** Delays the call by this many milliseconds after it is accepted. The response only confirms the acceptance. */
+  /** How long to delay the call after it is accepted, in milliseconds. The response only confirms the acceptance. */
   delayMs: bigint;
 
-  /** Makes the call at this time, in milliseconds since 1970. Only one of delay_ms and due_at_ms may be set. */
+  /** The time at which to make the call, in Unix milliseconds. Only one of delay_ms and due_at_ms may be set. */
   dueAtMs: bigint;
 
   /**
@@ -89,9 +96,11 @@ export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
   ageMs?: bigint | undefined;
 
   /**
-   * Keeps calls in order when one is refused: the request id of this client's previous call to the same actor, if that call
-   * has no final answer yet. Unless the actor has accepted that call, this one is refused with OUT_OF_ORDER. Send it again
-   * after that call was sent again or answered. Ignored for pools and delayed calls.
+   * The request id of this call's predecessor, which is the client's previous call to the same actor. Set it while the
+   * predecessor has no final result, so that the calls stay in order even if the predecessor is refused.
+   *
+   * If the actor has not accepted the predecessor, this call is refused with OUT_OF_ORDER. Resend this call after you
+   * have resent the predecessor or received its result. The field is ignored for pooled types and delayed calls.
    */
   afterRequestId: string;
 };
@@ -124,19 +133,19 @@ export type InvokeResponse = Message<"callboard.gateway.v1.InvokeResponse"> & {
   /** The request id that the call ran under. On InvokeStream, set only if the server generated it. */
   requestId: string;
 
-  /** The revision of the actor's state that the reply was computed on or produced. 0 for types without durable state. */
+  /** The revision of the state that the action read or produced. 0 for types without durable state. */
   revision: bigint;
 
   /**
-   * For asynchronous calls: true if acceptance is committed, false if it is only in memory. For synchronous calls: true
-   * if the effect is committed.
+   * For an asynchronous call, true if the call is stored, and false if it is only in memory. For a synchronous call,
+   * true if the turn's changes are committed.
    */
   durable: boolean;
 
-  /** The one-shot schedule that will make the call, if it is to be made later. */
+  /** For a delayed call, the name of the one-time schedule that will make the call. */
   schedule: string;
 
-  /** What the action attached for its caller; see callboard.host.v1.TurnResult.reply_metadata. */
+  /** The reply metadata that the action set; see callboard.host.v1.TurnResult.reply_metadata. */
   metadata: { [key: string]: string };
 };
 
@@ -159,7 +168,10 @@ export type StreamActionResponse = Message<"callboard.gateway.v1.StreamActionRes
   /** Exactly one of these fields is set. */
   item:
     | {
-      /** A message, in `reply`. The first one has the request id too, and the metadata that was attached before it. */
+      /**
+       * One message from the action, held in the `reply` field. The first message also carries the request id, and any
+       * reply metadata that the action has set so far.
+       */
       value: InvokeResponse;
       case: "message";
     }
@@ -180,7 +192,7 @@ export type InvokeStreamRequest = Message<"callboard.gateway.v1.InvokeStreamRequ
   /** Calls to start, in order. */
   calls: StreamCall[];
 
-  /** Stream ids (StreamCall.stream_id) of calls whose caller no longer waits. */
+  /** The calls to cancel, identified by StreamCall.stream_id. */
   cancels: bigint[];
 };
 
@@ -190,7 +202,10 @@ export const InvokeStreamRequestSchema: GenMessage<InvokeStreamRequest> = /*@__P
 
 /** A call on a stream. */
 export type StreamCall = Message<"callboard.gateway.v1.StreamCall"> & {
-  /** Chosen by the caller; unique among the calls in flight on this stream. */
+  /**
+   * An id that matches the call to its reply. The caller chooses it, and it must be unique among the calls in flight on
+   * this stream.
+   */
   streamId: bigint;
 
   /** The call. */
@@ -213,7 +228,7 @@ export const InvokeStreamResponseSchema: GenMessage<InvokeStreamResponse> = /*@_
 
 /** The result of one call on a stream. */
 export type StreamReply = Message<"callboard.gateway.v1.StreamReply"> & {
-  /** The caller's number for the call. */
+  /** The StreamCall.stream_id of the call. */
   streamId: bigint;
 
   /** The reply or the error. */
@@ -237,7 +252,7 @@ export const StreamReplySchema: GenMessage<StreamReply> = /*@__PURE__*/
 
 /** Which actors to activate. */
 export type SpawnRequest = Message<"callboard.gateway.v1.SpawnRequest"> & {
-  /** At most 1,000 actors. */
+  /** The actors to activate. A request may list at most 1,000. */
   actors: ActorId[];
 };
 
@@ -260,10 +275,10 @@ export type SpawnResult = Message<"callboard.gateway.v1.SpawnResult"> & {
   /** The actor. */
   actor?: ActorId | undefined;
 
-  /** Set if it could not be activated. */
+  /** The error, if the actor could not be activated. */
   error?: CallError | undefined;
 
-  /** The revision of the state that it was activated with; 0 if it had none. */
+  /** The revision of the actor's state at activation; 0 if the actor had no state. */
   revision: bigint;
 };
 
@@ -279,7 +294,7 @@ export type GetStateRequest = Message<"callboard.gateway.v1.GetStateRequest"> & 
   /** True to receive the state as JSON too, where it can be converted. */
   asJson: boolean;
 
-  /** True to receive it as JSON text too, in which every number is as it is stored. */
+  /** True to also receive the state as JSON text, which preserves numbers exactly. */
   asJsonText: boolean;
 };
 
@@ -377,7 +392,7 @@ export type SubscribeRequest = Message<"callboard.gateway.v1.SubscribeRequest"> 
   /** The system; empty means `default`. */
   system: string;
 
-  /** The channels, 1 to 64. */
+  /** The channels to subscribe to. A request must list 1 to 64 channels. */
   channels: string[];
 
   /** The last resume token received on an earlier stream. Empty to receive only new messages. */
@@ -406,7 +421,7 @@ export type SubscribeResponse = Message<"callboard.gateway.v1.SubscribeResponse"
       case: "message";
     }
     | {
-      /** Messages were lost to this subscriber. */
+      /** A notice that the subscriber missed messages. */
       value: Missed;
       case: "missed";
     }
@@ -471,7 +486,7 @@ export type ChannelMessage = Message<"callboard.gateway.v1.ChannelMessage"> & {
 export const ChannelMessageSchema: GenMessage<ChannelMessage> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 18);
 
-/** Messages were lost to this subscriber, because it was too slow or came back too late. */
+/** A notice that the subscriber missed messages, because it read too slowly or resumed too late. */
 export type Missed = Message<"callboard.gateway.v1.Missed"> & {
   /** The number of missed messages; 0 if unknown. */
   messages: bigint;
@@ -488,8 +503,8 @@ export const InvokeMode = {
   /** Respond when the action has run. */
   SYNC: 1,
   /**
-   * Respond when the call is accepted. For durable actors acceptance is committed: the call survives any crash and its
-   * deadline no longer applies.
+   * Respond as soon as the call is accepted. A call to a durable actor is stored first. From then on, the call survives
+   * any crash and its deadline no longer applies.
    */
   ASYNC: 2,
 } as const;
@@ -502,8 +517,8 @@ export const InvokeModeSchema: GenEnum<InvokeMode> = /*@__PURE__*/
   enumDesc(file_callboard_gateway_v1_gateway, 0);
 
 /**
- * Calls to actors, from any gRPC client. Errors are google.rpc.Status with ErrorInfo, and RetryInfo where a retry is
- * safe; see callboard.type.v1.CallError for the meaning of their fields.
+ * Lets any gRPC client call actors. An error is a google.rpc.Status with an ErrorInfo detail. If a retry is safe, it
+ * also has a RetryInfo detail. See callboard.type.v1.CallError for the meaning of their fields.
  */
 export const GatewayService: GenService<{
   /** Runs one action and returns its reply. */
@@ -514,7 +529,7 @@ export const GatewayService: GenService<{
   };
   /**
    * Runs many actions over one stream. Calls to one actor start in the order in which they were sent; replies come in
-   * any order. The cheapest way to call, and the one that SDK clients use.
+   * any order. This method has the lowest overhead per call, and the SDK clients use it.
    */
   invokeStream: {
     methodKind: "bidi_streaming";
@@ -543,7 +558,7 @@ export const GatewayService: GenService<{
     output: typeof GetStateResponseSchema;
   };
   /**
-   * Publishes a message to a channel. Returns once delivery to all exactly-once subscribers is guaranteed. A retry with
+   * Publishes a message to a channel. Returns once delivery to all DELIVER_EVERY subscribers is guaranteed. A retry with
    * the same request id does not publish the message again.
    */
   publish: {

@@ -74,7 +74,7 @@ export type HostFrame = Message<"callboard.host.v1.HostFrame"> & {
       case: "pong";
     }
     | {
-      /** Deprecated: every run carries its full state. */
+      /** Deprecated: every TurnRun carries the actor's full state. */
       value: StateMissing;
       case: "stateMissing";
     }
@@ -125,7 +125,7 @@ export type NodeFrame = Message<"callboard.host.v1.NodeFrame"> & {
       case: "callResult";
     }
     | {
-      /** Deprecated: no node sends it, because no host keeps state between runs. */
+      /** Deprecated: nodes do not send this frame, because hosts do not cache state. */
       value: Deactivated;
       case: "deactivated";
     }
@@ -178,16 +178,19 @@ export type Hello = Message<"callboard.host.v1.Hello"> & {
   /** The language runtime, for display; for example "CPython 3.11.7". */
   runtime: string;
 
-  /** Chosen by the host process at start, the same on each of its sessions; a UUID. */
+  /** A UUID that identifies the host process. The host generates it at startup and uses it for all of its sessions. */
   instanceId: string;
 
-  /** Facts about the host that placement may use. "version" names the version of its code, for rollouts. */
+  /**
+   * Labels that describe the host, which the node may use for placement. The label "version" is the version of the
+   * host's code, which rollouts refer to.
+   */
   labels: { [key: string]: string };
 
-  /** The maximum number of concurrent turns on this session. At least 1. */
+  /** The maximum number of concurrent turns on this session. It must be at least 1. */
   credits: number;
 
-  /** Deprecated, and 0: every run carries its state in full. */
+  /** Deprecated and always 0: every TurnRun carries the actor's full state. */
   stateCacheBytes: bigint;
 };
 
@@ -223,7 +226,10 @@ export type Welcome = Message<"callboard.host.v1.Welcome"> & {
 export const WelcomeSchema: GenMessage<Welcome> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 5);
 
-/** Limits of a session. A frame over a limit fails its turn, or ends the session where it cannot be tied to a turn. */
+/**
+ * The limits of a session. If a frame exceeds a limit, the turn that it belongs to fails. If the node cannot attribute
+ * the frame to a turn, it ends the session.
+ */
 export type Limits = Message<"callboard.host.v1.Limits"> & {
   /** Largest stream message in either direction, in bytes. */
   messageBytesMax: number;
@@ -234,7 +240,7 @@ export type Limits = Message<"callboard.host.v1.Limits"> & {
   /** Largest state of one actor, in bytes. */
   stateBytesMax: number;
 
-  /** Most turns in one run. */
+  /** The maximum number of turns in one TurnRun. */
   runTurnsMax: number;
 };
 
@@ -242,9 +248,12 @@ export type Limits = Message<"callboard.host.v1.Limits"> & {
 export const LimitsSchema: GenMessage<Limits> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 6);
 
-/** Offers actor types. Sending a type again replaces this session's offer of it. */
+/**
+ * Registers the actor types that the host can run. Registering a type again replaces this session's earlier
+ * registration of that type.
+ */
 export type Register = Message<"callboard.host.v1.Register"> & {
-  /** Chosen by the host, repeated in Registered. */
+  /** An id that the host chooses. The node returns it in Registered. */
   registerId: bigint;
 
   /** The system that the types belong to. Empty means "default". It is created if it does not exist. */
@@ -266,7 +275,7 @@ export const RegisterSchema: GenMessage<Register> = /*@__PURE__*/
 
 /** The reply to Register. Registration is atomic: either all types are accepted or none. */
 export type Registered = Message<"callboard.host.v1.Registered"> & {
-  /** The number from Register. */
+  /** The Register.register_id of the request. */
   registerId: bigint;
 
   /** Set if the types were rejected, for example because they conflict with the registered definitions. */
@@ -280,7 +289,7 @@ export type Registered = Message<"callboard.host.v1.Registered"> & {
 export const RegisteredSchema: GenMessage<Registered> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 8);
 
-/** Deprecated: no node sends it. Named a state that the host had produced and kept. */
+/** Deprecated: nodes do not send this message. It referred to a state that the host had cached. */
 export type StateToken = Message<"callboard.host.v1.StateToken"> & {
   /** The epoch of the shard under which the state was produced. */
   epoch: bigint;
@@ -294,9 +303,9 @@ export const StateTokenSchema: GenMessage<StateToken> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 9);
 
 /**
- * Consecutive turns of one actor. The host runs them strictly in order, each on the state that the previous one left,
- * and answers each with its own TurnResult; a turn that fails leaves the state as it was. A host never runs two turns of
- * one activation at the same time.
+ * A run: a batch of consecutive turns of one actor. The host executes the turns strictly in order, and sends one
+ * TurnResult for each. Each turn starts from the state that the previous turn produced. A failed turn leaves the state
+ * unchanged. A host never runs two turns of one activation at the same time.
  */
 export type TurnRun = Message<"callboard.host.v1.TurnRun"> & {
   /** The actor. */
@@ -305,7 +314,10 @@ export type TurnRun = Message<"callboard.host.v1.TurnRun"> & {
   /** Identifies the activation. Changes each time the actor is activated. */
   activationId: bigint;
 
-  /** The epoch of the actor's shard. (epoch, Turn.revision) is a fencing token for effects outside Callboard. */
+  /**
+   * The epoch of the actor's shard. An action can use the pair (epoch, Turn.revision) as a fencing token when it writes
+   * to an external system.
+   */
   epoch: bigint;
 
   /** The state before the first turn. Unset means that the actor has no state yet. */
@@ -316,7 +328,7 @@ export type TurnRun = Message<"callboard.host.v1.TurnRun"> & {
       case: "stateFull";
     }
     | {
-      /** Deprecated: no node sends it, because no host keeps state between runs. */
+      /** Deprecated: nodes do not set this field, because hosts do not cache state. */
       value: StateToken;
       case: "stateToken";
     }
@@ -335,7 +347,10 @@ export const TurnRunSchema: GenMessage<TurnRun> = /*@__PURE__*/
 
 /** One execution of an action. */
 export type Turn = Message<"callboard.host.v1.Turn"> & {
-  /** Identifies this dispatch. A turn that is run again has a new id, and a result for an old id is dropped. */
+  /**
+   * The id of this attempt to run the turn. A turn that is run again has a new id, and a result for an old id is
+   * dropped.
+   */
   turnId: bigint;
 
   /** The action. */
@@ -347,13 +362,13 @@ export type Turn = Message<"callboard.host.v1.Turn"> & {
   /** The request id of the call. */
   requestId: string;
 
-  /** When the logical call was first made, in Unix milliseconds. */
+  /** The time of the caller's first attempt, in Unix milliseconds. */
   createdAtMs: bigint;
 
-  /** How often this call has been handed to a host, counted from 1. */
+  /** The attempt number: how many times this call has been sent to a host, starting at 1. */
   attempt: number;
 
-  /** How long the host may take from receipt, in milliseconds. The node enforces it too. */
+  /** The turn's timeout in milliseconds, counted from when the host receives the turn. The node enforces it too. */
   timeoutMs: number;
 
   /** The actor that made the call. Unset for calls from outside. */
@@ -422,8 +437,8 @@ export type TurnResult = Message<"callboard.host.v1.TurnResult"> & {
   replyMetadata: { [key: string]: string };
 
   /**
-   * With an error that the action did not declare: the exception as the host's language prints it, causes included.
-   * Operators see the first 8 KiB; callers never do, and nothing stores it.
+   * The stack trace of an uncaught exception, including its causes, in the format of the host's language. Operators can
+   * see the first 8 KiB. The trace is never sent to callers and is not persisted.
    */
   stackTrace: string;
 };
@@ -433,8 +448,8 @@ export const TurnResultSchema: GenMessage<TurnResult> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 12);
 
 /**
- * One message of a streaming action. The host may send a message while the turn's window is positive. Each message
- * reduces the window by its data length plus 64 bytes, so the window can become negative. The turn ends with a
+ * One message of a streaming action. The host may send a message while the turn's flow control window is positive. Each
+ * message reduces the window by its data length plus 64 bytes, so the window can become negative. The turn ends with a
  * TurnResult whose reply has no value.
  */
 export type TurnMessage = Message<"callboard.host.v1.TurnMessage"> & {
@@ -444,7 +459,10 @@ export type TurnMessage = Message<"callboard.host.v1.TurnMessage"> & {
   /** The message. */
   payload?: Payload | undefined;
 
-  /** With the first message only: the reply's metadata so far. The TurnResult has what was attached after it. */
+  /**
+   * The reply metadata that the action has set so far. Only the first message has this field. Metadata that is set
+   * later is sent in the TurnResult.
+   */
   replyMetadata: { [key: string]: string };
 };
 
@@ -470,7 +488,7 @@ export const TurnWindowSchema: GenMessage<TurnWindow> = /*@__PURE__*/
  * happens if the turn does not commit. For volatile and snapshot actors they are kept only in memory.
  */
 export type Workflow = Message<"callboard.host.v1.Workflow"> & {
-  /** One-way calls. Effects and broadcasts together are limited to 1,024. */
+  /** The one-way calls to make. A turn may have at most 1,024 effects and broadcasts in total. */
   effects: Effect[];
 
   /** Messages to channels. */
@@ -479,32 +497,35 @@ export type Workflow = Message<"callboard.host.v1.Workflow"> & {
   /** The actor that replies to the caller instead of this one. */
   next:
     | {
-      /** The next actor gets this turn's reply as its argument. */
+      /** The next call, which receives this turn's reply as its argument. */
       value: NextCall;
       case: "pipe";
     }
     | {
-      /** The next actor gets this turn's own argument. */
+      /** The next call, which receives the argument that this turn received. */
       value: NextCall;
       case: "forward";
     }
     | { case: undefined; value?: undefined };
 
-  /** Save a snapshot actor with this turn, not only at its interval. */
+  /** True to save a snapshot actor's state with this turn, without waiting for the snapshot interval. */
   checkpoint: boolean;
 
-  /** Deactivate the actor once this turn has committed and its mailbox is empty. */
+  /** True to deactivate the actor once this turn has committed and its mailbox is empty. */
   deactivate: boolean;
 
   /**
-   * Delete the actor's state, tags and history when this turn commits, as ActorsService.DeleteActor does. The turn's
-   * other side effects still happen.
+   * True to delete the actor's state, tags and history when this turn commits, as ActorsService.DeleteActor does. The
+   * turn's other side effects still happen.
    */
   delete: boolean;
 
   /**
-   * Changes of the actor's named timers, in order. For durable types only. Deleting an actor cancels all of its timers.
-   * Nodes before protocol 1.1 ignore the field, so a host must fail the turn instead of sending it to them.
+   * Changes to the actor's named timers, in order. Only durable types have named timers. Deleting an actor cancels all
+   * of its timers.
+   *
+   * A node with a protocol version below 1.1 ignores this field. With such a node, the host must fail any turn that
+   * changes a timer.
    */
   timers: TimerChange[];
 };
@@ -514,16 +535,16 @@ export const WorkflowSchema: GenMessage<Workflow> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 15);
 
 /**
- * Sets, replaces or cancels a named timer. A timer calls an action of its own actor once, and wakes the actor for it. After
- * a turn that replaces or cancels the timer, the earlier call never runs, even if it was already due.
+ * Sets, replaces or cancels a named timer. A timer calls an action of its own actor once, and activates the actor if
+ * necessary. Once a turn has replaced or cancelled a timer, the old timer never fires, even if it was already due.
  */
 export type TimerChange = Message<"callboard.host.v1.TimerChange"> & {
   /** The timer's name within the actor: 1 to 128 bytes without control characters. An actor has at most 1,024 timers. */
   name: string;
 
   /**
-   * The call, without a target. Its metadata gets the entry `callboard-timer` with the name. Unset cancels the timer, and
-   * has no effect if there is none.
+   * The call that the timer makes. Leave its target unset. The node puts the timer's name in the call's metadata entry
+   * `callboard-timer`. If this field is unset, the timer is cancelled if it exists.
    */
   call?: Effect | undefined;
 };
@@ -537,16 +558,16 @@ export type Effect = Message<"callboard.host.v1.Effect"> & {
   /** The target actor. An empty system means the sending actor's system. */
   target?: ActorId | undefined;
 
-  /** The action that runs there. */
+  /** The action to call. */
   action: string;
 
   /** The argument. */
   payload?: Payload | undefined;
 
-  /** How long it waits after the commit, in milliseconds. */
+  /** The delay between the commit and the call, in milliseconds. */
   delayMs: bigint;
 
-  /** When it is due, in milliseconds since 1970; 0 for at once. Only one of delay_ms and due_at_ms may be set. */
+  /** When the call is due, in Unix milliseconds; 0 means immediately. Only one of delay_ms and due_at_ms may be set. */
   dueAtMs: bigint;
 
   /** Metadata to send with the call. */
@@ -562,7 +583,7 @@ export type Broadcast = Message<"callboard.host.v1.Broadcast"> & {
   /** The channel within the system. */
   channel: string;
 
-  /** The argument. */
+  /** The message. */
   payload?: Payload | undefined;
 
   /** Metadata delivered with the message. */
@@ -573,12 +594,12 @@ export type Broadcast = Message<"callboard.host.v1.Broadcast"> & {
 export const BroadcastSchema: GenMessage<Broadcast> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 18);
 
-/** The actor that the call is passed on to, which replies to the caller. */
+/** The target of a pipe or forward. The original caller receives this target's reply. */
 export type NextCall = Message<"callboard.host.v1.NextCall"> & {
-  /** An empty system is the actor's own. */
+  /** The actor to call. An empty system means the sending actor's system. */
   target?: ActorId | undefined;
 
-  /** The action that runs there. */
+  /** The action to call. */
   action: string;
 };
 
@@ -586,7 +607,7 @@ export type NextCall = Message<"callboard.host.v1.NextCall"> & {
 export const NextCallSchema: GenMessage<NextCall> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 19);
 
-/** A set of tags. A message of its own so that "no tags" and "tags unchanged" differ. */
+/** A set of tags. The map is wrapped in a message to distinguish "no tags" (empty) from "tags unchanged" (unset). */
 export type Tags = Message<"callboard.host.v1.Tags"> & {
   /** The tags. */
   values: { [key: string]: string };
@@ -605,16 +626,18 @@ export const CancelledSchema: GenMessage<Cancelled> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 21);
 
 /**
- * A call to another actor made inside a turn. It goes through the session, so that the node can hold it until earlier
- * turns of the actor are committed, and can give it an id that a re-run turn repeats.
+ * A call that an action makes to another actor. It is sent through the session for two reasons:
+ *
+ * - The node can delay the call until the calling actor's earlier turns have committed.
+ * - The node can give the call a request id that stays the same if the turn is retried.
  */
 export type TurnCall = Message<"callboard.host.v1.TurnCall"> & {
   /** The turn that makes the call. */
   turnId: bigint;
 
   /**
-   * Counts the calls of the turn from 0, in the order in which the action makes them. (request id of the turn,
-   * call_index) is the call's request id.
+   * The position of this call among the turn's calls, starting at 0. The node derives the call's request id from this
+   * index and the turn's request id.
    */
   callIndex: number;
 
@@ -627,15 +650,18 @@ export type TurnCall = Message<"callboard.host.v1.TurnCall"> & {
   /** The argument. Unset means "no argument". */
   payload?: Payload | undefined;
 
-  /** How long the action waits for the reply, in milliseconds. 0 means as long as the turn may take. */
+  /**
+   * How long the action waits for the reply, in milliseconds. 0 means 30 seconds. The call also ends at the deadline
+   * of the call that started the turn.
+   */
   timeoutMs: number;
 
   /** Metadata for the call. */
   metadata: { [key: string]: string };
 
   /**
-   * An explicit request id that replaces (request id of the turn, call_index), at most 128 bytes. Use it for a call
-   * that a later turn may repeat but that must be applied only once, such as a saga step. Empty for most calls.
+   * An explicit request id to use instead of the derived id, at most 128 bytes. Use it for a call that a later turn may
+   * repeat but that must be applied only once, such as a saga step. Empty for most calls.
    */
   requestId: string;
 };
@@ -673,7 +699,7 @@ export const TurnCallResultSchema: GenMessage<TurnCallResult> = /*@__PURE__*/
 
 /** Sets the maximum number of concurrent turns on the session. */
 export type Credit = Message<"callboard.host.v1.Credit"> & {
-  /** The new number, in place of Hello.credits. 0 pauses the session. */
+  /** The new maximum, which replaces Hello.credits. 0 pauses the session. */
   turns: number;
 };
 
@@ -686,7 +712,7 @@ export const CreditSchema: GenMessage<Credit> = /*@__PURE__*/
  * turns.
  */
 export type Drain = Message<"callboard.host.v1.Drain"> & {
-  /** True if no successor is expected, so that the node need not keep calls waiting for one. */
+  /** True if no other host is expected to replace this one. The node then need not keep calls waiting for a new host. */
   permanent: boolean;
 };
 
@@ -694,7 +720,7 @@ export type Drain = Message<"callboard.host.v1.Drain"> & {
 export const DrainSchema: GenMessage<Drain> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 25);
 
-/** The answer to Drain. Turns that precede it in the stream are the last ones. */
+/** The reply to Drain. The node sends no more turns after this frame. */
 export type Drained = Message<"callboard.host.v1.Drained"> & {
 };
 
@@ -702,7 +728,7 @@ export type Drained = Message<"callboard.host.v1.Drained"> & {
 export const DrainedSchema: GenMessage<Drained> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 26);
 
-/** The node is shutting down. The host finishes its turns, then reconnects to another node or later. */
+/** The node is shutting down. The host finishes its turns. It then connects to another node, or reconnects later. */
 export type Draining = Message<"callboard.host.v1.Draining"> & {
   /** The time until the node stops, in milliseconds. */
   graceMs: number;
@@ -714,7 +740,7 @@ export const DrainingSchema: GenMessage<Draining> = /*@__PURE__*/
 
 /** A liveness check. */
 export type Ping = Message<"callboard.host.v1.Ping"> & {
-  /** Repeated in Pong. */
+  /** A number that the host returns in Pong. */
   nonce: bigint;
 };
 
@@ -759,8 +785,9 @@ export const DeactivatedSchema: GenMessage<Deactivated> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 31);
 
 /**
- * A heartbeat for turns that are queued in the host, are starting after being queued, or are running. It restarts the
- * time limit of each turn and of the turns after it in the same run. Turns that have ended are ignored.
+ * A heartbeat for turns. A host sends it while a turn is queued, when a queued turn starts, or while a turn is running.
+ * The node restarts the timeout of each listed turn, and of the later turns in the same TurnRun. Turns that have ended
+ * are ignored.
  */
 export type TurnsAlive = Message<"callboard.host.v1.TurnsAlive"> & {
   /** The turns. */
@@ -771,7 +798,7 @@ export type TurnsAlive = Message<"callboard.host.v1.TurnsAlive"> & {
 export const TurnsAliveSchema: GenMessage<TurnsAlive> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 32);
 
-/** Deprecated: no run contains a state token. It reported that the host did not have the state for a token. */
+/** Deprecated: nodes do not send state tokens. This message reported that the host had not cached the requested state. */
 export type StateMissing = Message<"callboard.host.v1.StateMissing"> & {
   /** The first turn of the run. */
   turnId: bigint;
@@ -781,7 +808,7 @@ export type StateMissing = Message<"callboard.host.v1.StateMissing"> & {
 export const StateMissingSchema: GenMessage<StateMissing> = /*@__PURE__*/
   messageDesc(file_callboard_host_v1_host, 33);
 
-/** The nodes of the cluster as of a view. */
+/** The nodes of the cluster, according to one version of the cluster view. */
 export type Topology = Message<"callboard.host.v1.Topology"> & {
   /** All nodes. */
   nodes: NodeAddress[];

@@ -15,7 +15,7 @@ export const file_callboard_options_v1_permission: GenFile = /*@__PURE__*/ fileD
 
 /** A permission that a method requires. Roles are sets of permissions; see callboard.control.v1.AccessService. */
 export const Permission = {
-  /** No permission is declared, so all calls to the method are denied. */
+  /** No permission is declared, so only admins may call the method. */
   UNSPECIFIED: 0,
   /** No permission or authentication is required. */
   NONE: 1,

@@ -18,15 +18,18 @@ export const file_callboard_type_v1_type: GenFile = /*@__PURE__*/ fileDesc(
  * folding and no Unicode normalisation.
  */
 export type ActorId = Message<"callboard.type.v1.ActorId"> & {
-  /** The group of actors, and the unit of tenancy. Empty means "default". At most 128 bytes. */
+  /**
+   * The name of the actor's system, at most 128 bytes long. A system is a group of actors and the unit of tenancy.
+   * Empty means "default".
+   */
   system: string;
 
-  /** The actor type as registered by a host, for example "Counter". At most 128 bytes. */
+  /** The actor type as registered by a host, for example "Counter". The name may have at most 128 bytes. */
   type: string;
 
   /**
-   * The actor's key within its type, 1 to 512 bytes of UTF-8 without NUL. For a NAMED actor it is its type name and
-   * may be left empty.
+   * The actor's key within its type: 1 to 512 bytes of UTF-8 without NUL. The key of a NAMED actor is the name of its
+   * type, and may be left empty.
    */
   key: string;
 };
@@ -66,8 +69,8 @@ export type CallError = Message<"callboard.type.v1.CallError"> & {
   code: number;
 
   /**
-   * Stable and machine readable, UPPER_SNAKE_CASE, for example "MAILBOX_FULL". For errors that the actor's own code
-   * returned it is the reason that the code gave, or "ACTION_ERROR".
+   * A stable, machine-readable identifier in UPPER_SNAKE_CASE, such as "MAILBOX_FULL". If the error comes from the
+   * actor's own code, this is the reason that the action specified, or else "ACTION_ERROR".
    */
   reason: string;
 
@@ -95,7 +98,7 @@ export type CallError = Message<"callboard.type.v1.CallError"> & {
    */
   crashed: boolean;
 
-  /** What the action had attached for its caller when it failed; see callboard.host.v1.TurnResult.reply_metadata. */
+  /** The reply metadata that the action set before it failed; see callboard.host.v1.TurnResult.reply_metadata. */
   replyMetadata: { [key: string]: string };
 };
 
@@ -117,7 +120,7 @@ export type ActionDefinition = Message<"callboard.type.v1.ActionDefinition"> & {
   /** True if the action never changes state: it stores no outcome, is not committed, and may be retried freely. */
   readOnly: boolean;
 
-  /** True to keep this action from running on state that is not yet committed. */
+  /** True if the action waits until the actor's previous turn has committed, so that it never sees uncommitted state. */
   speculationOff: boolean;
 
   /** The retry policy for calls without a waiting caller (one-way, asynchronous, delayed and scheduled calls). */
@@ -130,12 +133,15 @@ export type ActionDefinition = Message<"callboard.type.v1.ActionDefinition"> & {
   streaming: boolean;
 
   /**
-   * True if only actors, schedules, timers and channel subscriptions may call the action. Nodes before protocol 1.1 ignore
-   * it, so a host must not register such an action with them.
+   * True if the action is internal: only actors, schedules, timers and channel subscriptions may call it. A node with a
+   * protocol version below 1.1 ignores this field, so a host must not register an internal action with such a node.
    */
   internal: boolean;
 
-  /** The JSON Schema (2020-12) of a JSON argument, as a self-contained document. OpenAPI shows it; the host validates. */
+  /**
+   * The JSON Schema (2020-12) of a JSON argument, as a self-contained document. The node includes the schema in its
+   * OpenAPI document, but leaves the validation of arguments to the host.
+   */
   inputJsonSchema: string;
 
   /** The JSON Schema of a JSON reply, or of each message of a streaming action. */
@@ -147,8 +153,8 @@ export const ActionDefinitionSchema: GenMessage<ActionDefinition> = /*@__PURE__*
   messageDesc(file_callboard_type_v1_type, 3);
 
 /**
- * The retry policy for a call without a waiting caller. It applies to undeclared errors (CallError.crashed) and to
- * errors marked RETRY_SAFE. After the last attempt, the call becomes a dead letter.
+ * The retry policy for a call whose caller does not wait for the reply. The call is retried after an uncaught exception
+ * (CallError.crashed) or an error marked RETRY_SAFE. If the last attempt fails, the call becomes a dead letter.
  */
 export type RetryPolicy = Message<"callboard.type.v1.RetryPolicy"> & {
   /** The total number of attempts, at most 1,000. 0 means the default (10); 1 disables retries. */
@@ -157,10 +163,13 @@ export type RetryPolicy = Message<"callboard.type.v1.RetryPolicy"> & {
   /** The delay before the first retry, in milliseconds. It doubles with each retry. 0 means the default (1 s). */
   pauseMs: bigint;
 
-  /** The longest pause, in milliseconds, at most a day. 0 means the default (1 min). */
+  /** The maximum delay between attempts, in milliseconds, at most one day. 0 means the default (1 min). */
   pauseMaxMs: bigint;
 
-  /** The reasons of declared errors that are also retried. At most 32. */
+  /**
+   * The error reasons to retry. An error that the action returns deliberately is normally final, but is retried if its
+   * reason is listed here. The list may have at most 32 reasons.
+   */
   reasons: string[];
 };
 
@@ -191,7 +200,10 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
   /** How long an actor may stay without a call before it is deactivated, in milliseconds. 0 means the default (60 s). */
   idleTimeoutMs: bigint;
 
-  /** How often a snapshot actor is saved, in milliseconds. 0 means the default (10 s). Not for other durabilities. */
+  /**
+   * How often a snapshot actor is saved, in milliseconds. 0 means the default (10 s). Applies only to
+   * DURABILITY_SNAPSHOT.
+   */
   snapshotIntervalMs: bigint;
 
   /** How long one turn may take on a host, in milliseconds. 0 means the default (30 s). */
@@ -200,43 +212,49 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
   /** How many calls may wait for one actor. 0 means the default (1,000). */
   mailboxLimit: number;
 
-  /** How many shards the keys are spread over. Fixed by the first registration. 0 means the default (64; NAMED 1). */
+  /**
+   * The number of shards that the keys are spread over. It cannot change after the type's first registration. 0 means
+   * the default, which is 64, or 1 for a NAMED type.
+   */
   shards: number;
 
-  /** True to keep every action of the type from running on state that is not yet committed. */
+  /** True if each turn waits until the actor's previous turn has committed, so that no action sees uncommitted state. */
   speculationOff: boolean;
 
-  /** Actions that an actor runs at a fixed interval while it is in memory. At most 16. */
+  /** Actions that an actor runs at a fixed interval while it is in memory. A type may have at most 16 such timers. */
   timers: TimerDefinition[];
 
-  /** The channels that the actors subscribe to. At most 64. */
+  /** The channels that the actors subscribe to. A type may have at most 64 subscriptions. */
   subscriptions: ChannelSubscription[];
 
-  /** For POOLED types, the number of instances that always stay in memory. At most pool_max. */
+  /** For POOLED types, the number of instances that always stay in memory. It must not exceed pool_max. */
   poolMin: number;
 
-  /** For POOLED types, the maximum number of concurrent instances in the cluster; 0 means 16. At most 4,096. */
+  /**
+   * For POOLED types, the maximum number of concurrent instances in the cluster; 0 means 16. The limit is 4,096
+   * instances.
+   */
   poolMax: number;
 
   /**
-   * How many committed revisions are kept to be read and restored; 0 keeps none unless history_age_ms is set. At most
-   * 100,000.
+   * How many past revisions of each actor's state are kept for reading and restoring, at most 100,000. If both this
+   * field and history_age_ms are 0, no history is kept.
    */
   historyRevisions: number;
 
-  /** How long committed revisions are kept, in milliseconds; 0 sets no limit of age. */
+  /** How long past revisions are kept, in milliseconds. 0 means no age limit. */
   historyAgeMs: bigint;
 
   /**
    * The version of the state's schema. Hosts write it into the content type of each state ("application/json;
-   * version=2"). 0 means unversioned. A state is not sent to a host with a lower version while a host that supports its
-   * version is connected.
+   * version=2"). 0 means unversioned. The node prefers a host that supports the version of the stored state. It uses a
+   * host with a lower state_version only if no such host is connected.
    */
   stateVersion: number;
 
   /**
    * How long call outcomes are kept for deduplicating retries, in milliseconds. 0 means the default (10 min), which is
-   * also the minimum. At most 7 days.
+   * also the minimum. The maximum is 7 days.
    */
   outcomesMs: bigint;
 
@@ -246,7 +264,10 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
    */
   comments: { [key: string]: string };
 
-  /** The JSON Schema of a JSON state, as ActionDefinition.input_json_schema. All schemas of a type have at most 1 MiB. */
+  /**
+   * The JSON Schema of a JSON state, in the same format as ActionDefinition.input_json_schema. The schemas of one type
+   * may total at most 1 MiB.
+   */
   stateJsonSchema: string;
 };
 
@@ -255,14 +276,14 @@ export const ActorTypeDefinitionSchema: GenMessage<ActorTypeDefinition> = /*@__P
   messageDesc(file_callboard_type_v1_type, 5);
 
 /**
- * An action that runs at a fixed interval while the actor is in memory. Ticks that are missed while an earlier one is
- * late are merged into one. An actor of a NAMED type with timers stays in memory.
+ * An action that runs at a fixed interval while the actor is in memory. If the actor falls behind, the missed ticks are
+ * merged into one call. An actor of a NAMED type with timers stays in memory.
  */
 export type TimerDefinition = Message<"callboard.type.v1.TimerDefinition"> & {
-  /** The action. It gets no argument; its metadata names the timer as `callboard-timer`. */
+  /** The action to run. The call has no argument, and its metadata entry `callboard-timer` names the timer. */
   action: string;
 
-  /** The interval, in milliseconds. At least 10. */
+  /** The interval, in milliseconds. It must be at least 10. */
   intervalMs: bigint;
 };
 
@@ -310,7 +331,10 @@ export const Retry = {
   NEVER: 1,
   /** The call was not run. It may be sent again. */
   SAFE: 2,
-  /** The call may have run. It may be sent again only with the same request id, which makes that safe. */
+  /**
+   * The call may have run. It may be sent again only with the same request id, which prevents it from being applied
+   * twice.
+   */
   SAME_ID: 3,
 } as const;
 
@@ -325,7 +349,7 @@ export const RetrySchema: GenEnum<Retry> = /*@__PURE__*/
 export const Kind = {
   /** Treated as KIND_UNNAMED. */
   UNSPECIFIED: 0,
-  /** Exactly one actor, whose key is the type name, activated as soon as a host registered the type. */
+  /** A singleton whose key is the type's name. It is activated as soon as a host registers the type. */
   NAMED: 1,
   /** One actor per key, activated by its first call. */
   UNNAMED: 2,
@@ -369,8 +393,9 @@ export const Deliver = {
   /** Actors in memory receive each message at most once. */
   ACTIVE: 1,
   /**
-   * Every actor with stored state receives each message exactly once, from its first commit until it is deleted. The
-   * actor of a NAMED type receives messages even without stored state. Durable types only.
+   * Every actor with stored state receives each message exactly once. An actor is subscribed from its first commit
+   * until the actor is deleted. The actor of a NAMED type receives messages even without stored state. Only durable
+   * types can use this mode.
    */
   EVERY: 2,
 } as const;

@@ -39,7 +39,7 @@ public final class AccessServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(ListApiKeysResponse.getDefaultInstance()))
           .build();
 
-  /** Revokes an API key and removes the rules that apply only to it. */
+  /** Revokes an API key and removes the access rules that apply only to that key. */
   public static final MethodDescriptor<RevokeApiKeyRequest, RevokeApiKeyResponse> REVOKE_API_KEY =
       MethodDescriptor.<RevokeApiKeyRequest, RevokeApiKeyResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -48,7 +48,7 @@ public final class AccessServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RevokeApiKeyResponse.getDefaultInstance()))
           .build();
 
-  /** Adds a rule. Has no effect if the rule already exists. */
+  /** Adds an access rule. Has no effect if the rule already exists. */
   public static final MethodDescriptor<AddRuleRequest, AddRuleResponse> ADD_RULE =
       MethodDescriptor.<AddRuleRequest, AddRuleResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

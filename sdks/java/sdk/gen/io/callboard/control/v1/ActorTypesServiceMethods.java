@@ -12,7 +12,7 @@ import io.grpc.protobuf.ProtoUtils;
  * The service's gRPC method descriptors.
  */
 public final class ActorTypesServiceMethods {
-  /** Lists the types of a system, or of all, by system and name. */
+  /** Lists the actor types of one system or of all systems, ordered by system and name. */
   public static final MethodDescriptor<ListActorTypesRequest, ListActorTypesResponse> LIST_ACTOR_TYPES =
       MethodDescriptor.<ListActorTypesRequest, ListActorTypesResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

@@ -12,7 +12,7 @@ import io.grpc.protobuf.ProtoUtils;
  * The service's gRPC method descriptors.
  */
 public final class ActorsServiceMethods {
-  /** Lists one page of a type's actors: stored actors, and in-memory actors on any node that have calls or state. */
+  /** Lists one page of a type's actors. It includes stored actors, and in-memory actors that have calls or state. */
   public static final MethodDescriptor<ListActorsRequest, ListActorsResponse> LIST_ACTORS =
       MethodDescriptor.<ListActorsRequest, ListActorsResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -30,7 +30,7 @@ public final class ActorsServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(GetActorResponse.getDefaultInstance()))
           .build();
 
-  /** Saves a snapshot actor now. Without effect for durable ones, which are always saved. */
+  /** Saves a snapshot actor's state now. Has no effect on durable actors, which are saved after every turn. */
   public static final MethodDescriptor<CheckpointActorRequest, CheckpointActorResponse> CHECKPOINT_ACTOR =
       MethodDescriptor.<CheckpointActorRequest, CheckpointActorResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)
@@ -57,7 +57,7 @@ public final class ActorsServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(DeleteActorResponse.getDefaultInstance()))
           .build();
 
-  /** Lists the revisions of an actor that are kept, the newest first. */
+  /** Lists the revisions in an actor's history, newest first. */
   public static final MethodDescriptor<ListRevisionsRequest, ListRevisionsResponse> LIST_REVISIONS =
       MethodDescriptor.<ListRevisionsRequest, ListRevisionsResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

@@ -22,9 +22,9 @@ public final class DeadLettersServiceMethods {
           .build();
 
   /**
-   * Delivers a dead letter again with its original request id, or with a derived id if an error is stored under the
-   * original. The dead letter is deleted once its target has accepted it, or every subscribing shard has recorded it. A
-   * repeated request finds no dead letter and delivers nothing.
+   * Delivers a dead letter again. The delivery uses the original request id, unless an error is stored for that id. In
+   * that case it uses a derived id. The dead letter is deleted once the target has accepted the call or, for a channel
+   * message, once every subscribing shard has recorded it. After the deletion, repeating the request delivers nothing.
    */
   public static final MethodDescriptor<RetryDeadLetterRequest, RetryDeadLetterResponse> RETRY_DEAD_LETTER =
       MethodDescriptor.<RetryDeadLetterRequest, RetryDeadLetterResponse>newBuilder()
@@ -44,8 +44,8 @@ public final class DeadLettersServiceMethods {
           .build();
 
   /**
-   * Retries the dead letters that match a filter, oldest first, one batch for each request. Letters that fail again are
-   * kept.
+   * Retries the dead letters that match a filter, oldest first. Each request handles one batch. Dead letters that fail
+   * again are kept.
    */
   public static final MethodDescriptor<RetryDeadLettersRequest, RetryDeadLettersResponse> RETRY_DEAD_LETTERS =
       MethodDescriptor.<RetryDeadLettersRequest, RetryDeadLettersResponse>newBuilder()
@@ -55,7 +55,7 @@ public final class DeadLettersServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(RetryDeadLettersResponse.getDefaultInstance()))
           .build();
 
-  /** Deletes the dead letters that match a filter, one batch for each request. */
+  /** Deletes the dead letters that match a filter. Each request handles one batch. */
   public static final MethodDescriptor<DropDeadLettersRequest, DropDeadLettersResponse> DROP_DEAD_LETTERS =
       MethodDescriptor.<DropDeadLettersRequest, DropDeadLettersResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

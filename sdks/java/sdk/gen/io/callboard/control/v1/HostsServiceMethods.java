@@ -12,7 +12,7 @@ import io.grpc.protobuf.ProtoUtils;
  * The service's gRPC method descriptors.
  */
 public final class HostsServiceMethods {
-  /** Lists the sessions by id. */
+  /** Lists the host sessions, ordered by id. */
   public static final MethodDescriptor<ListHostsRequest, ListHostsResponse> LIST_HOSTS =
       MethodDescriptor.<ListHostsRequest, ListHostsResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

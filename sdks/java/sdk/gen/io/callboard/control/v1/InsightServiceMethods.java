@@ -21,7 +21,10 @@ public final class InsightServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(GetActivityResponse.getDefaultInstance()))
           .build();
 
-  /** Lists the newest turns that failed, as their hosts saw them. Nodes keep a few of each action and reason, in memory. */
+  /**
+   * Lists the most recent failed turns, with the errors that their hosts reported. Nodes keep only a few failures in
+   * memory for each combination of action and error reason.
+   */
   public static final MethodDescriptor<ListFailuresRequest, ListFailuresResponse> LIST_FAILURES =
       MethodDescriptor.<ListFailuresRequest, ListFailuresResponse>newBuilder()
           .setType(MethodDescriptor.MethodType.UNARY)

@@ -26,8 +26,8 @@ public final class SchedulesServiceMethods {
           .build();
 
   /**
-   * Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. An
-   * interval without starts_at_ms restarts when the spec changes.
+   * Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. If the
+   * spec changes and has no starts_at_ms, its interval is counted from the time of the update.
    */
   public static final MethodDescriptor<UpdateScheduleRequest, UpdateScheduleResponse> UPDATE_SCHEDULE =
       MethodDescriptor.<UpdateScheduleRequest, UpdateScheduleResponse>newBuilder()

@@ -7,8 +7,8 @@ import io.grpc.MethodDescriptor;
 import io.grpc.protobuf.ProtoUtils;
 
 /**
- * Calls to actors, from any gRPC client. Errors are google.rpc.Status with ErrorInfo, and RetryInfo where a retry is
- * safe; see callboard.type.v1.CallError for the meaning of their fields.
+ * Lets any gRPC client call actors. An error is a google.rpc.Status with an ErrorInfo detail. If a retry is safe, it
+ * also has a RetryInfo detail. See callboard.type.v1.CallError for the meaning of their fields.
  *
  * The service's gRPC method descriptors.
  */
@@ -24,7 +24,7 @@ public final class GatewayServiceMethods {
 
   /**
    * Runs many actions over one stream. Calls to one actor start in the order in which they were sent; replies come in
-   * any order. The cheapest way to call, and the one that SDK clients use.
+   * any order. This method has the lowest overhead per call, and the SDK clients use it.
    */
   public static final MethodDescriptor<InvokeStreamRequest, InvokeStreamResponse> INVOKE_STREAM =
       MethodDescriptor.<InvokeStreamRequest, InvokeStreamResponse>newBuilder()
@@ -65,7 +65,7 @@ public final class GatewayServiceMethods {
           .build();
 
   /**
-   * Publishes a message to a channel. Returns once delivery to all exactly-once subscribers is guaranteed. A retry with
+   * Publishes a message to a channel. Returns once delivery to all DELIVER_EVERY subscribers is guaranteed. A retry with
    * the same request id does not publish the message again.
    */
   public static final MethodDescriptor<PublishRequest, PublishResponse> PUBLISH =

@@ -58,9 +58,13 @@ ROLE_SCHEDULER: _typing.Final = Role.ROLE_SCHEDULER
 
 
 class Rule(_message.Message):
-    """Grants or denies a role to principals. A pattern is literal text with an optional trailing `*` that matches any
-    suffix; empty means `*`. In the system, type and key, `{subject}` is replaced by the caller's name without its
-    prefix, and `{claim:NAME}` by a claim of the caller's token.
+    """Grants or denies a role to principals.
+
+    Most fields are patterns. A pattern is literal text with an optional trailing `*`, which matches any suffix. An empty
+    pattern means `*`. The patterns for the system, type and actor key may contain placeholders:
+
+    - `{subject}` is the caller's name without its prefix, such as `alice` for `jwt:alice`.
+    - `{claim:NAME}` is the value of a claim in the caller's token.
     """
     DESCRIPTOR: _descriptor.Descriptor
     DENY_FIELD_NUMBER: _typing.Literal[1]
@@ -86,8 +90,8 @@ class Rule(_message.Message):
     action: _builtins.str
     """A pattern for the action. Only valid with ROLE_CALLER and ROLE_SCHEDULER."""
     literal: _builtins.bool
-    """True if `{subject}` and `{claim:NAME}` are text and not placeholders, and `publish` and `subscribe` are names of
-    actions.
+    """True to take the patterns literally. `{subject}` and `{claim:NAME}` are then plain text instead of placeholders.
+    Likewise, `publish` and `subscribe` are then ordinary action names instead of channel operations.
     """
     def __init__(
         self,
@@ -162,10 +166,10 @@ class CreateApiKeyRequest(_message.Message):
     name: _builtins.str
     """The key's name: ASCII letters, digits, '.', '_' and '-'."""
     lasts_ms: _builtins.int
-    """How long the key is valid, in milliseconds; 0 means no expiry."""
+    """How long the API key is valid, in milliseconds; 0 means no expiry."""
     @_builtins.property
     def rules(self) -> _containers.RepeatedCompositeFieldContainer[Rule]:
-        """The rules to add for the key. The server fills in `who`."""
+        """The access rules to add for the API key. The server sets `who` in each rule to `key:NAME`."""
         ...
     def __init__(
         self,
@@ -222,7 +226,7 @@ class RevokeApiKeyRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     NAME_FIELD_NUMBER: _typing.Literal[1]
     name: _builtins.str
-    """Its name."""
+    """The name of the key to revoke."""
     def __init__(
         self,
         *,
@@ -313,7 +317,7 @@ class ExplainAccessRequest(_message.Message):
     ACTION_FIELD_NUMBER: _typing.Literal[7]
     CLAIMS_FIELD_NUMBER: _typing.Literal[8]
     principal: _builtins.str
-    """The caller's name, as in a rule, without a pattern."""
+    """The principal to check, such as `key:web`. It must be an exact name, not a pattern."""
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The caller's groups, as `group:NAME`."""
@@ -376,7 +380,9 @@ class ExplainAccessResponse(_message.Message):
         """The deciding rule. Unset if no rule matches."""
         ...
     cause: _builtins.str
-    """A reason for the denial that the rule does not show: an internal action, or a placeholder without a usable value."""
+    """An additional reason for a denial: the action is internal, or the caller has no usable value for a placeholder in
+    an access rule.
+    """
     def __init__(
         self,
         *,

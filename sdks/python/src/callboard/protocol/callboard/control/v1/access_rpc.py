@@ -37,9 +37,9 @@ class AccessService:
     LIST_API_KEYS = Rpc("/callboard.control.v1.AccessService/ListApiKeys", ListApiKeysRequest, ListApiKeysResponse)
     """Lists the API keys by name, without their secrets."""
     REVOKE_API_KEY = Rpc("/callboard.control.v1.AccessService/RevokeApiKey", RevokeApiKeyRequest, RevokeApiKeyResponse)
-    """Revokes an API key and removes the rules that apply only to it."""
+    """Revokes an API key and removes the access rules that apply only to that key."""
     ADD_RULE = Rpc("/callboard.control.v1.AccessService/AddRule", AddRuleRequest, AddRuleResponse)
-    """Adds a rule. Has no effect if the rule already exists."""
+    """Adds an access rule. Has no effect if the rule already exists."""
     REMOVE_RULE = Rpc("/callboard.control.v1.AccessService/RemoveRule", RemoveRuleRequest, RemoveRuleResponse)
     """Removes a rule."""
     LIST_RULES = Rpc("/callboard.control.v1.AccessService/ListRules", ListRulesRequest, ListRulesResponse)

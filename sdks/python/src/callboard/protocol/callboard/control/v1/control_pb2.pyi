@@ -35,7 +35,7 @@ class ActorFilter(_enum.IntEnum, metaclass=_EnumType):
     ACTOR_FILTER_BUSY = 1
     """Actors with queued or running calls."""
     ACTOR_FILTER_STUCK = 2
-    """Actors with queued or running calls that have completed none for five seconds."""
+    """Actors that have queued or running calls, but have not completed a call for five seconds."""
     ACTOR_FILTER_FAILING = 3
     """In-memory actors that are blocked by an error (see Actor.trouble)."""
 ACTOR_FILTER_UNSPECIFIED: _typing.Final = ActorFilter.ACTOR_FILTER_UNSPECIFIED
@@ -49,7 +49,7 @@ class ActorOrder(_enum.IntEnum, metaclass=_EnumType):
     ACTOR_ORDER_UNSPECIFIED = 0
     """Ordered by key."""
     ACTOR_ORDER_MAILBOX = 1
-    """The actors with the most queued or running calls. There is no next page."""
+    """By the number of queued and running calls, highest first. Only one page is returned."""
     ACTOR_ORDER_STATE = 2
     """By state size. Sizes are not indexed, so each page has the largest states among the next 20,000 keys. Merge all
     pages to find the largest overall.
@@ -66,11 +66,11 @@ class ActorCondition(_enum.IntEnum, metaclass=_EnumType):
     ACTOR_CONDITION_IDLE = 1
     """The actor has no queued or running calls."""
     ACTOR_CONDITION_RUNNING = 2
-    """A host runs a turn."""
+    """A host is running a turn."""
     ACTOR_CONDITION_LOADING = 3
-    """It waits for the store to read its state, or an outcome."""
+    """The actor is waiting for the store to load its state or a stored outcome."""
     ACTOR_CONDITION_COMMITTING = 4
-    """It waits for the store to make turns durable."""
+    """The actor is waiting for the store to commit its turns."""
     ACTOR_CONDITION_NO_HOST = 5
     """No connected host implements the next call's action."""
     ACTOR_CONDITION_QUEUED = 6
@@ -115,17 +115,17 @@ class ClusterEventKind(_enum.IntEnum, metaclass=_EnumType):
     CLUSTER_EVENT_KIND_NODE_LEFT = 2
     """A node was removed."""
     CLUSTER_EVENT_KIND_NODE_UP = 3
-    """A node serves."""
+    """A node started serving."""
     CLUSTER_EVENT_KIND_NODE_DRAINING = 4
     """A node started draining."""
     CLUSTER_EVENT_KIND_NODE_DOWN = 5
-    """A node missed its lease."""
+    """A node's lease expired."""
     CLUSTER_EVENT_KIND_NODE_MOVED = 6
     """A node's address changed."""
     CLUSTER_EVENT_KIND_VOTER_ADDED = 7
-    """A node votes now."""
+    """A node became a Raft voter."""
     CLUSTER_EVENT_KIND_VOTER_REMOVED = 8
-    """A node no longer votes."""
+    """A node is no longer a Raft voter."""
     CLUSTER_EVENT_KIND_LEADER_CHANGED = 9
     """The leader changed, or the cluster lost its leader."""
     CLUSTER_EVENT_KIND_SHARDS_MOVED = 10
@@ -186,7 +186,7 @@ class ListActorTypesRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     system: _builtins.str
-    """Only this system. Empty means all."""
+    """The system whose types to list. Empty means all systems."""
     def __init__(
         self,
         *,
@@ -314,10 +314,10 @@ class CancelCallRequest(_message.Message):
     REQUEST_ID_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """The actor that receives the call, or that lists it in Actor.pending."""
+        """The actor that receives the call. To cancel a call listed in Actor.pending, specify the sending actor instead."""
         ...
     request_id: _builtins.str
-    """The call's request id. Empty means the call that runs."""
+    """The call's request id. Empty means the call that is currently running."""
     def __init__(
         self,
         *,
@@ -351,7 +351,7 @@ class ShardOwner(_message.Message):
     node_id: _builtins.int
     """The owning node. 0 if the shard has no owner."""
     epoch: _builtins.int
-    """Raised each time the shard changes owner."""
+    """The shard's epoch, which increases each time the shard changes owner."""
     def __init__(
         self,
         *,
@@ -377,14 +377,14 @@ class ListActorsRequest(_message.Message):
     type: _builtins.str
     """The type's name."""
     key_prefix: _builtins.str
-    """Only keys with this prefix."""
+    """The prefix that an actor's key must have."""
     page_size: _builtins.int
     """The maximum number of actors to return; 0 means 100, and 1,000 is the limit."""
     page_token: _builtins.str
     """The next_page_token of the previous page."""
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Only actors that have all these tags. A page may then be short or empty, and still have a next one."""
+        """The tags that each actor must have. With this filter, a page can be short or empty even if more pages follow."""
         ...
     only: _builtins.int
     """A filter on the actors' activity."""
@@ -417,12 +417,12 @@ class HeldCall(_message.Message):
     request_id: _builtins.str
     """The call's request id."""
     since_ms: _builtins.int
-    """When its turn began, or when it arrived if it waits, in Unix milliseconds."""
+    """The start time of a running call, or the arrival time of a queued call, in Unix milliseconds."""
     attempts: _builtins.int
     """The number of times the call was dispatched to a host."""
     @_builtins.property
     def host(self) -> _callboard_control_v1_insight_pb2.HostRef:
-        """The host that runs it. Unset if it waits."""
+        """The host that is running the call. Unset if the call is queued."""
         ...
     def __init__(
         self,
@@ -483,11 +483,11 @@ class Actor(_message.Message):
         """The actor's name."""
         ...
     active: _builtins.bool
-    """True if it is in memory at its owner."""
+    """True if the actor is in memory on the node that owns it."""
     revision: _builtins.int
-    """The revision of its committed state; 0 if it has none."""
+    """The revision of the actor's committed state; 0 if it has none."""
     state_bytes: _builtins.int
-    """Size of its committed state in bytes."""
+    """The size of the actor's committed state in bytes."""
     mailbox_depth: _builtins.int
     """The number of queued and running calls."""
     @_builtins.property
@@ -495,7 +495,7 @@ class Actor(_message.Message):
         """The actor's shard."""
         ...
     updated_at_ms: _builtins.int
-    """When it was last committed, in Unix milliseconds; 0 if never."""
+    """The time of the actor's last commit, in Unix milliseconds; 0 if there was none."""
     @_builtins.property
     def trouble(self) -> _callboard_type_v1_type_pb2.CallError:
         """The latest error that blocks the actor's calls."""
@@ -510,12 +510,12 @@ class Actor(_message.Message):
         ...
     @_builtins.property
     def waiting(self) -> _containers.RepeatedCompositeFieldContainer[HeldCall]:
-        """The first 20 calls that wait in its mailbox. Only in GetActor."""
+        """The first 20 calls that are queued in the actor's mailbox. Only GetActor sets this field."""
         ...
     @_builtins.property
     def pending(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_control_v1_insight_pb2.PendingCall]:
-        """The first 100 named timers, tells and broadcasts of this actor that are not delivered yet, by due time. Only in
-        GetActor, and only for durable types.
+        """The actor's first 100 undelivered named timers, tells and broadcasts, ordered by due time. Only GetActor sets this
+        field, and only for durable types.
         """
         ...
     more_pending: _builtins.bool
@@ -551,7 +551,7 @@ class GetActorRequest(_message.Message):
         """The actor's name."""
         ...
     timer: _builtins.str
-    """If set, Actor.pending lists only the named timer with this name."""
+    """The name of a timer. If it is set, Actor.pending lists only that timer."""
     def __init__(
         self,
         *,
@@ -649,7 +649,7 @@ class Host(_message.Message):
     remote_address: _builtins.str
     """The host's address."""
     version: _builtins.str
-    """The version of its code (the label "version" of its Hello); empty if it names none."""
+    """The version of the host's code, from the label "version" in its Hello frame; empty if there is no such label."""
     node_id: _builtins.int
     """The node that holds the session."""
     def __init__(
@@ -695,7 +695,7 @@ class GetClusterStatusResponse(_message.Message):
     leader_id: _builtins.int
     """The leader of the control plane; 0 if none is known."""
     term: _builtins.int
-    """The term of the control plane."""
+    """The current Raft term."""
     view_version: _builtins.int
     """The version of the cluster view that this response is based on."""
     @_builtins.property
@@ -703,7 +703,7 @@ class GetClusterStatusResponse(_message.Message):
         """The nodes by id."""
         ...
     cluster_version: _builtins.int
-    """The Raft command version in use. It increases once every node supports the next version."""
+    """The version of the Raft command format in use. It increases once every node supports the next version."""
     lease_held: _builtins.bool
     """True if the responding node holds a valid lease and may serve its shards."""
     leader_answered: _builtins.bool
@@ -741,19 +741,19 @@ class Node(_message.Message):
     TIME_ZONES_FIELD_NUMBER: _typing.Literal[13]
     UNRESPONSIVE_FIELD_NUMBER: _typing.Literal[14]
     node_id: _builtins.int
-    """The node's number."""
+    """The node's id."""
     address: _builtins.str
-    """host:port of its gateway."""
+    """The address of the node's gateway, as host:port."""
     voter: _builtins.bool
-    """True if it votes."""
+    """True if the node is a Raft voter."""
     shards_owned: _builtins.int
-    """How many shards it owns."""
+    """The number of shards that the node owns."""
     state: _builtins.int
     """The node's state in the cluster metadata."""
     peer_address: _builtins.str
-    """host:port at which other nodes reach it. Empty on a standalone node."""
+    """The address at which other nodes reach the node, as host:port. Empty on a standalone node."""
     version: _builtins.str
-    """The version of Callboard that it runs, as the leader knows it."""
+    """The node's Callboard version, as last reported to the leader."""
     shards_leaving: _builtins.int
     """The number of shards moving away from the node."""
     shards_arriving: _builtins.int
@@ -767,7 +767,7 @@ class Node(_message.Message):
     time_zones: _builtins.str
     """The version of the node's time zone database, as last reported to the leader; for example `2026f`."""
     unresponsive: _builtins.bool
-    """True if the node is not down yet, but the leader has missed several of its renewals or did not answer."""
+    """True if the node is not marked as down yet, but it missed several lease renewals or the leader did not respond."""
     def __init__(
         self,
         *,
@@ -882,7 +882,7 @@ class UndrainNodeRequest(_message.Message):
 
 
 class UndrainNodeResponse(_message.Message):
-    """The node takes shards again."""
+    """Confirms that the node can be assigned shards again."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
@@ -1086,7 +1086,7 @@ class ListRevisionsRequest(_message.Message):
     page_size: _builtins.int
     """The maximum number of revisions, at most 1,000; 0 means 100."""
     below: _builtins.int
-    """Only revisions below this one; 0 begins with the newest."""
+    """The exclusive upper bound for the revision numbers to list. 0 starts with the newest revision."""
     def __init__(
         self,
         *,
@@ -1098,7 +1098,7 @@ class ListRevisionsRequest(_message.Message):
 
 
 class ListRevisionsResponse(_message.Message):
-    """Kept revisions."""
+    """A page of an actor's history."""
     DESCRIPTOR: _descriptor.Descriptor
     REVISIONS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
@@ -1113,7 +1113,7 @@ class ListRevisionsResponse(_message.Message):
 
 
 class Revision(_message.Message):
-    """A kept revision."""
+    """A revision in an actor's history."""
     DESCRIPTOR: _descriptor.Descriptor
     REVISION_FIELD_NUMBER: _typing.Literal[1]
     COMMITTED_AT_MS_FIELD_NUMBER: _typing.Literal[2]
@@ -1121,9 +1121,9 @@ class Revision(_message.Message):
     revision: _builtins.int
     """The revision's number."""
     committed_at_ms: _builtins.int
-    """When it was committed, in milliseconds since 1970."""
+    """When the revision was committed, in Unix milliseconds."""
     state_bytes: _builtins.int
-    """Size of its state in bytes."""
+    """The size of the state at this revision, in bytes."""
     def __init__(
         self,
         *,
@@ -1145,11 +1145,11 @@ class GetRevisionRequest(_message.Message):
         """The actor."""
         ...
     revision: _builtins.int
-    """A kept revision."""
+    """The number of a revision in the actor's history."""
     time_ms: _builtins.int
-    """The newest kept revision that was committed at or before this time, in milliseconds since 1970."""
+    """Selects the newest revision in the history that was committed at or before this time, in Unix milliseconds."""
     as_json: _builtins.bool
-    """Convert the state to JSON."""
+    """True to convert the state to JSON."""
     def __init__(
         self,
         *,
@@ -1171,7 +1171,7 @@ class GetRevisionResponse(_message.Message):
     TAGS_FIELD_NUMBER: _typing.Literal[4]
     @_builtins.property
     def revision(self) -> Revision:
-        """The revision's number."""
+        """The revision's number, commit time and size."""
         ...
     @_builtins.property
     def state(self) -> _callboard_type_v1_type_pb2.Payload:
@@ -1179,11 +1179,11 @@ class GetRevisionResponse(_message.Message):
         ...
     @_builtins.property
     def json(self) -> _google_protobuf_struct_pb2.Value:
-        """Set if JSON was asked for."""
+        """The state as JSON, if the request set as_json."""
         ...
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """The revision's tags at that time."""
+        """The actor's tags at that revision."""
         ...
     def __init__(
         self,
@@ -1207,9 +1207,9 @@ class RestoreActorRequest(_message.Message):
         """The actor."""
         ...
     revision: _builtins.int
-    """A kept revision."""
+    """The number of a revision in the actor's history."""
     time_ms: _builtins.int
-    """The newest kept revision that was committed at or before this time, in milliseconds since 1970."""
+    """Selects the newest revision in the history that was committed at or before this time, in Unix milliseconds."""
     def __init__(
         self,
         *,

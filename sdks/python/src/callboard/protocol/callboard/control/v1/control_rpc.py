@@ -70,7 +70,7 @@ class SystemsService:
 class ActorTypesService:
     """Actor types that hosts have registered."""
     LIST_ACTOR_TYPES = Rpc("/callboard.control.v1.ActorTypesService/ListActorTypes", ListActorTypesRequest, ListActorTypesResponse)
-    """Lists the types of a system, or of all, by system and name."""
+    """Lists the actor types of one system or of all systems, ordered by system and name."""
     GET_ACTOR_TYPE = Rpc("/callboard.control.v1.ActorTypesService/GetActorType", GetActorTypeRequest, GetActorTypeResponse)
     """Describes one type with its descriptors."""
     REMOVE_ACTOR_TYPE = Rpc("/callboard.control.v1.ActorTypesService/RemoveActorType", RemoveActorTypeRequest, RemoveActorTypeResponse)
@@ -80,17 +80,17 @@ class ActorTypesService:
 class ActorsService:
     """Inspects and manages individual actors."""
     LIST_ACTORS = Rpc("/callboard.control.v1.ActorsService/ListActors", ListActorsRequest, ListActorsResponse)
-    """Lists one page of a type's actors: stored actors, and in-memory actors on any node that have calls or state."""
+    """Lists one page of a type's actors. It includes stored actors, and in-memory actors that have calls or state."""
     GET_ACTOR = Rpc("/callboard.control.v1.ActorsService/GetActor", GetActorRequest, GetActorResponse)
     """Returns an actor's location, activity and queued calls."""
     CHECKPOINT_ACTOR = Rpc("/callboard.control.v1.ActorsService/CheckpointActor", CheckpointActorRequest, CheckpointActorResponse)
-    """Saves a snapshot actor now. Without effect for durable ones, which are always saved."""
+    """Saves a snapshot actor's state now. Has no effect on durable actors, which are saved after every turn."""
     DEACTIVATE_ACTOR = Rpc("/callboard.control.v1.ActorsService/DeactivateActor", DeactivateActorRequest, DeactivateActorResponse)
     """Removes an actor from memory once its mailbox is empty. A NAMED actor is reactivated and initialised immediately."""
     DELETE_ACTOR = Rpc("/callboard.control.v1.ActorsService/DeleteActor", DeleteActorRequest, DeleteActorResponse)
     """Deletes an actor's state, tags and history. Pending effects are still delivered, and revisions keep counting up."""
     LIST_REVISIONS = Rpc("/callboard.control.v1.ActorsService/ListRevisions", ListRevisionsRequest, ListRevisionsResponse)
-    """Lists the revisions of an actor that are kept, the newest first."""
+    """Lists the revisions in an actor's history, newest first."""
     GET_REVISION = Rpc("/callboard.control.v1.ActorsService/GetRevision", GetRevisionRequest, GetRevisionResponse)
     """Reads an actor's state at a revision or a time."""
     RESTORE_ACTOR = Rpc("/callboard.control.v1.ActorsService/RestoreActor", RestoreActorRequest, RestoreActorResponse)
@@ -102,7 +102,7 @@ class ActorsService:
 class HostsService:
     """Host sessions."""
     LIST_HOSTS = Rpc("/callboard.control.v1.HostsService/ListHosts", ListHostsRequest, ListHostsResponse)
-    """Lists the sessions by id."""
+    """Lists the host sessions, ordered by id."""
 
 
 class ClusterService:

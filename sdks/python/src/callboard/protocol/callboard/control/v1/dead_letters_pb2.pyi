@@ -35,14 +35,14 @@ class DeadLetter(_message.Message):
     """The dead letter's id."""
     @_builtins.property
     def source(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """The actor whose turn produced it. For an accepted call from an external client, the actor that was called."""
+        """The actor that sent the call or message. If an external client made the call, this is the called actor instead."""
         ...
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:
         """The target actor; unset for channel messages."""
         ...
     action: _builtins.str
-    """The action that it calls; empty for messages."""
+    """The action that was called; empty for channel messages."""
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The argument, or the message, as bytes."""
@@ -51,12 +51,12 @@ class DeadLetter(_message.Message):
     """The request id of its call, or the id of the message."""
     @_builtins.property
     def error(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Why it could not be delivered."""
+        """The error that prevented the delivery."""
         ...
     attempts: _builtins.int
-    """How often it was tried."""
+    """The number of delivery attempts."""
     created_at_ms: _builtins.int
-    """When its turn committed it, or when it was called, in milliseconds since 1970."""
+    """When the sending turn committed, or when the external client made the call, in Unix milliseconds."""
     died_at_ms: _builtins.int
     """When it became a dead letter, in Unix milliseconds."""
     channel: _builtins.str
@@ -90,7 +90,7 @@ class ListDeadLettersRequest(_message.Message):
     system: _builtins.str
     """The source's system; empty means `default`."""
     source_type: _builtins.str
-    """Only dead letters from this source type; empty for all."""
+    """The type of the source actor whose dead letters to list. Empty means all types."""
     page_size: _builtins.int
     """The maximum number of dead letters, at most 1,000; 0 means 100."""
     page_token: _builtins.str
@@ -129,9 +129,9 @@ class DeadLetterFilter(_message.Message):
     reason: _builtins.str
     """The reason of the error, such as `UNKNOWN_ACTION`. Case-insensitive."""
     died_since_ms: _builtins.int
-    """Only dead letters that failed at or after this time, in Unix milliseconds."""
+    """The earliest failure time to include, in Unix milliseconds."""
     died_before_ms: _builtins.int
-    """Only dead letters that failed before this time, in Unix milliseconds."""
+    """The exclusive upper bound for the failure time, in Unix milliseconds."""
     def __init__(
         self,
         *,
@@ -202,7 +202,7 @@ class DropDeadLetterResponse(_message.Message):
 
 
 class RetryDeadLettersRequest(_message.Message):
-    """Asks to retry the next batch of matching dead letters. Letters that appear after the first request are left alone."""
+    """Retries the next batch of matching dead letters. Dead letters created after the first request are skipped."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     SOURCE_TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -211,13 +211,13 @@ class RetryDeadLettersRequest(_message.Message):
     system: _builtins.str
     """The source's system; empty means `default`."""
     source_type: _builtins.str
-    """Only dead letters from this source type; empty for all."""
+    """The type of the source actor whose dead letters to retry. Empty means all types."""
     @_builtins.property
     def filter(self) -> DeadLetterFilter:
         """An optional filter; unset for all."""
         ...
     page_token: _builtins.str
-    """From the previous response; empty for the first request."""
+    """The next_page_token of the previous response; empty for the first request."""
     def __init__(
         self,
         *,
@@ -242,7 +242,7 @@ class RetryDeadLettersResponse(_message.Message):
         """The dead letters that failed again and are kept, at most 100."""
         ...
     next_page_token: _builtins.str
-    """For the next request; empty after the last batch."""
+    """The page_token for the next request; empty after the last batch."""
     def __init__(
         self,
         *,
@@ -253,7 +253,7 @@ class RetryDeadLettersResponse(_message.Message):
 
 
 class DropDeadLettersRequest(_message.Message):
-    """Asks to drop the next batch of matching dead letters. Letters that appear after the first request are left alone."""
+    """Deletes the next batch of matching dead letters. Dead letters created after the first request are skipped."""
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     SOURCE_TYPE_FIELD_NUMBER: _typing.Literal[2]
@@ -262,13 +262,13 @@ class DropDeadLettersRequest(_message.Message):
     system: _builtins.str
     """The source's system; empty means `default`."""
     source_type: _builtins.str
-    """Only dead letters from this source type; empty for all."""
+    """The type of the source actor whose dead letters to delete. Empty means all types."""
     @_builtins.property
     def filter(self) -> DeadLetterFilter:
         """An optional filter; unset for all."""
         ...
     page_token: _builtins.str
-    """From the previous response; empty for the first request."""
+    """The next_page_token of the previous response; empty for the first request."""
     def __init__(
         self,
         *,
@@ -293,7 +293,7 @@ class DropDeadLettersResponse(_message.Message):
         """The dead letters that could not be deleted, at most 100."""
         ...
     next_page_token: _builtins.str
-    """For the next request; empty after the last batch."""
+    """The page_token for the next request; empty after the last batch."""
     def __init__(
         self,
         *,

@@ -27,15 +27,15 @@ class DeadLettersService:
     LIST_DEAD_LETTERS = Rpc("/callboard.control.v1.DeadLettersService/ListDeadLetters", ListDeadLettersRequest, ListDeadLettersResponse)
     """Lists dead letters of a system, the oldest first, a page at a time."""
     RETRY_DEAD_LETTER = Rpc("/callboard.control.v1.DeadLettersService/RetryDeadLetter", RetryDeadLetterRequest, RetryDeadLetterResponse)
-    """Delivers a dead letter again with its original request id, or with a derived id if an error is stored under the
-    original. The dead letter is deleted once its target has accepted it, or every subscribing shard has recorded it. A
-    repeated request finds no dead letter and delivers nothing.
+    """Delivers a dead letter again. The delivery uses the original request id, unless an error is stored for that id. In
+    that case it uses a derived id. The dead letter is deleted once the target has accepted the call or, for a channel
+    message, once every subscribing shard has recorded it. After the deletion, repeating the request delivers nothing.
     """
     DROP_DEAD_LETTER = Rpc("/callboard.control.v1.DeadLettersService/DropDeadLetter", DropDeadLetterRequest, DropDeadLetterResponse)
     """Deletes a dead letter. A repeated request finds no dead letter."""
     RETRY_DEAD_LETTERS = Rpc("/callboard.control.v1.DeadLettersService/RetryDeadLetters", RetryDeadLettersRequest, RetryDeadLettersResponse)
-    """Retries the dead letters that match a filter, oldest first, one batch for each request. Letters that fail again are
-    kept.
+    """Retries the dead letters that match a filter, oldest first. Each request handles one batch. Dead letters that fail
+    again are kept.
     """
     DROP_DEAD_LETTERS = Rpc("/callboard.control.v1.DeadLettersService/DropDeadLetters", DropDeadLettersRequest, DropDeadLettersResponse)
-    """Deletes the dead letters that match a filter, one batch for each request."""
+    """Deletes the dead letters that match a filter. Each request handles one batch."""

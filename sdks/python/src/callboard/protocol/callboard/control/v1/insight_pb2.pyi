@@ -23,9 +23,9 @@ class GetActivityRequest(_message.Message):
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
     system: _builtins.str
-    """Only this system. Empty means all."""
+    """The system to report on. Empty means all systems."""
     type: _builtins.str
-    """Only this type. Empty means all."""
+    """The actor type to report on. Empty means all types."""
     def __init__(
         self,
         *,
@@ -47,10 +47,12 @@ class GetActivityResponse(_message.Message):
         ...
     @_builtins.property
     def bounds_micros(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """The upper bounds of the buckets of every Timing, in microseconds. A last bucket has the rest."""
+        """The upper bounds of the histogram buckets, in microseconds. They are the same for every Timing. A histogram has one
+        extra bucket for durations above the last bound.
+        """
         ...
     at_ms: _builtins.int
-    """When they were read, in Unix milliseconds."""
+    """When the counters were read, in Unix milliseconds."""
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Nodes that did not respond. Their data is missing from the result."""
@@ -86,9 +88,9 @@ class TypeActivity(_message.Message):
     busy: _builtins.int
     """Actors with queued or running calls."""
     stuck: _builtins.int
-    """Actors with queued or running calls that have completed none for five seconds."""
+    """Actors that have queued or running calls, but have not completed a call for five seconds."""
     mailbox_calls: _builtins.int
-    """Calls that wait in mailboxes or run."""
+    """The number of queued and running calls."""
     stored_calls: _builtins.int
     """Accepted calls that wait in the store until memory is available."""
     sessions: _builtins.int
@@ -113,7 +115,7 @@ class TypeActivity(_message.Message):
 
 
 class ActionActivity(_message.Message):
-    """The turns of an action."""
+    """The turn statistics of one action."""
     DESCRIPTOR: _descriptor.Descriptor
     ACTION_FIELD_NUMBER: _typing.Literal[1]
     WAIT_FIELD_NUMBER: _typing.Literal[2]
@@ -121,10 +123,12 @@ class ActionActivity(_message.Message):
     COMMIT_FIELD_NUMBER: _typing.Literal[4]
     FAILURES_FIELD_NUMBER: _typing.Literal[5]
     action: _builtins.str
-    """The action's name, or "(other)" for the actions beyond the node's limit on separate counters."""
+    """The action's name. A node keeps separate counters for a limited number of actions, and combines the rest under the
+    name "(other)".
+    """
     @_builtins.property
     def wait(self) -> Timing:
-        """From a call's arrival at its actor until its turn began."""
+        """The time from a call's arrival at its actor until the start of its turn."""
         ...
     @_builtins.property
     def host(self) -> Timing:
@@ -151,18 +155,18 @@ class ActionActivity(_message.Message):
 
 
 class Timing(_message.Message):
-    """A histogram of times."""
+    """A histogram of durations."""
     DESCRIPTOR: _descriptor.Descriptor
     COUNT_FIELD_NUMBER: _typing.Literal[1]
     SUM_MICROS_FIELD_NUMBER: _typing.Literal[2]
     BUCKETS_FIELD_NUMBER: _typing.Literal[3]
     count: _builtins.int
-    """The number of recorded times."""
+    """The number of recorded durations."""
     sum_micros: _builtins.int
-    """Their sum, in microseconds."""
+    """The sum of the recorded durations, in microseconds."""
     @_builtins.property
     def buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """How many of them fell into each bucket, not cumulative. Empty if there are none."""
+        """The number of recorded durations in each bucket, not cumulative. Empty if `count` is 0."""
         ...
     def __init__(
         self,
@@ -184,13 +188,13 @@ class ListFailuresRequest(_message.Message):
     system: _builtins.str
     """The system. Empty means "default"."""
     type: _builtins.str
-    """Only of this type. Empty means all."""
+    """The actor type whose failures to list. Empty means all types."""
     key: _builtins.str
-    """Only of the actor with this key. Empty means all."""
+    """The key of the actor whose failures to list. Empty means all actors."""
     limit: _builtins.int
-    """How many at most; 0 means 20, and 200 is the limit."""
+    """The maximum number of failures to return, at most 200; 0 means 20."""
     request_id: _builtins.str
-    """Only of the call with this request id. Empty means all."""
+    """The request id of the call whose failures to list. Empty means all calls."""
     def __init__(
         self,
         *,
@@ -209,7 +213,7 @@ class ListFailuresResponse(_message.Message):
     SILENT_NODES_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[EndedTurn]:
-        """The failures, newest first, without values."""
+        """The failed turns, newest first, without their arguments, replies and states."""
         ...
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -259,14 +263,14 @@ class EndedTurn(_message.Message):
     host_micros: _builtins.int
     """How long the host took, including the network round trip."""
     commit_micros: _builtins.int
-    """How long it took from then until it was durable; 0 without a commit."""
+    """The time from the host's result until the turn was durable; 0 if nothing was committed."""
     attempt: _builtins.int
-    """How often the call has been handed to a host, counted from 1."""
+    """The attempt number: how many times the call has been sent to a host, starting at 1."""
     node_id: _builtins.int
     """The node that owns the actor."""
     @_builtins.property
     def host(self) -> HostRef:
-        """The host that ran it."""
+        """The host that ran the turn."""
         ...
     @_builtins.property
     def caller(self) -> _callboard_type_v1_type_pb2.ActorId:
@@ -276,13 +280,15 @@ class EndedTurn(_message.Message):
     """The W3C trace id of the call, in hexadecimal. Empty if it has none."""
     @_builtins.property
     def error(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Set if the turn failed. Without details and metadata, and with at most 2 KiB of its message."""
+        """The error, if the turn failed. Its details and metadata are omitted, and its message is truncated to 2 KiB."""
         ...
     stack_trace: _builtins.str
-    """Where in the host's code it failed, as the host prints it; at most 8 KiB. Empty for errors that the action declared."""
+    """The host's stack trace, at most 8 KiB. Empty for an error that the action returned deliberately."""
     @_builtins.property
     def argument(self) -> TracedValue:
-        """The argument. This field and the next three are set only if values were requested and the value exists."""
+        """The call's argument. The argument, the reply and the two states are set only if TraceTurnsRequest.values is true. A
+        value that does not exist is left unset.
+        """
         ...
     @_builtins.property
     def reply(self) -> TracedValue:
@@ -338,7 +344,7 @@ class HostRef(_message.Message):
     remote_address: _builtins.str
     """The host's address."""
     version: _builtins.str
-    """The version of its code; empty if it names none."""
+    """The version of the host's code; empty if the host did not report one."""
     def __init__(
         self,
         *,
@@ -359,14 +365,16 @@ class TracedValue(_message.Message):
     JSON_FIELD_NUMBER: _typing.Literal[4]
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
-        """The value; without its data if it is cut."""
+        """The encoded value. Its data is omitted if `cut` is true."""
         ...
     bytes: _builtins.int
     """The value's size in bytes."""
     cut: _builtins.bool
-    """True if it is larger than the trace allows."""
+    """True if the data was omitted because it is larger than TraceTurnsRequest.value_bytes."""
     json: _builtins.str
-    """The value as JSON text. Empty if it is cut, or neither JSON nor a message of the type's protos."""
+    """The value as JSON text. Empty if `cut` is true, or if the value is neither JSON nor a protobuf message that the
+    actor type has registered.
+    """
     def __init__(
         self,
         *,
@@ -397,23 +405,25 @@ class TraceTurnsRequest(_message.Message):
     type: _builtins.str
     """The actor type to trace."""
     key: _builtins.str
-    """Only of the actor with this key. Empty means all."""
+    """The key of the actor to trace. Empty means all actors."""
     action: _builtins.str
-    """Only of this action. Empty means all."""
+    """The action to trace. Empty means all actions."""
     errors: _builtins.bool
-    """Only turns that failed."""
+    """True to trace only turns that failed."""
     slower_than_micros: _builtins.int
-    """Only turns whose wait, host and commit times add up to at least this many microseconds."""
+    """The minimum duration of a traced turn, in microseconds. The duration is the sum of wait_micros, host_micros and
+    commit_micros.
+    """
     values: _builtins.bool
-    """Send arguments, replies and states too."""
+    """True to send arguments, replies and states too."""
     count: _builtins.int
-    """End after this many turns; 0 means 100, and 100,000 is the limit."""
+    """The number of turns after which the trace ends. 0 means 100, and 100,000 is the limit."""
     rate: _builtins.int
     """The maximum turns per second from each node; additional turns are dropped. 0 means 10, and 1,000 is the limit."""
     lasts_ms: _builtins.int
-    """End after this many milliseconds; 0 means a minute, and an hour is the limit."""
+    """How long the trace runs, in milliseconds. 0 means a minute, and an hour is the limit."""
     value_bytes: _builtins.int
-    """Cut values that are larger than this many bytes; 0 means 4 KiB, and 256 KiB is the limit."""
+    """The size above which a value's data is omitted, in bytes. 0 means 4 KiB, and 256 KiB is the limit."""
     def __init__(
         self,
         *,
@@ -445,7 +455,7 @@ class TraceTurnsResponse(_message.Message):
     """The number of turns dropped since the previous message, because of the rate limit or a slow reader."""
     @_builtins.property
     def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Nodes whose turns are missing from here on."""
+        """Nodes that did not respond. Their turns are missing from the rest of the trace."""
         ...
     def __init__(
         self,
@@ -477,11 +487,11 @@ class PendingCall(_message.Message):
     channel: _builtins.str
     """The channel of a broadcast."""
     request_id: _builtins.str
-    """The request id. CancelCall takes it until the call is due."""
+    """The request id. Until the call is due, you can cancel it by passing this id to CancelCall."""
     due_at_ms: _builtins.int
-    """When it is due, in Unix milliseconds; 0 for at once."""
+    """When the call is due, in Unix milliseconds; 0 means immediately."""
     created_at_ms: _builtins.int
-    """When its turn ended, in Unix milliseconds."""
+    """When the turn that created the call ended, in Unix milliseconds."""
     def __init__(
         self,
         *,

@@ -26,6 +26,8 @@ class InsightService:
     GET_ACTIVITY = Rpc("/callboard.control.v1.InsightService/GetActivity", GetActivityRequest, GetActivityResponse)
     """Returns turn counts and timings by type and action. Counters are cumulative: subtract two responses to get rates."""
     LIST_FAILURES = Rpc("/callboard.control.v1.InsightService/ListFailures", ListFailuresRequest, ListFailuresResponse)
-    """Lists the newest turns that failed, as their hosts saw them. Nodes keep a few of each action and reason, in memory."""
+    """Lists the most recent failed turns, with the errors that their hosts reported. Nodes keep only a few failures in
+    memory for each combination of action and error reason.
+    """
     TRACE_TURNS = StreamRpc("/callboard.control.v1.InsightService/TraceTurns", TraceTurnsRequest, TraceTurnsResponse)
     """Streams turns as they complete, until a limit is reached. The first message is empty and marks the start."""

@@ -17,7 +17,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 
 class Amounts(_message.Message):
-    """A system's limits or usage. An unset field means unlimited for limits, and not measured for usage."""
+    """Either a system's limits or its usage. An unset limit means "unlimited". An unset usage means "not measured"."""
     DESCRIPTOR: _descriptor.Descriptor
     CALLS_PER_SECOND_FIELD_NUMBER: _typing.Literal[1]
     CONCURRENT_CALLS_FIELD_NUMBER: _typing.Literal[2]
@@ -28,7 +28,7 @@ class Amounts(_message.Message):
     calls_per_second: _builtins.int
     """Calls per second."""
     concurrent_calls: _builtins.int
-    """Calls that run or wait at a time."""
+    """The number of calls that are queued or running at the same time."""
     actors: _builtins.int
     """Actors with a stored state."""
     stored_bytes: _builtins.int
@@ -36,7 +36,7 @@ class Amounts(_message.Message):
     schedules: _builtins.int
     """Schedules, including delayed calls."""
     streams: _builtins.int
-    """Streams of calls and subscriptions that are open at a time."""
+    """The number of call streams and subscriptions that are open at the same time."""
     def __init__(
         self,
         *,
@@ -130,7 +130,7 @@ class DeleteQuotaRequest(_message.Message):
 
 
 class DeleteQuotaResponse(_message.Message):
-    """The system has no quota."""
+    """Confirms that the system no longer has a quota."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 

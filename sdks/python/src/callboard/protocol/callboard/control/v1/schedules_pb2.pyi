@@ -65,7 +65,7 @@ class ScheduleSpec(_message.Message):
     MAX_FIRINGS_FIELD_NUMBER: _typing.Literal[16]
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """The actor that is called; an empty system is the schedule's own."""
+        """The actor to call. An empty system means the schedule's system."""
         ...
     action: _builtins.str
     """The action that it calls."""
@@ -82,37 +82,48 @@ class ScheduleSpec(_message.Message):
         """Metadata to send with each call."""
         ...
     at_ms: _builtins.int
-    """Once, at this time, in milliseconds since 1970."""
+    """The time at which the schedule fires once, in Unix milliseconds."""
     delay_ms: _builtins.int
-    """Once, this many milliseconds after the schedule is created."""
+    """The delay after which the schedule fires once, in milliseconds from its creation."""
     interval_ms: _builtins.int
-    """Repeatedly at this interval in milliseconds, from starts_at_ms or the creation time. At least 100."""
+    """The interval between firings, in milliseconds. It must be at least 100. The intervals are counted from
+    starts_at_ms, or from the creation time if starts_at_ms is not set.
+    """
     cron: _builtins.str
-    """A cron line with five or six fields (seconds first) or one of @hourly, @daily, @weekly, @monthly, @yearly."""
+    """A cron expression: five fields, six fields with seconds first, or one of @hourly, @daily, @weekly, @monthly,
+    @yearly.
+    """
     interval_months: _builtins.int
-    """Repeatedly at this interval in calendar months, on the day and time of starts_at_ms or of the creation time. A
-    month without that day uses its last day: January 31 is followed by February 28 and March 31.
+    """The interval between firings, in calendar months. The day of the month and the time of day come from
+    starts_at_ms, or else from the creation time. A month without that day uses its last day: January 31 is followed
+    by February 28 and March 31.
     """
     time_zone: _builtins.str
-    """The time zone for cron and interval_months, such as `Europe/Berlin`; empty means UTC. When the clocks change, a
-    skipped time fires at the first instant after the gap, and a repeated time fires only the first time. An hourly
-    expression such as `0 * * * *` does not fire for the gap and keeps firing in the repeated hour. An expression with
-    a wildcard or step in its minutes or hours, such as `*/15 1-2 * * *`, also keeps firing in the repeated hour.
+    """The time zone for cron and interval_months, such as `Europe/Berlin`; empty means UTC.
+
+    If the clocks move forward and skip a due time, the schedule fires at the first instant after the gap. An hourly
+    expression such as `0 * * * *` is an exception: it does not make up for the skipped time.
+
+    If the clocks move back and repeat a due time, the schedule fires only the first time. However, an expression with
+    a wildcard or step in its minutes or hours keeps firing in the repeated hour. Examples are `0 * * * *` and
+    `*/15 1-2 * * *`.
     """
     jitter_ms: _builtins.int
     """The maximum delay added to each occurrence, in milliseconds. Delays are spread evenly and do not change on retry."""
     overlap: _builtins.int
     """What to do when the previous occurrence is still running."""
     catchup_window_ms: _builtins.int
-    """The maximum delay of a late occurrence, in milliseconds; after that it counts as missed. With 0, a late occurrence
-    fires until the next one is due, and for at least a minute. A one-time schedule then fires after any delay.
+    """How late an occurrence may fire, in milliseconds. An occurrence that is later than this counts as missed.
+
+    0 selects the default: a late occurrence may fire until the next one is due, and always within the first minute. A
+    one-time schedule has no default limit.
     """
     starts_at_ms: _builtins.int
-    """No occurrence before this time; 0 for none."""
+    """The earliest time at which the schedule may fire, in Unix milliseconds; 0 means no limit."""
     ends_at_ms: _builtins.int
-    """No occurrence after this time; 0 for none."""
+    """The latest time at which the schedule may fire, in Unix milliseconds; 0 means no limit."""
     max_firings: _builtins.int
-    """Ends after this many firings; 0 for no limit."""
+    """The number of firings after which the schedule ends. 0 means no limit."""
     def __init__(
         self,
         *,
@@ -167,21 +178,21 @@ class Schedule(_message.Message):
     paused: _builtins.bool
     """True if the schedule is paused."""
     generation: _builtins.int
-    """Raised with each update; a part of the request ids of its calls."""
+    """A counter that increases with each update. It is part of the request id of each call that the schedule makes."""
     next_ms: _builtins.int
-    """When it is due next, in milliseconds since 1970, jitter included; 0 if it has ended."""
+    """The next due time including jitter, in Unix milliseconds; 0 if the schedule has ended."""
     fired: _builtins.int
-    """How often it fired."""
+    """The number of times that the schedule has fired."""
     missed: _builtins.int
-    """How many occurrences were missed: too late, paused, or skipped."""
+    """The number of occurrences that did not fire because they were too late, were due during a pause, or were skipped."""
     failed: _builtins.int
-    """How many firings ended with an error of the call."""
+    """The number of firings whose call failed."""
     last_fired_ms: _builtins.int
-    """The newest firing, in milliseconds since 1970; 0 if there was none."""
+    """When the schedule last fired, in Unix milliseconds; 0 if it has never fired."""
     last_error: _builtins.str
     """Why the newest firing failed; empty if it did not."""
     created_ms: _builtins.int
-    """When it was made, in milliseconds since 1970."""
+    """When the schedule was created, in Unix milliseconds."""
     def __init__(
         self,
         *,
@@ -213,7 +224,9 @@ class CreateScheduleRequest(_message.Message):
     system: _builtins.str
     """The system; empty means `default`. It is created if it does not exist."""
     name: _builtins.str
-    """Unique within the system: 1 to 128 bytes without control characters. Generated if empty."""
+    """The schedule's name, which is unique within the system. It must have 1 to 128 bytes and no control characters. If
+    it is empty, the server generates a name.
+    """
     @_builtins.property
     def spec(self) -> ScheduleSpec:
         """The schedule's timing and call."""
@@ -221,14 +234,16 @@ class CreateScheduleRequest(_message.Message):
     paused: _builtins.bool
     """True to create the schedule in the paused state."""
     request_id: _builtins.str
-    """The idempotency key, at most 128 bytes. A retry within ten minutes creates nothing, and a delay is measured from
-    the attempt that created the schedule. Use a new UUID for each schedule and keep it for all attempts. If empty, a
-    retry does nothing while the schedule exists, or once it has fired at its at_ms. Ignored while the cluster has
-    nodes of an older version.
+    """The idempotency key, at most 128 bytes. Generate a new UUID for each schedule, and send it with every attempt. A
+    retry within ten minutes then neither creates a second schedule nor restarts the schedule's delay.
+
+    Without an idempotency key, a retry is recognised only if the schedule still exists, or if it has already fired at
+    its at_ms. The key is ignored while the cluster has nodes of an older version.
     """
     replace: _builtins.bool
-    """True to replace the spec of an existing schedule with this name, as UpdateSchedule does; a delay is measured from
-    now. If false, an existing schedule with a different spec is a conflict. Older nodes treat this as false.
+    """Decides what happens if a schedule with this name exists. If true, its spec is replaced as by UpdateSchedule, and
+    delay_ms is counted from now. If false, the request fails with a conflict unless the specs are equal. Older nodes
+    treat this field as false.
     """
     def __init__(
         self,
@@ -250,7 +265,7 @@ class CreateScheduleResponse(_message.Message):
     GONE_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def schedule(self) -> Schedule:
-        """The schedule. If `gone` is true, it is the schedule as requested, without a next time."""
+        """The schedule. If `gone` is true, this field only repeats the requested schedule, and has no next due time."""
         ...
     gone: _builtins.bool
     """True if an earlier attempt with this request id created the schedule, and it has since fired or been deleted."""
@@ -279,7 +294,7 @@ class UpdateScheduleRequest(_message.Message):
         """The new timing and call."""
         ...
     if_generation: _builtins.int
-    """Refuse unless the schedule has this generation; 0 for any."""
+    """The expected Schedule.generation. The update is rejected if the schedule has another generation. 0 skips the check."""
     def __init__(
         self,
         *,
@@ -350,7 +365,7 @@ class ListSchedulesRequest(_message.Message):
     system: _builtins.str
     """The system; empty means `default`."""
     name_prefix: _builtins.str
-    """Only names with this prefix."""
+    """The prefix that a schedule's name must have."""
     page_size: _builtins.int
     """The maximum number of schedules, at most 1,000; 0 means 100."""
     page_token: _builtins.str
@@ -499,7 +514,7 @@ class DeleteScheduleRequest(_message.Message):
     """The name within the system."""
     request_id: _builtins.str
     """The idempotency key, as in CreateScheduleRequest. A retry within ten minutes does not delete a newer schedule with
-    the same name. If empty, a retry deletes again.
+    the same name. Without an idempotency key, a retry would delete that newer schedule.
     """
     def __init__(
         self,
@@ -527,9 +542,9 @@ class PreviewScheduleRequest(_message.Message):
         """The spec to preview."""
         ...
     count: _builtins.int
-    """The number of times to return, at most 1,000; 0 means 5."""
+    """The number of firing times to return, at most 1,000; 0 means 5."""
     after_ms: _builtins.int
-    """Return times after this one, in Unix milliseconds; 0 means now."""
+    """The time after which the preview starts, in Unix milliseconds; 0 means now."""
     def __init__(
         self,
         *,
@@ -546,7 +561,7 @@ class PreviewScheduleResponse(_message.Message):
     TIMES_MS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def times_ms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """In milliseconds since 1970, without jitter. Fewer than asked for if the schedule ends."""
+        """The times in Unix milliseconds, without jitter. There are fewer than `count` if the schedule would end earlier."""
         ...
     def __init__(
         self,

@@ -38,8 +38,8 @@ class SchedulesService:
     been deleted.
     """
     UPDATE_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/UpdateSchedule", UpdateScheduleRequest, UpdateScheduleResponse)
-    """Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. An
-    interval without starts_at_ms restarts when the spec changes.
+    """Replaces a schedule's spec. The counters are kept, and occurrences that were already due are not affected. If the
+    spec changes and has no starts_at_ms, its interval is counted from the time of the update.
     """
     GET_SCHEDULE = Rpc("/callboard.control.v1.SchedulesService/GetSchedule", GetScheduleRequest, GetScheduleResponse)
     """Describes a schedule."""

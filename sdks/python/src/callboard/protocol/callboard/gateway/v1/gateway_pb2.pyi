@@ -34,8 +34,8 @@ class InvokeMode(_enum.IntEnum, metaclass=_EnumType):
     INVOKE_MODE_SYNC = 1
     """Respond when the action has run."""
     INVOKE_MODE_ASYNC = 2
-    """Respond when the call is accepted. For durable actors acceptance is committed: the call survives any crash and its
-    deadline no longer applies.
+    """Respond as soon as the call is accepted. A call to a durable actor is stored first. From then on, the call survives
+    any crash and its deadline no longer applies.
     """
 INVOKE_MODE_UNSPECIFIED: _typing.Final = InvokeMode.INVOKE_MODE_UNSPECIFIED
 INVOKE_MODE_SYNC: _typing.Final = InvokeMode.INVOKE_MODE_SYNC
@@ -71,47 +71,56 @@ class InvokeRequest(_message.Message):
         ...
     @_builtins.property
     def json(self) -> _google_protobuf_struct_pb2.Value:
-        """The argument as JSON, for clients without the actor's protos. If the action has a protobuf request type the
-        server converts by the ProtoJSON rules, otherwise the actor receives the JSON text. The reply comes back as JSON; a
-        number that a double cannot hold comes as a string there, as ProtoJSON writes 64-bit integers.
+        """The argument as JSON, for clients without the actor's protos. If the action takes a protobuf message, the server
+        converts the JSON by the ProtoJSON rules. Otherwise the actor receives the JSON text.
+
+        The reply is returned as JSON too. A number in the reply that does not fit in a double is returned as a string,
+        like a 64-bit integer in ProtoJSON.
         """
         ...
     json_text: _builtins.str
     """The argument as JSON text, which preserves numbers exactly. The reply is returned as JSON text."""
     request_id: _builtins.str
-    """The idempotency key, unique per actor and the same on every retry, 1 to 128 bytes. An action is applied at most
-    once per id. If empty, the server generates one, so a retry counts as a new call.
+    """The idempotency key, 1 to 128 bytes long. Use a different id for each call to an actor, and reuse that id when you
+    retry the call. An action is applied at most once per id. If the field is empty, the server generates an id, so a
+    retry counts as a new call.
     """
     created_at_ms: _builtins.int
-    """The time of the first attempt, in Unix milliseconds by the caller's clock; the same on every retry. Calls older
-    than the server's outcome window are rejected with REQUEST_EXPIRED. 0 means unknown. In that case, unless age_ms is
-    set, the server uses the timestamp in the request id if that is a hyphenated UUIDv7. For other ids it searches all
-    stored outcomes, which is slower, and cannot distinguish a retry from a new call once the window has passed.
+    """The time of the first attempt, in Unix milliseconds by the caller's clock. Send the same value on every retry. If
+    the call is so old that its stored outcome may have expired, the server rejects it with REQUEST_EXPIRED.
+
+    0 means unknown. If age_ms is not set either, the behaviour depends on the request id:
+
+    - If the id is a hyphenated UUIDv7, the server uses the timestamp in the id.
+    - Otherwise the server searches all stored outcomes, which is slower. A retry that arrives after its outcome has
+      expired runs as a new call.
     """
     timeout_ms: _builtins.int
-    """How long the caller waits, in milliseconds. 0 means the default (30 s). On Invoke, grpc-timeout counts too and the
-    shorter one wins.
+    """How long the caller waits, in milliseconds. 0 means the default (30 s). If an Invoke request also has a
+    grpc-timeout header, the shorter timeout applies.
     """
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Text that travels with the call to the action: at most 64 entries and 8 KiB in all. "traceparent" and "tracestate\"
-        carry W3C trace context.
+        """Key-value pairs that are passed to the action: at most 64 entries and 8 KiB in total. The entries "traceparent" and
+        "tracestate" carry the W3C trace context.
         """
         ...
     mode: _builtins.int
     """Whether to wait for the action to end."""
     delay_ms: _builtins.int
-    """Delays the call by this many milliseconds after it is accepted. The response only confirms the acceptance."""
+    """How long to delay the call after it is accepted, in milliseconds. The response only confirms the acceptance."""
     due_at_ms: _builtins.int
-    """Makes the call at this time, in milliseconds since 1970. Only one of delay_ms and due_at_ms may be set."""
+    """The time at which to make the call, in Unix milliseconds. Only one of delay_ms and due_at_ms may be set."""
     age_ms: _builtins.int
     """The time since the first attempt, in milliseconds; 0 on the first attempt. If set, it overrides created_at_ms, so
     that calls work even if the caller's clock is wrong. Older nodes use created_at_ms.
     """
     after_request_id: _builtins.str
-    """Keeps calls in order when one is refused: the request id of this client's previous call to the same actor, if that call
-    has no final answer yet. Unless the actor has accepted that call, this one is refused with OUT_OF_ORDER. Send it again
-    after that call was sent again or answered. Ignored for pools and delayed calls.
+    """The request id of this call's predecessor, which is the client's previous call to the same actor. Set it while the
+    predecessor has no final result, so that the calls stay in order even if the predecessor is refused.
+
+    If the actor has not accepted the predecessor, this call is refused with OUT_OF_ORDER. Resend this call after you
+    have resent the predecessor or received its result. The field is ignored for pooled types and delayed calls.
     """
     def __init__(
         self,
@@ -159,16 +168,16 @@ class InvokeResponse(_message.Message):
     request_id: _builtins.str
     """The request id that the call ran under. On InvokeStream, set only if the server generated it."""
     revision: _builtins.int
-    """The revision of the actor's state that the reply was computed on or produced. 0 for types without durable state."""
+    """The revision of the state that the action read or produced. 0 for types without durable state."""
     durable: _builtins.bool
-    """For asynchronous calls: true if acceptance is committed, false if it is only in memory. For synchronous calls: true
-    if the effect is committed.
+    """For an asynchronous call, true if the call is stored, and false if it is only in memory. For a synchronous call,
+    true if the turn's changes are committed.
     """
     schedule: _builtins.str
-    """The one-shot schedule that will make the call, if it is to be made later."""
+    """For a delayed call, the name of the one-time schedule that will make the call."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What the action attached for its caller; see callboard.host.v1.TurnResult.reply_metadata."""
+        """The reply metadata that the action set; see callboard.host.v1.TurnResult.reply_metadata."""
         ...
     def __init__(
         self,
@@ -209,7 +218,9 @@ class StreamActionResponse(_message.Message):
     END_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def message(self) -> InvokeResponse:
-        """A message, in `reply`. The first one has the request id too, and the metadata that was attached before it."""
+        """One message from the action, held in the `reply` field. The first message also carries the request id, and any
+        reply metadata that the action has set so far.
+        """
         ...
     @_builtins.property
     def end(self) -> InvokeResponse:
@@ -236,7 +247,7 @@ class InvokeStreamRequest(_message.Message):
         ...
     @_builtins.property
     def cancels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Stream ids (StreamCall.stream_id) of calls whose caller no longer waits."""
+        """The calls to cancel, identified by StreamCall.stream_id."""
         ...
     def __init__(
         self,
@@ -252,7 +263,9 @@ class StreamCall(_message.Message):
     STREAM_ID_FIELD_NUMBER: _typing.Literal[1]
     CALL_FIELD_NUMBER: _typing.Literal[2]
     stream_id: _builtins.int
-    """Chosen by the caller; unique among the calls in flight on this stream."""
+    """An id that matches the call to its reply. The caller chooses it, and it must be unique among the calls in flight on
+    this stream.
+    """
     @_builtins.property
     def call(self) -> InvokeRequest:
         """The call."""
@@ -288,7 +301,7 @@ class StreamReply(_message.Message):
     RESPONSE_FIELD_NUMBER: _typing.Literal[2]
     ERROR_FIELD_NUMBER: _typing.Literal[3]
     stream_id: _builtins.int
-    """The caller's number for the call."""
+    """The StreamCall.stream_id of the call."""
     @_builtins.property
     def response(self) -> InvokeResponse:
         """The action's reply."""
@@ -314,7 +327,7 @@ class SpawnRequest(_message.Message):
     ACTORS_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
     def actors(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_type_v1_type_pb2.ActorId]:
-        """At most 1,000 actors."""
+        """The actors to activate. A request may list at most 1,000."""
         ...
     def __init__(
         self,
@@ -350,10 +363,10 @@ class SpawnResult(_message.Message):
         ...
     @_builtins.property
     def error(self) -> _callboard_type_v1_type_pb2.CallError:
-        """Set if it could not be activated."""
+        """The error, if the actor could not be activated."""
         ...
     revision: _builtins.int
-    """The revision of the state that it was activated with; 0 if it had none."""
+    """The revision of the actor's state at activation; 0 if the actor had no state."""
     def __init__(
         self,
         *,
@@ -377,7 +390,7 @@ class GetStateRequest(_message.Message):
     as_json: _builtins.bool
     """True to receive the state as JSON too, where it can be converted."""
     as_json_text: _builtins.bool
-    """True to receive it as JSON text too, in which every number is as it is stored."""
+    """True to also receive the state as JSON text, which preserves numbers exactly."""
     def __init__(
         self,
         *,
@@ -513,7 +526,7 @@ class SubscribeRequest(_message.Message):
     """The system; empty means `default`."""
     @_builtins.property
     def channels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The channels, 1 to 64."""
+        """The channels to subscribe to. A request must list 1 to 64 channels."""
         ...
     resume_token: _builtins.str
     """The last resume token received on an earlier stream. Empty to receive only new messages."""
@@ -545,7 +558,7 @@ class SubscribeResponse(_message.Message):
         ...
     @_builtins.property
     def missed(self) -> Missed:
-        """Messages were lost to this subscriber."""
+        """A notice that the subscriber missed messages."""
         ...
     def __init__(
         self,
@@ -627,7 +640,7 @@ class ChannelMessage(_message.Message):
 
 
 class Missed(_message.Message):
-    """Messages were lost to this subscriber, because it was too slow or came back too late."""
+    """A notice that the subscriber missed messages, because it read too slowly or resumed too late."""
     DESCRIPTOR: _descriptor.Descriptor
     MESSAGES_FIELD_NUMBER: _typing.Literal[1]
     messages: _builtins.int

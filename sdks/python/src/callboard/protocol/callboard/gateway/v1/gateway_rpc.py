@@ -30,14 +30,14 @@ from .gateway_pb2 import (
 
 
 class GatewayService:
-    """Calls to actors, from any gRPC client. Errors are google.rpc.Status with ErrorInfo, and RetryInfo where a retry is
-    safe; see callboard.type.v1.CallError for the meaning of their fields.
+    """Lets any gRPC client call actors. An error is a google.rpc.Status with an ErrorInfo detail. If a retry is safe, it
+    also has a RetryInfo detail. See callboard.type.v1.CallError for the meaning of their fields.
     """
     INVOKE = Rpc("/callboard.gateway.v1.GatewayService/Invoke", InvokeRequest, InvokeResponse)
     """Runs one action and returns its reply."""
     INVOKE_STREAM = StreamRpc("/callboard.gateway.v1.GatewayService/InvokeStream", InvokeStreamRequest, InvokeStreamResponse)
     """Runs many actions over one stream. Calls to one actor start in the order in which they were sent; replies come in
-    any order. The cheapest way to call, and the one that SDK clients use.
+    any order. This method has the lowest overhead per call, and the SDK clients use it.
     """
     STREAM_ACTION = StreamRpc("/callboard.gateway.v1.GatewayService/StreamAction", StreamActionRequest, StreamActionResponse)
     """Runs a streaming action and streams its messages. Messages are sent before the turn commits; the turn has committed
@@ -48,7 +48,7 @@ class GatewayService:
     GET_STATE = Rpc("/callboard.gateway.v1.GatewayService/GetState", GetStateRequest, GetStateResponse)
     """Reads the committed state of one actor. Does not activate it and needs no host."""
     PUBLISH = Rpc("/callboard.gateway.v1.GatewayService/Publish", PublishRequest, PublishResponse)
-    """Publishes a message to a channel. Returns once delivery to all exactly-once subscribers is guaranteed. A retry with
+    """Publishes a message to a channel. Returns once delivery to all DELIVER_EVERY subscribers is guaranteed. A retry with
     the same request id does not publish the message again.
     """
     SUBSCRIBE = StreamRpc("/callboard.gateway.v1.GatewayService/Subscribe", SubscribeRequest, SubscribeResponse)

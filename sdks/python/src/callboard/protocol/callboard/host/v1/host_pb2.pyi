@@ -90,7 +90,7 @@ class HostFrame(_message.Message):
         ...
     @_builtins.property
     def state_missing(self) -> StateMissing:
-        """Deprecated: every run carries its full state."""
+        """Deprecated: every TurnRun carries the actor's full state."""
         ...
     @_builtins.property
     def alive(self) -> TurnsAlive:
@@ -154,7 +154,7 @@ class NodeFrame(_message.Message):
         ...
     @_builtins.property
     def deactivated(self) -> Deactivated:
-        """Deprecated: no node sends it, because no host keeps state between runs."""
+        """Deprecated: nodes do not send this frame, because hosts do not cache state."""
         ...
     @_builtins.property
     def ping(self) -> Ping:
@@ -218,15 +218,17 @@ class Hello(_message.Message):
     runtime: _builtins.str
     """The language runtime, for display; for example "CPython 3.11.7"."""
     instance_id: _builtins.str
-    """Chosen by the host process at start, the same on each of its sessions; a UUID."""
+    """A UUID that identifies the host process. The host generates it at startup and uses it for all of its sessions."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Facts about the host that placement may use. "version" names the version of its code, for rollouts."""
+        """Labels that describe the host, which the node may use for placement. The label "version" is the version of the
+        host's code, which rollouts refer to.
+        """
         ...
     credits: _builtins.int
-    """The maximum number of concurrent turns on this session. At least 1."""
+    """The maximum number of concurrent turns on this session. It must be at least 1."""
     state_cache_bytes: _builtins.int
-    """Deprecated, and 0: every run carries its state in full."""
+    """Deprecated and always 0: every TurnRun carries the actor's full state."""
     def __init__(
         self,
         *,
@@ -285,7 +287,9 @@ class Welcome(_message.Message):
 
 
 class Limits(_message.Message):
-    """Limits of a session. A frame over a limit fails its turn, or ends the session where it cannot be tied to a turn."""
+    """The limits of a session. If a frame exceeds a limit, the turn that it belongs to fails. If the node cannot attribute
+    the frame to a turn, it ends the session.
+    """
     DESCRIPTOR: _descriptor.Descriptor
     MESSAGE_BYTES_MAX_FIELD_NUMBER: _typing.Literal[1]
     PAYLOAD_BYTES_MAX_FIELD_NUMBER: _typing.Literal[2]
@@ -298,7 +302,7 @@ class Limits(_message.Message):
     state_bytes_max: _builtins.int
     """Largest state of one actor, in bytes."""
     run_turns_max: _builtins.int
-    """Most turns in one run."""
+    """The maximum number of turns in one TurnRun."""
     def __init__(
         self,
         *,
@@ -310,14 +314,16 @@ class Limits(_message.Message):
 
 
 class Register(_message.Message):
-    """Offers actor types. Sending a type again replaces this session's offer of it."""
+    """Registers the actor types that the host can run. Registering a type again replaces this session's earlier
+    registration of that type.
+    """
     DESCRIPTOR: _descriptor.Descriptor
     REGISTER_ID_FIELD_NUMBER: _typing.Literal[1]
     SYSTEM_FIELD_NUMBER: _typing.Literal[2]
     TYPES_FIELD_NUMBER: _typing.Literal[3]
     DESCRIPTOR_SET_FIELD_NUMBER: _typing.Literal[4]
     register_id: _builtins.int
-    """Chosen by the host, repeated in Registered."""
+    """An id that the host chooses. The node returns it in Registered."""
     system: _builtins.str
     """The system that the types belong to. Empty means "default". It is created if it does not exist."""
     @_builtins.property
@@ -345,7 +351,7 @@ class Registered(_message.Message):
     ERROR_FIELD_NUMBER: _typing.Literal[2]
     VIEW_VERSION_FIELD_NUMBER: _typing.Literal[3]
     register_id: _builtins.int
-    """The number from Register."""
+    """The Register.register_id of the request."""
     @_builtins.property
     def error(self) -> _callboard_type_v1_type_pb2.CallError:
         """Set if the types were rejected, for example because they conflict with the registered definitions."""
@@ -363,7 +369,7 @@ class Registered(_message.Message):
 
 
 class StateToken(_message.Message):
-    """Deprecated: no node sends it. Named a state that the host had produced and kept."""
+    """Deprecated: nodes do not send this message. It referred to a state that the host had cached."""
     DESCRIPTOR: _descriptor.Descriptor
     EPOCH_FIELD_NUMBER: _typing.Literal[1]
     TURN_ID_FIELD_NUMBER: _typing.Literal[2]
@@ -380,9 +386,9 @@ class StateToken(_message.Message):
 
 
 class TurnRun(_message.Message):
-    """Consecutive turns of one actor. The host runs them strictly in order, each on the state that the previous one left,
-    and answers each with its own TurnResult; a turn that fails leaves the state as it was. A host never runs two turns of
-    one activation at the same time.
+    """A run: a batch of consecutive turns of one actor. The host executes the turns strictly in order, and sends one
+    TurnResult for each. Each turn starts from the state that the previous turn produced. A failed turn leaves the state
+    unchanged. A host never runs two turns of one activation at the same time.
     """
     DESCRIPTOR: _descriptor.Descriptor
     ACTOR_FIELD_NUMBER: _typing.Literal[1]
@@ -399,14 +405,16 @@ class TurnRun(_message.Message):
     activation_id: _builtins.int
     """Identifies the activation. Changes each time the actor is activated."""
     epoch: _builtins.int
-    """The epoch of the actor's shard. (epoch, Turn.revision) is a fencing token for effects outside Callboard."""
+    """The epoch of the actor's shard. An action can use the pair (epoch, Turn.revision) as a fencing token when it writes
+    to an external system.
+    """
     @_builtins.property
     def state_full(self) -> _callboard_type_v1_type_pb2.Payload:
         """The state in full."""
         ...
     @_builtins.property
     def state_token(self) -> StateToken:
-        """Deprecated: no node sends it, because no host keeps state between runs."""
+        """Deprecated: nodes do not set this field, because hosts do not cache state."""
         ...
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -448,7 +456,9 @@ class Turn(_message.Message):
     READ_ONLY_FIELD_NUMBER: _typing.Literal[12]
     WINDOW_BYTES_FIELD_NUMBER: _typing.Literal[13]
     turn_id: _builtins.int
-    """Identifies this dispatch. A turn that is run again has a new id, and a result for an old id is dropped."""
+    """The id of this attempt to run the turn. A turn that is run again has a new id, and a result for an old id is
+    dropped.
+    """
     action: _builtins.str
     """The action."""
     @_builtins.property
@@ -458,11 +468,11 @@ class Turn(_message.Message):
     request_id: _builtins.str
     """The request id of the call."""
     created_at_ms: _builtins.int
-    """When the logical call was first made, in Unix milliseconds."""
+    """The time of the caller's first attempt, in Unix milliseconds."""
     attempt: _builtins.int
-    """How often this call has been handed to a host, counted from 1."""
+    """The attempt number: how many times this call has been sent to a host, starting at 1."""
     timeout_ms: _builtins.int
-    """How long the host may take from receipt, in milliseconds. The node enforces it too."""
+    """The turn's timeout in milliseconds, counted from when the host receives the turn. The node enforces it too."""
     @_builtins.property
     def caller(self) -> _callboard_type_v1_type_pb2.ActorId:
         """The actor that made the call. Unset for calls from outside."""
@@ -548,8 +558,8 @@ class TurnResult(_message.Message):
         """
         ...
     stack_trace: _builtins.str
-    """With an error that the action did not declare: the exception as the host's language prints it, causes included.
-    Operators see the first 8 KiB; callers never do, and nothing stores it.
+    """The stack trace of an uncaught exception, including its causes, in the format of the host's language. Operators can
+    see the first 8 KiB. The trace is never sent to callers and is not persisted.
     """
     def __init__(
         self,
@@ -569,8 +579,8 @@ class TurnResult(_message.Message):
 
 
 class TurnMessage(_message.Message):
-    """One message of a streaming action. The host may send a message while the turn's window is positive. Each message
-    reduces the window by its data length plus 64 bytes, so the window can become negative. The turn ends with a
+    """One message of a streaming action. The host may send a message while the turn's flow control window is positive. Each
+    message reduces the window by its data length plus 64 bytes, so the window can become negative. The turn ends with a
     TurnResult whose reply has no value.
     """
     DESCRIPTOR: _descriptor.Descriptor
@@ -585,7 +595,9 @@ class TurnMessage(_message.Message):
         ...
     @_builtins.property
     def reply_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """With the first message only: the reply's metadata so far. The TurnResult has what was attached after it."""
+        """The reply metadata that the action has set so far. Only the first message has this field. Metadata that is set
+        later is sent in the TurnResult.
+        """
         ...
     def __init__(
         self,
@@ -629,7 +641,7 @@ class Workflow(_message.Message):
     TIMERS_FIELD_NUMBER: _typing.Literal[8]
     @_builtins.property
     def effects(self) -> _containers.RepeatedCompositeFieldContainer[Effect]:
-        """One-way calls. Effects and broadcasts together are limited to 1,024."""
+        """The one-way calls to make. A turn may have at most 1,024 effects and broadcasts in total."""
         ...
     @_builtins.property
     def broadcasts(self) -> _containers.RepeatedCompositeFieldContainer[Broadcast]:
@@ -637,24 +649,27 @@ class Workflow(_message.Message):
         ...
     @_builtins.property
     def pipe(self) -> NextCall:
-        """The next actor gets this turn's reply as its argument."""
+        """The next call, which receives this turn's reply as its argument."""
         ...
     @_builtins.property
     def forward(self) -> NextCall:
-        """The next actor gets this turn's own argument."""
+        """The next call, which receives the argument that this turn received."""
         ...
     checkpoint: _builtins.bool
-    """Save a snapshot actor with this turn, not only at its interval."""
+    """True to save a snapshot actor's state with this turn, without waiting for the snapshot interval."""
     deactivate: _builtins.bool
-    """Deactivate the actor once this turn has committed and its mailbox is empty."""
+    """True to deactivate the actor once this turn has committed and its mailbox is empty."""
     delete: _builtins.bool
-    """Delete the actor's state, tags and history when this turn commits, as ActorsService.DeleteActor does. The turn's
-    other side effects still happen.
+    """True to delete the actor's state, tags and history when this turn commits, as ActorsService.DeleteActor does. The
+    turn's other side effects still happen.
     """
     @_builtins.property
     def timers(self) -> _containers.RepeatedCompositeFieldContainer[TimerChange]:
-        """Changes of the actor's named timers, in order. For durable types only. Deleting an actor cancels all of its timers.
-        Nodes before protocol 1.1 ignore the field, so a host must fail the turn instead of sending it to them.
+        """Changes to the actor's named timers, in order. Only durable types have named timers. Deleting an actor cancels all
+        of its timers.
+
+        A node with a protocol version below 1.1 ignores this field. With such a node, the host must fail any turn that
+        changes a timer.
         """
         ...
     def __init__(
@@ -674,8 +689,8 @@ class Workflow(_message.Message):
 
 
 class TimerChange(_message.Message):
-    """Sets, replaces or cancels a named timer. A timer calls an action of its own actor once, and wakes the actor for it. After
-    a turn that replaces or cancels the timer, the earlier call never runs, even if it was already due.
+    """Sets, replaces or cancels a named timer. A timer calls an action of its own actor once, and activates the actor if
+    necessary. Once a turn has replaced or cancelled a timer, the old timer never fires, even if it was already due.
     """
     DESCRIPTOR: _descriptor.Descriptor
     NAME_FIELD_NUMBER: _typing.Literal[1]
@@ -684,8 +699,8 @@ class TimerChange(_message.Message):
     """The timer's name within the actor: 1 to 128 bytes without control characters. An actor has at most 1,024 timers."""
     @_builtins.property
     def call(self) -> Effect:
-        """The call, without a target. Its metadata gets the entry `callboard-timer` with the name. Unset cancels the timer, and
-        has no effect if there is none.
+        """The call that the timer makes. Leave its target unset. The node puts the timer's name in the call's metadata entry
+        `callboard-timer`. If this field is unset, the timer is cancelled if it exists.
         """
         ...
     def __init__(
@@ -711,15 +726,15 @@ class Effect(_message.Message):
         """The target actor. An empty system means the sending actor's system."""
         ...
     action: _builtins.str
-    """The action that runs there."""
+    """The action to call."""
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The argument."""
         ...
     delay_ms: _builtins.int
-    """How long it waits after the commit, in milliseconds."""
+    """The delay between the commit and the call, in milliseconds."""
     due_at_ms: _builtins.int
-    """When it is due, in milliseconds since 1970; 0 for at once. Only one of delay_ms and due_at_ms may be set."""
+    """When the call is due, in Unix milliseconds; 0 means immediately. Only one of delay_ms and due_at_ms may be set."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Metadata to send with the call."""
@@ -747,7 +762,7 @@ class Broadcast(_message.Message):
     """The channel within the system."""
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
-        """The argument."""
+        """The message."""
         ...
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -764,16 +779,16 @@ class Broadcast(_message.Message):
 
 
 class NextCall(_message.Message):
-    """The actor that the call is passed on to, which replies to the caller."""
+    """The target of a pipe or forward. The original caller receives this target's reply."""
     DESCRIPTOR: _descriptor.Descriptor
     TARGET_FIELD_NUMBER: _typing.Literal[1]
     ACTION_FIELD_NUMBER: _typing.Literal[2]
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:
-        """An empty system is the actor's own."""
+        """The actor to call. An empty system means the sending actor's system."""
         ...
     action: _builtins.str
-    """The action that runs there."""
+    """The action to call."""
     def __init__(
         self,
         *,
@@ -784,7 +799,7 @@ class NextCall(_message.Message):
 
 
 class Tags(_message.Message):
-    """A set of tags. A message of its own so that "no tags" and "tags unchanged" differ."""
+    """A set of tags. The map is wrapped in a message to distinguish "no tags" (empty) from "tags unchanged" (unset)."""
     DESCRIPTOR: _descriptor.Descriptor
     VALUES_FIELD_NUMBER: _typing.Literal[1]
     @_builtins.property
@@ -805,8 +820,10 @@ class Cancelled(_message.Message):
 
 
 class TurnCall(_message.Message):
-    """A call to another actor made inside a turn. It goes through the session, so that the node can hold it until earlier
-    turns of the actor are committed, and can give it an id that a re-run turn repeats.
+    """A call that an action makes to another actor. It is sent through the session for two reasons:
+
+    - The node can delay the call until the calling actor's earlier turns have committed.
+    - The node can give the call a request id that stays the same if the turn is retried.
     """
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
@@ -820,8 +837,8 @@ class TurnCall(_message.Message):
     turn_id: _builtins.int
     """The turn that makes the call."""
     call_index: _builtins.int
-    """Counts the calls of the turn from 0, in the order in which the action makes them. (request id of the turn,
-    call_index) is the call's request id.
+    """The position of this call among the turn's calls, starting at 0. The node derives the call's request id from this
+    index and the turn's request id.
     """
     @_builtins.property
     def target(self) -> _callboard_type_v1_type_pb2.ActorId:
@@ -834,14 +851,16 @@ class TurnCall(_message.Message):
         """The argument. Unset means "no argument"."""
         ...
     timeout_ms: _builtins.int
-    """How long the action waits for the reply, in milliseconds. 0 means as long as the turn may take."""
+    """How long the action waits for the reply, in milliseconds. 0 means 30 seconds. The call also ends at the deadline
+    of the call that started the turn.
+    """
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Metadata for the call."""
         ...
     request_id: _builtins.str
-    """An explicit request id that replaces (request id of the turn, call_index), at most 128 bytes. Use it for a call
-    that a later turn may repeat but that must be applied only once, such as a saga step. Empty for most calls.
+    """An explicit request id to use instead of the derived id, at most 128 bytes. Use it for a call that a later turn may
+    repeat but that must be applied only once, such as a saga step. Empty for most calls.
     """
     def __init__(
         self,
@@ -894,7 +913,7 @@ class Credit(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     TURNS_FIELD_NUMBER: _typing.Literal[1]
     turns: _builtins.int
-    """The new number, in place of Hello.credits. 0 pauses the session."""
+    """The new maximum, which replaces Hello.credits. 0 pauses the session."""
     def __init__(
         self,
         *,
@@ -909,7 +928,7 @@ class Drain(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     PERMANENT_FIELD_NUMBER: _typing.Literal[1]
     permanent: _builtins.bool
-    """True if no successor is expected, so that the node need not keep calls waiting for one."""
+    """True if no other host is expected to replace this one. The node then need not keep calls waiting for a new host."""
     def __init__(
         self,
         *,
@@ -918,13 +937,13 @@ class Drain(_message.Message):
 
 
 class Drained(_message.Message):
-    """The answer to Drain. Turns that precede it in the stream are the last ones."""
+    """The reply to Drain. The node sends no more turns after this frame."""
     DESCRIPTOR: _descriptor.Descriptor
     def __init__(self) -> None: ...
 
 
 class Draining(_message.Message):
-    """The node is shutting down. The host finishes its turns, then reconnects to another node or later."""
+    """The node is shutting down. The host finishes its turns. It then connects to another node, or reconnects later."""
     DESCRIPTOR: _descriptor.Descriptor
     GRACE_MS_FIELD_NUMBER: _typing.Literal[1]
     grace_ms: _builtins.int
@@ -941,7 +960,7 @@ class Ping(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     NONCE_FIELD_NUMBER: _typing.Literal[1]
     nonce: _builtins.int
-    """Repeated in Pong."""
+    """A number that the host returns in Pong."""
     def __init__(
         self,
         *,
@@ -998,8 +1017,9 @@ class Deactivated(_message.Message):
 
 
 class TurnsAlive(_message.Message):
-    """A heartbeat for turns that are queued in the host, are starting after being queued, or are running. It restarts the
-    time limit of each turn and of the turns after it in the same run. Turns that have ended are ignored.
+    """A heartbeat for turns. A host sends it while a turn is queued, when a queued turn starts, or while a turn is running.
+    The node restarts the timeout of each listed turn, and of the later turns in the same TurnRun. Turns that have ended
+    are ignored.
     """
     DESCRIPTOR: _descriptor.Descriptor
     TURN_IDS_FIELD_NUMBER: _typing.Literal[1]
@@ -1015,7 +1035,7 @@ class TurnsAlive(_message.Message):
 
 
 class StateMissing(_message.Message):
-    """Deprecated: no run contains a state token. It reported that the host did not have the state for a token."""
+    """Deprecated: nodes do not send state tokens. This message reported that the host had not cached the requested state."""
     DESCRIPTOR: _descriptor.Descriptor
     TURN_ID_FIELD_NUMBER: _typing.Literal[1]
     turn_id: _builtins.int
@@ -1028,7 +1048,7 @@ class StateMissing(_message.Message):
 
 
 class Topology(_message.Message):
-    """The nodes of the cluster as of a view."""
+    """The nodes of the cluster, according to one version of the cluster view."""
     DESCRIPTOR: _descriptor.Descriptor
     NODES_FIELD_NUMBER: _typing.Literal[1]
     VIEW_VERSION_FIELD_NUMBER: _typing.Literal[2]

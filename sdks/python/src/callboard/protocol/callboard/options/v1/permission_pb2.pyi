@@ -30,7 +30,7 @@ class _EnumType(_enum.EnumMeta):
 class Permission(_enum.IntEnum, metaclass=_EnumType):
     """A permission that a method requires. Roles are sets of permissions; see callboard.control.v1.AccessService."""
     PERMISSION_UNSPECIFIED = 0
-    """No permission is declared, so all calls to the method are denied."""
+    """No permission is declared, so only admins may call the method."""
     PERMISSION_NONE = 1
     """No permission or authentication is required."""
     PERMISSION_CALL = 2

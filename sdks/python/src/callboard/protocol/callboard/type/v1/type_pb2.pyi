@@ -35,7 +35,9 @@ class Retry(_enum.IntEnum, metaclass=_EnumType):
     RETRY_SAFE = 2
     """The call was not run. It may be sent again."""
     RETRY_SAME_ID = 3
-    """The call may have run. It may be sent again only with the same request id, which makes that safe."""
+    """The call may have run. It may be sent again only with the same request id, which prevents it from being applied
+    twice.
+    """
 RETRY_UNSPECIFIED: _typing.Final = Retry.RETRY_UNSPECIFIED
 RETRY_NEVER: _typing.Final = Retry.RETRY_NEVER
 RETRY_SAFE: _typing.Final = Retry.RETRY_SAFE
@@ -47,7 +49,7 @@ class Kind(_enum.IntEnum, metaclass=_EnumType):
     KIND_UNSPECIFIED = 0
     """Treated as KIND_UNNAMED."""
     KIND_NAMED = 1
-    """Exactly one actor, whose key is the type name, activated as soon as a host registered the type."""
+    """A singleton whose key is the type's name. It is activated as soon as a host registers the type."""
     KIND_UNNAMED = 2
     """One actor per key, activated by its first call."""
     KIND_POOLED = 3
@@ -83,8 +85,9 @@ class Deliver(_enum.IntEnum, metaclass=_EnumType):
     DELIVER_ACTIVE = 1
     """Actors in memory receive each message at most once."""
     DELIVER_EVERY = 2
-    """Every actor with stored state receives each message exactly once, from its first commit until it is deleted. The
-    actor of a NAMED type receives messages even without stored state. Durable types only.
+    """Every actor with stored state receives each message exactly once. An actor is subscribed from its first commit
+    until the actor is deleted. The actor of a NAMED type receives messages even without stored state. Only durable
+    types can use this mode.
     """
 DELIVER_UNSPECIFIED: _typing.Final = Deliver.DELIVER_UNSPECIFIED
 DELIVER_ACTIVE: _typing.Final = Deliver.DELIVER_ACTIVE
@@ -100,12 +103,14 @@ class ActorId(_message.Message):
     TYPE_FIELD_NUMBER: _typing.Literal[2]
     KEY_FIELD_NUMBER: _typing.Literal[3]
     system: _builtins.str
-    """The group of actors, and the unit of tenancy. Empty means "default". At most 128 bytes."""
+    """The name of the actor's system, at most 128 bytes long. A system is a group of actors and the unit of tenancy.
+    Empty means "default".
+    """
     type: _builtins.str
-    """The actor type as registered by a host, for example "Counter". At most 128 bytes."""
+    """The actor type as registered by a host, for example "Counter". The name may have at most 128 bytes."""
     key: _builtins.str
-    """The actor's key within its type, 1 to 512 bytes of UTF-8 without NUL. For a NAMED actor it is its type name and
-    may be left empty.
+    """The actor's key within its type: 1 to 512 bytes of UTF-8 without NUL. The key of a NAMED actor is the name of its
+    type, and may be left empty.
     """
     def __init__(
         self,
@@ -159,8 +164,8 @@ class CallError(_message.Message):
     code: _builtins.int
     """The google.rpc.Code number."""
     reason: _builtins.str
-    """Stable and machine readable, UPPER_SNAKE_CASE, for example "MAILBOX_FULL". For errors that the actor's own code
-    returned it is the reason that the code gave, or "ACTION_ERROR".
+    """A stable, machine-readable identifier in UPPER_SNAKE_CASE, such as "MAILBOX_FULL". If the error comes from the
+    actor's own code, this is the reason that the action specified, or else "ACTION_ERROR".
     """
     message: _builtins.str
     """A human-readable description of what happened, whether a retry is safe, and what to do."""
@@ -184,7 +189,7 @@ class CallError(_message.Message):
     """
     @_builtins.property
     def reply_metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """What the action had attached for its caller when it failed; see callboard.host.v1.TurnResult.reply_metadata."""
+        """The reply metadata that the action set before it failed; see callboard.host.v1.TurnResult.reply_metadata."""
         ...
     def __init__(
         self,
@@ -225,7 +230,7 @@ class ActionDefinition(_message.Message):
     read_only: _builtins.bool
     """True if the action never changes state: it stores no outcome, is not committed, and may be retried freely."""
     speculation_off: _builtins.bool
-    """True to keep this action from running on state that is not yet committed."""
+    """True if the action waits until the actor's previous turn has committed, so that it never sees uncommitted state."""
     @_builtins.property
     def retry(self) -> RetryPolicy:
         """The retry policy for calls without a waiting caller (one-way, asynchronous, delayed and scheduled calls)."""
@@ -235,11 +240,13 @@ class ActionDefinition(_message.Message):
     streaming: _builtins.bool
     """True if the action returns a stream of output_type messages instead of a single reply."""
     internal: _builtins.bool
-    """True if only actors, schedules, timers and channel subscriptions may call the action. Nodes before protocol 1.1 ignore
-    it, so a host must not register such an action with them.
+    """True if the action is internal: only actors, schedules, timers and channel subscriptions may call it. A node with a
+    protocol version below 1.1 ignores this field, so a host must not register an internal action with such a node.
     """
     input_json_schema: _builtins.str
-    """The JSON Schema (2020-12) of a JSON argument, as a self-contained document. OpenAPI shows it; the host validates."""
+    """The JSON Schema (2020-12) of a JSON argument, as a self-contained document. The node includes the schema in its
+    OpenAPI document, but leaves the validation of arguments to the host.
+    """
     output_json_schema: _builtins.str
     """The JSON Schema of a JSON reply, or of each message of a streaming action."""
     def __init__(
@@ -261,8 +268,8 @@ class ActionDefinition(_message.Message):
 
 
 class RetryPolicy(_message.Message):
-    """The retry policy for a call without a waiting caller. It applies to undeclared errors (CallError.crashed) and to
-    errors marked RETRY_SAFE. After the last attempt, the call becomes a dead letter.
+    """The retry policy for a call whose caller does not wait for the reply. The call is retried after an uncaught exception
+    (CallError.crashed) or an error marked RETRY_SAFE. If the last attempt fails, the call becomes a dead letter.
     """
     DESCRIPTOR: _descriptor.Descriptor
     ATTEMPTS_MAX_FIELD_NUMBER: _typing.Literal[1]
@@ -274,10 +281,12 @@ class RetryPolicy(_message.Message):
     pause_ms: _builtins.int
     """The delay before the first retry, in milliseconds. It doubles with each retry. 0 means the default (1 s)."""
     pause_max_ms: _builtins.int
-    """The longest pause, in milliseconds, at most a day. 0 means the default (1 min)."""
+    """The maximum delay between attempts, in milliseconds, at most one day. 0 means the default (1 min)."""
     @_builtins.property
     def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The reasons of declared errors that are also retried. At most 32."""
+        """The error reasons to retry. An error that the action returns deliberately is normally final, but is retried if its
+        reason is listed here. The list may have at most 32 reasons.
+        """
         ...
     def __init__(
         self,
@@ -331,41 +340,47 @@ class ActorTypeDefinition(_message.Message):
     idle_timeout_ms: _builtins.int
     """How long an actor may stay without a call before it is deactivated, in milliseconds. 0 means the default (60 s)."""
     snapshot_interval_ms: _builtins.int
-    """How often a snapshot actor is saved, in milliseconds. 0 means the default (10 s). Not for other durabilities."""
+    """How often a snapshot actor is saved, in milliseconds. 0 means the default (10 s). Applies only to
+    DURABILITY_SNAPSHOT.
+    """
     turn_timeout_ms: _builtins.int
     """How long one turn may take on a host, in milliseconds. 0 means the default (30 s)."""
     mailbox_limit: _builtins.int
     """How many calls may wait for one actor. 0 means the default (1,000)."""
     shards: _builtins.int
-    """How many shards the keys are spread over. Fixed by the first registration. 0 means the default (64; NAMED 1)."""
+    """The number of shards that the keys are spread over. It cannot change after the type's first registration. 0 means
+    the default, which is 64, or 1 for a NAMED type.
+    """
     speculation_off: _builtins.bool
-    """True to keep every action of the type from running on state that is not yet committed."""
+    """True if each turn waits until the actor's previous turn has committed, so that no action sees uncommitted state."""
     @_builtins.property
     def timers(self) -> _containers.RepeatedCompositeFieldContainer[TimerDefinition]:
-        """Actions that an actor runs at a fixed interval while it is in memory. At most 16."""
+        """Actions that an actor runs at a fixed interval while it is in memory. A type may have at most 16 such timers."""
         ...
     @_builtins.property
     def subscriptions(self) -> _containers.RepeatedCompositeFieldContainer[ChannelSubscription]:
-        """The channels that the actors subscribe to. At most 64."""
+        """The channels that the actors subscribe to. A type may have at most 64 subscriptions."""
         ...
     pool_min: _builtins.int
-    """For POOLED types, the number of instances that always stay in memory. At most pool_max."""
+    """For POOLED types, the number of instances that always stay in memory. It must not exceed pool_max."""
     pool_max: _builtins.int
-    """For POOLED types, the maximum number of concurrent instances in the cluster; 0 means 16. At most 4,096."""
+    """For POOLED types, the maximum number of concurrent instances in the cluster; 0 means 16. The limit is 4,096
+    instances.
+    """
     history_revisions: _builtins.int
-    """How many committed revisions are kept to be read and restored; 0 keeps none unless history_age_ms is set. At most
-    100,000.
+    """How many past revisions of each actor's state are kept for reading and restoring, at most 100,000. If both this
+    field and history_age_ms are 0, no history is kept.
     """
     history_age_ms: _builtins.int
-    """How long committed revisions are kept, in milliseconds; 0 sets no limit of age."""
+    """How long past revisions are kept, in milliseconds. 0 means no age limit."""
     state_version: _builtins.int
     """The version of the state's schema. Hosts write it into the content type of each state ("application/json;
-    version=2"). 0 means unversioned. A state is not sent to a host with a lower version while a host that supports its
-    version is connected.
+    version=2"). 0 means unversioned. The node prefers a host that supports the version of the stored state. It uses a
+    host with a lower state_version only if no such host is connected.
     """
     outcomes_ms: _builtins.int
     """How long call outcomes are kept for deduplicating retries, in milliseconds. 0 means the default (10 min), which is
-    also the minimum. At most 7 days.
+    also the minimum. The maximum is 7 days.
     """
     @_builtins.property
     def comments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -374,7 +389,9 @@ class ActorTypeDefinition(_message.Message):
         """
         ...
     state_json_schema: _builtins.str
-    """The JSON Schema of a JSON state, as ActionDefinition.input_json_schema. All schemas of a type have at most 1 MiB."""
+    """The JSON Schema of a JSON state, in the same format as ActionDefinition.input_json_schema. The schemas of one type
+    may total at most 1 MiB.
+    """
     def __init__(
         self,
         *,
@@ -404,16 +421,16 @@ class ActorTypeDefinition(_message.Message):
 
 
 class TimerDefinition(_message.Message):
-    """An action that runs at a fixed interval while the actor is in memory. Ticks that are missed while an earlier one is
-    late are merged into one. An actor of a NAMED type with timers stays in memory.
+    """An action that runs at a fixed interval while the actor is in memory. If the actor falls behind, the missed ticks are
+    merged into one call. An actor of a NAMED type with timers stays in memory.
     """
     DESCRIPTOR: _descriptor.Descriptor
     ACTION_FIELD_NUMBER: _typing.Literal[1]
     INTERVAL_MS_FIELD_NUMBER: _typing.Literal[2]
     action: _builtins.str
-    """The action. It gets no argument; its metadata names the timer as `callboard-timer`."""
+    """The action to run. The call has no argument, and its metadata entry `callboard-timer` names the timer."""
     interval_ms: _builtins.int
-    """The interval, in milliseconds. At least 10."""
+    """The interval, in milliseconds. It must be at least 10."""
     def __init__(
         self,
         *,

@@ -24,7 +24,7 @@ public abstract class IncrementorActor implements Actor<IncrementorState> {
   protected abstract Reply<InitResponse> init(
       Context<IncrementorState> context, InitRequest request) throws Exception;
 
-  /** Adds, and answers the new total. */
+  /** Adds an amount and returns the new total. */
   protected abstract Reply<AddResponse> add(
       Context<IncrementorState> context, AddRequest request) throws Exception;
 
@@ -32,7 +32,7 @@ public abstract class IncrementorActor implements Actor<IncrementorState> {
   protected abstract Reply<CastResponse> cast(
       Context<IncrementorState> context, CastRequest request) throws Exception;
 
-  /** Answers the total. */
+  /** Returns the total. */
   protected abstract Reply<TotalResponse> total(
       ReadContext<IncrementorState> context, TotalRequest request) throws Exception;
 

@@ -24,7 +24,7 @@ public final class IncrementorDef {
       Action.protobuf(
           "Init", InitRequest.getDefaultInstance(), InitResponse.getDefaultInstance());
 
-  /** Adds, and answers the new total. */
+  /** Adds an amount and returns the new total. */
   public static final Action<AddRequest, AddResponse> ADD =
       Action.protobuf(
           "Add", AddRequest.getDefaultInstance(), AddResponse.getDefaultInstance());
@@ -34,7 +34,7 @@ public final class IncrementorDef {
       Action.protobuf(
           "Cast", CastRequest.getDefaultInstance(), CastResponse.getDefaultInstance());
 
-  /** Answers the total. */
+  /** Returns the total. */
   public static final Action<TotalRequest, TotalResponse> TOTAL =
       Action.protobuf(
           "Total", TotalRequest.getDefaultInstance(), TotalResponse.getDefaultInstance());
@@ -65,11 +65,11 @@ public final class IncrementorDef {
               "callboard.examples.incrementor.v1.CastRequest.amount", "The amount to add. May be negative.",
               "callboard.examples.incrementor.v1.CastResponse", "The empty response of Cast.",
               "callboard.examples.incrementor.v1.Incrementor", "One counter per key. Its hosts in TypeScript, Python and Java share the same durable actors.",
-              "callboard.examples.incrementor.v1.Incrementor.Add", "Adds, and answers the new total.",
+              "callboard.examples.incrementor.v1.Incrementor.Add", "Adds an amount and returns the new total.",
               "callboard.examples.incrementor.v1.Incrementor.Cast", "Adds an amount without returning the total. Intended for asynchronous calls.",
               "callboard.examples.incrementor.v1.Incrementor.Init", "Runs first in each activation of a counter, and counts the activations.",
               "callboard.examples.incrementor.v1.Incrementor.Stop", "Stops the counter permanently. Later calls to Add and Cast fail with COUNTER_STOPPED.",
-              "callboard.examples.incrementor.v1.Incrementor.Total", "Answers the total.",
+              "callboard.examples.incrementor.v1.Incrementor.Total", "Returns the total.",
               "callboard.examples.incrementor.v1.IncrementorState", "The stored state of a counter.",
               "callboard.examples.incrementor.v1.IncrementorState.additions", "The number of amounts that were added.",
               "callboard.examples.incrementor.v1.IncrementorState.lives", "The number of times that the counter has been activated.",

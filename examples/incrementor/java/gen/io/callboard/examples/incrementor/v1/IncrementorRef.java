@@ -57,7 +57,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Adds, and answers the new total.
+   * Adds an amount and returns the new total.
    *
    * Calls the action and waits for the reply.
    */
@@ -66,7 +66,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Adds, and answers the new total.
+   * Adds an amount and returns the new total.
    *
    * Calls the action and waits for the reply.
    */
@@ -75,7 +75,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Adds, and answers the new total.
+   * Adds an amount and returns the new total.
    *
    * Calls the action and returns a future for the reply.
    */
@@ -84,7 +84,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Adds, and answers the new total.
+   * Adds an amount and returns the new total.
    *
    * Calls the action and returns a future for the reply.
    */
@@ -129,7 +129,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Answers the total.
+   * Returns the total.
    *
    * Calls the action and waits for the reply.
    */
@@ -138,7 +138,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Answers the total.
+   * Returns the total.
    *
    * Calls the action and waits for the reply.
    */
@@ -147,7 +147,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Answers the total.
+   * Returns the total.
    *
    * Calls the action and returns a future for the reply.
    */
@@ -156,7 +156,7 @@ public final class IncrementorRef extends ActorRef {
   }
 
   /**
-   * Answers the total.
+   * Returns the total.
    *
    * Calls the action and returns a future for the reply.
    */
