@@ -11,7 +11,7 @@ from pathlib import Path
 
 from . import junit, machine, process
 from .manifest import Job
-from .results import Case, Result, Status, apply_exit_code
+from .results import Case, Result, Status, add_cause, apply_exit_code
 
 _SCRIPTS = Path(__file__).resolve().parent.parent / "scripts"
 
@@ -44,6 +44,7 @@ class Executor:
             for index, command in enumerate(job.commands):
                 reports = self.output / job.name / str(index)
                 reports.mkdir(parents=True)
+                offset = log.tell()
                 log.write(f"$ {command}\n".encode())
                 environment = _environment(job, reports)
                 end = process.run(
@@ -59,7 +60,8 @@ class Executor:
                 is_prepared = job.is_setup and end.code == 0
                 reported = [Case(command, Status.PASSED)] if is_prepared else []
                 reported += junit.read_folder(reports)
-                cases += apply_exit_code(command, end.code, reported, self._last_line(job))
+                output = self._log_lines(job, offset)
+                cases += add_cause(apply_exit_code(command, end.code, reported, output[-1]), output)
         return Result(job.name, cases, time.monotonic() - started, cpu_seconds)
 
     def _stopped(self, command: str, deadline: float, timeout: float) -> Case:
@@ -71,8 +73,9 @@ class Executor:
             reason = f"timed out after {timeout:.0f} s"
         return Case(command, Status.FAILED, reason)
 
-    def _last_line(self, job: Job) -> str:
-        return self.log_path(job).read_text("utf-8", "replace").rstrip().rpartition("\n")[2]
+    def _log_lines(self, job: Job, offset: int) -> list[str]:
+        text = self.log_path(job).read_bytes()[offset:].decode("utf-8", "replace")
+        return text.rstrip().split("\n")
 
 
 def _shell(job: Job, command: str) -> list[str]:

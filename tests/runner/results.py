@@ -1,7 +1,7 @@
 """The result types of tests and suites, and how a suite's result follows from its tests."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 # The exit code with which a command says that it cannot run on this machine, as in Automake.
@@ -48,7 +48,9 @@ class Result:
         return Status.FAILED
 
 
-def apply_exit_code(command: str, exit_code: int, reported: Sequence[Case], last_line: str) -> list[Case]:
+def apply_exit_code(
+    command: str, exit_code: int, reported: Sequence[Case], last_line: str
+) -> list[Case]:
     """Combines the test cases that a command reported with its exit code.
 
     The command fails if a case failed, if the exit code indicates an error, or if no test passed.
@@ -64,3 +66,17 @@ def apply_exit_code(command: str, exit_code: int, reported: Sequence[Case], last
     if not any(case.status is Status.PASSED for case in cases):
         return [*cases, Case(command, Status.FAILED, "it ran no test")]
     return cases
+
+
+def add_cause(cases: Sequence[Case], output: Sequence[str]) -> list[Case]:
+    """Adds a command's first `error:` line to a failure that reports only an exit code.
+
+    CI may truncate a long log, but keeps the summary at its end. If several cases failed, nothing
+    is added, because the line could belong to any of them.
+    """
+    failed = [case for case in cases if case.status is Status.FAILED]
+    cause = next((line for line in output if line.startswith("error:")), None)
+    if cause is None or len(failed) != 1 or not failed[0].message.startswith("exit code"):
+        return list(cases)
+    explained = replace(failed[0], message=f"{failed[0].message}; {cause}")
+    return [explained if case is failed[0] else case for case in cases]

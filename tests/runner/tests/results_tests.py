@@ -37,6 +37,12 @@ def test_each_way_to_fail_fails_and_later_commands_still_run(project):
     assert output.endswith("failed 7, skipped 0, deferred 0\n4 passed, 7 failed, 1 skipped\n")
 
 
+def test_the_summary_quotes_the_error_of_the_command_that_failed(project):
+    commands = ["check a echo error: expected", "echo error: a call is lost; check b false"]
+    project.manifest(chaos=core(commands))
+    assert "failed: chaos: b: exit code 1; error: a call is lost" in project.runner("core", code=1)
+
+
 def test_a_skipped_suite_gives_its_reason_and_stays_due(project):
     project.manifest(engine={"command": "check a bash -c 'echo no engine starts; exit 77'"})
     project.commit()

@@ -285,7 +285,7 @@ async fn in_folder(
     let outcome = make(&options).await;
     if !matches!(outcome, Ok(true)) {
         if let Err(error) = &outcome {
-            print_line(error);
+            print_line(format_args!("error: {error}"));
         }
         if program.cluster.folder.is_none() {
             // Keep the directory for debugging.

@@ -112,7 +112,7 @@ impl fmt::Display for Summary {
         write!(f, "{} findings:", self.findings.len())?;
         for finding in self.findings.iter().take(FINDINGS_SHOWN) {
             let lines: Vec<_> = finding.lines().take(FINDING_LINES).collect();
-            write!(f, "\n  {}", lines.join("\n    "))?;
+            write!(f, "\nerror: {}", lines.join("\n    "))?;
         }
         Ok(())
     }
