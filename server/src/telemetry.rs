@@ -2,6 +2,7 @@
 
 mod escape;
 pub(crate) mod otlp;
+mod prometheus_text;
 mod recorder;
 pub(crate) mod scrape;
 mod snapshot;

@@ -28,7 +28,7 @@ use crate::{
     machine::{
         Command,
         command::{NodeUp, NodesDown, PlanMoves, RemoveNode, SetClusterVersion},
-        planner,
+        placement::planner,
     },
     metrics,
     propose::Proposer,

@@ -7,8 +7,6 @@
 pub mod command;
 pub mod member;
 pub mod placement;
-pub mod planner;
-mod reassign;
 pub mod schedules;
 pub mod stored;
 
@@ -247,7 +245,7 @@ impl Machine {
 impl TypeRecord {
     /// Reassigns the shards whose owner has no host. Returns true if any moved.
     fn place(&mut self) -> bool {
-        let placed = placement::assign(&self.view.shards, &self.eligible, self.view.id);
+        let placed = placement::legacy::assign(&self.view.shards, &self.eligible, self.view.id);
         let moved = *placed != *self.view.shards;
         if moved {
             let mut view = TypeView::clone_of(&self.view);

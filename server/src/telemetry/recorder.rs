@@ -136,7 +136,7 @@ mod tests {
             histogram!("batch").record(3.0);
             histogram!("t_seconds").record(0.75);
         });
-        let text = recorder.snapshot().into_text();
+        let text = crate::telemetry::prometheus_text::encode(recorder.snapshot());
         for line in [
             "# HELP a_total Things",
             "# TYPE a_total counter",

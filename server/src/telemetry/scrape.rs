@@ -17,7 +17,10 @@ use metrics::{describe_counter, describe_gauge, gauge};
 use prometheus::proto::{Bucket, Histogram};
 use tokio::sync::Mutex;
 
-use super::snapshot::{Snapshot, Value};
+use super::{
+    prometheus_text,
+    snapshot::{Snapshot, Value},
+};
 
 /// The time from a call's arrival at its actor to the start of its turn, excluding retry delays, by `system`, `type` and
 /// `action`.
@@ -83,7 +86,7 @@ impl Scraper {
 
     /// Returns the metrics in the Prometheus text format.
     pub(crate) async fn text(&self) -> String {
-        self.collect(Snapshot::into_text).await
+        self.collect(prometheus_text::encode).await
     }
 
     /// Takes a snapshot of the metrics and passes it to `encode`.

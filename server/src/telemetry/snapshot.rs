@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use prometheus::{
-    TextEncoder,
-    proto::{Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType},
-};
+use prometheus::proto::{Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType};
 
 /// The value of one series.
 #[derive(Debug)]
@@ -60,12 +57,8 @@ impl Snapshot {
         self.0.values()
     }
 
-    /// Encodes the snapshot in the Prometheus text format.
-    pub(super) fn into_text(self) -> String {
-        let families: Vec<MetricFamily> = self.0.into_values().collect();
-        TextEncoder::new()
-            .encode_to_string(&families)
-            .expect("every family has a name and a series")
+    pub(super) fn into_families(self) -> Vec<MetricFamily> {
+        self.0.into_values().collect()
     }
 }
 

@@ -10,7 +10,7 @@ use callboard_control_plane::{
             AllocateNode, HostedChanged, NodeStarted, NodeUp, NodesDown, PlanMoves, RaiseEpochs,
             Released, SetNodeState,
         },
-        planner::plan,
+        placement::planner::plan,
     },
 };
 use callboard_types::{Lease, NodeId, NodeState, Tick};

@@ -14,7 +14,7 @@ use crate::{
     machine::{
         Command,
         command::{PlanMoves, RemoveNode, RemoveType, SetNodeState},
-        planner,
+        placement::planner,
     },
     propose::{PROPOSAL_TIMEOUT, stopped},
     raft::types::LogId,

@@ -188,7 +188,9 @@ impl Reader<'_> {
             Some(other) => return Err(expected("a type URL", &other).within("@type")),
             None if object.is_empty() => return Ok(prost_types::Any::default()),
             None => {
-                return Err(Error::new("a non-empty google.protobuf.Any needs the field \"@type\""));
+                return Err(Error::new(
+                    "a non-empty google.protobuf.Any needs the field \"@type\"",
+                ));
             }
         };
         let descriptor = packed_type(&[self.root.parent_pool()], &type_url)?;

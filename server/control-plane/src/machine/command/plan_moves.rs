@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::machine::{
     Machine,
     member::{is_live, takes_shards},
-    reassign::ShardEditor,
+    placement::reassign::ShardEditor,
 };
 
 /// One planned move of a shard.

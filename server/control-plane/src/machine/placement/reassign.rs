@@ -11,15 +11,15 @@ use std::{
 
 use callboard_types::{NodeId, ShardOwner, TypeView};
 
-use super::{
+use crate::machine::{
     CloneView, Machine, TypeRecord,
     member::{Members, is_live, takes_shards},
 };
 
 /// A working copy of one type's shards, which a command modifies.
-pub(super) struct ShardEditor<'a> {
-    pub(super) shards: Vec<ShardOwner>,
-    pub(super) members: &'a Members,
+pub(crate) struct ShardEditor<'a> {
+    pub(crate) shards: Vec<ShardOwner>,
+    pub(crate) members: &'a Members,
     eligible: &'a BTreeSet<NodeId>,
     seed: u32,
 }
@@ -59,7 +59,7 @@ impl ShardEditor<'_> {
 
     /// Assigns a released shard to the target of its move, or else to the node with the fewest shards. Returns false if
     /// no node can take it.
-    pub(super) fn release(&mut self, number: usize) -> bool {
+    pub(crate) fn release(&mut self, number: usize) -> bool {
         let shard = self.shards[number];
         let mut load = self.load(&[number]);
         let node = if takes_shards(self.members, shard.moving_to) {
@@ -129,7 +129,7 @@ impl ShardEditor<'_> {
 impl TypeRecord {
     /// Runs `change` on a copy of the shards, and keeps the copy if `change` returns true. Returns the result of
     /// `change`.
-    pub(super) fn edit(
+    pub(crate) fn edit(
         &mut self,
         members: &Members,
         change: impl FnOnce(&mut ShardEditor<'_>) -> bool,
@@ -147,7 +147,7 @@ impl TypeRecord {
 
     /// Reassigns this type's shards that have no live owner, and cancels moves to nodes that are not alive. Returns
     /// true if anything changed.
-    pub(super) fn reassign_orphans(&mut self, members: &Members) -> bool {
+    pub(crate) fn reassign_orphans(&mut self, members: &Members) -> bool {
         let lost = |shard: &ShardOwner| {
             !is_live(members, shard.node) || shard.is_moving() && !is_live(members, shard.moving_to)
         };
@@ -159,7 +159,7 @@ impl TypeRecord {
 
 impl Machine {
     /// Reassigns every shard that has no live owner, across all types. Returns true if anything changed.
-    pub(super) fn reassign_all_orphans(&mut self) -> bool {
+    pub(crate) fn reassign_all_orphans(&mut self) -> bool {
         let mut changed = false;
         for record in self.systems.values_mut().flat_map(BTreeMap::values_mut) {
             changed |= record.reassign_orphans(&self.members);
@@ -169,7 +169,7 @@ impl Machine {
 
     /// Applies `edit` to each shard in `edits`, given as (type id, shard, argument). Unknown types and shards are
     /// skipped. Returns true if any shard changed.
-    pub(super) fn edit_shards<T>(
+    pub(crate) fn edit_shards<T>(
         &mut self,
         edits: impl IntoIterator<Item = (u32, u32, T)>,
         mut edit: impl FnMut(&mut ShardEditor<'_>, usize, T) -> bool,

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use callboard_types::{NodeId, NodeState, TypeView};
 
-use super::{Machine, TypeRecord, command::Move};
+use crate::machine::{Machine, TypeRecord, command::Move};
 
 /// Returns the next moves. At most `budget` shards move at a time, including the shards that are already moving.
 #[must_use]
