@@ -108,8 +108,8 @@ function replyInput(schema: Schema, output: unknown): unknown {
     return unchanged(schema, output, "reply");
   } catch (error) {
     throw new TypeError(
-      "the reply's schema has a one-way transformation, but callers validate the reply again: transform the value in the action, " +
-        `or use a two-way codec such as z.codec (second validation: ${messageOf(error)})`,
+      "the reply's schema has a one-way transformation, so it fails when callers validate the reply a second time. " +
+        `Transform the value in the action, or use a two-way codec such as z.codec (second validation: ${messageOf(error)})`,
       { cause: error },
     );
   }

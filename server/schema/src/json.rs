@@ -31,7 +31,7 @@ pub struct Error {
 }
 
 impl Error {
-    /// An error names at most this many fields of its path.
+    /// The maximum number of field names shown in an error's path.
     const PATH_NAMES_MAX: usize = 8;
 
     fn new(reason: impl fmt::Display) -> Self {

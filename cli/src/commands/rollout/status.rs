@@ -116,7 +116,7 @@ pub(super) async fn show(
         rollout.versions.iter().filter(|it| it.hosts == 0 && is_wanted(it))
     {
         global.reporter().note(&format!(
-            "no host of version {version} is connected: hosts of other versions run the actors assigned to that version"
+            "no host of version {version} is connected, so the actors assigned to {version} run on hosts of other versions"
         ));
     }
     let mut connected = rollout.versions.iter().filter(|it| it.hosts > 0).peekable();

@@ -16,7 +16,7 @@ after(async () => {
   await Promise.all(hosts.map((host) => host.stop()));
 });
 
-/** Starts a host and a node that has registered its types. */
+/** Starts a fake node and a host, and waits until the node has accepted the host's registration. */
 export async function startHost(
   options: Pick<ServeOptions, "actors"> & Partial<ServeOptions>,
 ): Promise<{ host: Host; session: NodeSession; node: FakeNode }> {
