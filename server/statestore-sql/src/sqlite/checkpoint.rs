@@ -32,6 +32,19 @@ const QUIET: Duration = Duration::from_secs(1);
 /// The minimum time between checkpoints, each of which syncs two files.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// Copies the log that a killed process left, so that the next commit reuses the log from its start. Otherwise, a node
+/// that always crashes before its first checkpoint would grow the log until the disk is full.
+pub(crate) async fn at_startup(connection: &mut StoreConnection) -> Result<(), Error> {
+    match connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await {
+        // A full disk must not prevent the start. The log still holds every commit, and the checkpoint task retries.
+        Err(error @ Error::Unavailable(_)) => {
+            tracing::warn!(%error, "failed to checkpoint the write-ahead log at startup");
+            Ok(())
+        }
+        done => done.map(drop),
+    }
+}
+
 /// The state of the checkpoint task.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
@@ -69,11 +82,13 @@ impl Checkpointer {
         }
     }
 
-    /// Waits until [`START_BYTES`] were written, or until the store has been idle for [`QUIET`] after a write.
+    /// Waits until [`START_BYTES`] were written, a write leaves the log above its limit, or the store has been idle for
+    /// [`QUIET`] after a write.
     async fn due(&self) {
         loop {
             let written = self.written.bytes.load(Ordering::Relaxed);
-            if written >= START_BYTES {
+            // `written` is an estimate that can be far too low, for example for large channel messages.
+            if written >= START_BYTES || (written > 0 && self.log_bytes() > self.wal_limit) {
                 return;
             }
             let more = self.written.more.notified();
@@ -85,10 +100,14 @@ impl Checkpointer {
         }
     }
 
+    fn log_bytes(&self) -> u64 {
+        std::fs::metadata(&self.log).map_or(0, |log| log.len())
+    }
+
     async fn checkpoint(&mut self) -> Result<(), Error> {
         self.written.bytes.store(0, Ordering::Relaxed);
         self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await?;
-        let size = std::fs::metadata(&self.log).map_or(0, |log| log.len());
+        let size = self.log_bytes();
         metrics::gauge!(crate::metric_names::LOG_BYTES).set(size as f64);
         if size <= self.wal_limit {
             return Ok(());

@@ -19,7 +19,7 @@ use crate::{
     ring::Ring,
     sqlite::{
         self,
-        checkpoint::Checkpointer,
+        checkpoint::{self, Checkpointer},
         connect,
         connection::StoreConnection,
         data_dir::DataDir,
@@ -95,6 +95,7 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
     let checkpoint_connection = connect::connection(&pool, 64).await?;
     pool.close().await.map_err(crate::sqlite::classify::db)?;
 
+    checkpoint::at_startup(&mut writer_connection).await?;
     let epoch = connect::raise_epoch(&mut writer_connection).await?;
     let fences = sqlite::fences::read(&mut writer_connection).await?;
     let ring = Arc::new(Ring::new(options.outcome_window));

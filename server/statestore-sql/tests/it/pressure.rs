@@ -2,7 +2,10 @@
 
 use std::{fs, path::PathBuf, sync::Arc};
 
-use callboard_statestore::{Error, StateStore};
+use bytes::Bytes;
+use callboard_statestore::{
+    BroadcastChange, BroadcastStep, CommitBatch, CommitResult, Error, StateStore,
+};
 use callboard_statestore_sql::{SqlStore, SqliteOptions};
 use callboard_types::Millis;
 use tempfile::TempDir;
@@ -76,6 +79,49 @@ async fn the_log_stays_bounded_while_commits_never_pause() {
     store.close().await;
     let store = open(dir.path()).await;
     assert_eq!(revision(&store, "actor-3-7").await, last);
+}
+
+#[tokio::test]
+async fn the_log_stays_bounded_while_large_channel_messages_are_recorded() {
+    const LIMIT: u64 = 4 * 1_024 * 1_024;
+    let dir = TempDir::new().expect("a directory");
+    let mut options = SqliteOptions::new(dir.path());
+    options.wal_limit = LIMIT;
+    let store = SqlStore::open_sqlite(options).await.expect("open");
+    store.claim(&[claim()]).await.expect("claim");
+    for sequence in 1..=50 * LIMIT / 100_000 {
+        let item = Bytes::from(vec![sequence.to_le_bytes()[0]; 100_000]);
+        for step in
+            [BroadcastStep::Record { sequence, at: Millis(1_000), item }, BroadcastStep::Done]
+        {
+            let (shard, epoch) = (claim().shard, claim().epoch);
+            let broadcasts = vec![BroadcastChange { shard, epoch, id: sequence.to_string(), step }];
+            let results = store.commit(CommitBatch { broadcasts, ..CommitBatch::default() }).await;
+            assert_eq!(results.expect("commit"), [CommitResult::Committed]);
+        }
+        let size = fs::metadata(dir.path().join("store.db-wal")).expect("a log").len();
+        assert!(size < 25 * LIMIT, "the log grew to {size} bytes");
+    }
+}
+
+#[tokio::test]
+async fn the_log_does_not_grow_in_a_crash_loop() {
+    let mut dir = TempDir::new().expect("a directory");
+    for crashes in 0..10 {
+        let store = open(dir.path()).await;
+        // This is too little data to trigger a checkpoint.
+        commit(&store, vec![turn("a", crashes.into(), &vec![crashes; 1_000_000])]).await;
+        // Closing the store would remove the log. A copy of its open files is what a killed process leaves.
+        let crashed = TempDir::new().expect("a directory");
+        for file in ["store.db", "store.db-wal"] {
+            fs::copy(dir.path().join(file), crashed.path().join(file)).expect("copy");
+        }
+        store.close().await;
+        dir = crashed;
+    }
+    let size = fs::metadata(dir.path().join("store.db-wal")).expect("a log").len();
+    assert!(size < 4_000_000, "the log grew to {size} bytes");
+    assert_eq!(revision(&*open(dir.path()).await, "a").await, 10);
 }
 
 #[tokio::test]
