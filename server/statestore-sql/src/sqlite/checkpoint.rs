@@ -32,31 +32,36 @@ const QUIET: Duration = Duration::from_secs(1);
 /// The minimum time between checkpoints, each of which syncs two files.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Copies the log that a killed process left, so that the next commit reuses the log from its start. Otherwise, a node
-/// that always crashes before its first checkpoint would grow the log until the disk is full.
-pub(crate) async fn at_startup(connection: &mut StoreConnection) -> Result<(), Error> {
-    match connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await {
-        // A full disk must not prevent the start. The log still holds every commit, and the checkpoint task retries.
-        Err(error @ Error::Unavailable(_)) => {
-            tracing::warn!(%error, "failed to checkpoint the write-ahead log at startup");
-            Ok(())
-        }
-        done => done.map(drop),
-    }
-}
-
 /// The state of the checkpoint task.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
     pub(crate) connection: StoreConnection,
     pub(crate) log: PathBuf,
     pub(crate) wal_limit: u64,
+    /// The smallest size of the log since the last checkpoint began.
+    pub(crate) log_bytes_min: u64,
     pub(crate) written: Arc<WriteVolume>,
     pub(crate) writer: mpsc::WeakSender<WriteRequest>,
     pub(crate) health: Arc<Health>,
 }
 
 impl Checkpointer {
+    /// Copies an oversized log that a killed process left, so that the next commit reuses the log from its start.
+    /// Otherwise, a node that always crashes before its first checkpoint would grow the log until the disk is full.
+    pub(crate) async fn at_startup(&mut self) -> Result<(), Error> {
+        if self.log_bytes() <= self.wal_limit {
+            return Ok(());
+        }
+        match self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await {
+            // The disk may be full. The log still holds every commit, and `run` retries.
+            Err(error @ Error::Unavailable(_)) => {
+                tracing::warn!(%error, "failed to checkpoint the write-ahead log at startup");
+                Ok(())
+            }
+            done => done.map(drop),
+        }
+    }
+
     /// Runs until `stop` is set, and returns the connection.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) -> StoreConnection {
         let mut failing = false;
@@ -82,13 +87,13 @@ impl Checkpointer {
         }
     }
 
-    /// Waits until [`START_BYTES`] were written, a write leaves the log above its limit, or the store has been idle for
+    /// Waits until [`START_BYTES`] were written, the log has outgrown its limit, or the store has been idle for
     /// [`QUIET`] after a write.
-    async fn due(&self) {
+    async fn due(&mut self) {
         loop {
             let written = self.written.bytes.load(Ordering::Relaxed);
             // `written` is an estimate that can be far too low, for example for large channel messages.
-            if written >= START_BYTES || (written > 0 && self.log_bytes() > self.wal_limit) {
+            if written >= START_BYTES || self.has_outgrown_limit() {
                 return;
             }
             let more = self.written.more.notified();
@@ -100,12 +105,21 @@ impl Checkpointer {
         }
     }
 
+    /// Returns true if the log is above its limit and has grown by [`START_BYTES`]. Size alone is not enough: during a
+    /// backup the log cannot shrink, so every commit would trigger a checkpoint.
+    fn has_outgrown_limit(&mut self) -> bool {
+        let size = self.log_bytes();
+        self.log_bytes_min = self.log_bytes_min.min(size);
+        size > self.wal_limit && size - self.log_bytes_min >= START_BYTES
+    }
+
     fn log_bytes(&self) -> u64 {
         std::fs::metadata(&self.log).map_or(0, |log| log.len())
     }
 
     async fn checkpoint(&mut self) -> Result<(), Error> {
         self.written.bytes.store(0, Ordering::Relaxed);
+        self.log_bytes_min = self.log_bytes();
         self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await?;
         let size = self.log_bytes();
         metrics::gauge!(crate::metric_names::LOG_BYTES).set(size as f64);

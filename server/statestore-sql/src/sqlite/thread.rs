@@ -19,7 +19,7 @@ use crate::{
     ring::Ring,
     sqlite::{
         self,
-        checkpoint::{self, Checkpointer},
+        checkpoint::Checkpointer,
         connect,
         connection::StoreConnection,
         data_dir::DataDir,
@@ -95,7 +95,6 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
     let checkpoint_connection = connect::connection(&pool, 64).await?;
     pool.close().await.map_err(crate::sqlite::classify::db)?;
 
-    checkpoint::at_startup(&mut writer_connection).await?;
     let epoch = connect::raise_epoch(&mut writer_connection).await?;
     let fences = sqlite::fences::read(&mut writer_connection).await?;
     let ring = Arc::new(Ring::new(options.outcome_window));
@@ -106,14 +105,16 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
     let (stop, stopped) = watch::channel(false);
     let (ended, has_ended) = watch::channel(false);
 
-    let checkpointer = Checkpointer {
+    let mut checkpointer = Checkpointer {
         connection: checkpoint_connection,
         log: data_dir.log(),
         wal_limit: options.wal_limit,
+        log_bytes_min: 0,
         written: Arc::clone(&written),
         writer: jobs.downgrade(),
         health: Arc::clone(&health),
     };
+    checkpointer.at_startup().await?;
     let writer = Writer {
         connection: writer_connection,
         epoch,

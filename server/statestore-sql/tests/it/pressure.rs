@@ -108,7 +108,10 @@ async fn the_log_stays_bounded_while_large_channel_messages_are_recorded() {
 async fn the_log_does_not_grow_in_a_crash_loop() {
     let mut dir = TempDir::new().expect("a directory");
     for crashes in 0..10 {
-        let store = open(dir.path()).await;
+        let mut options = SqliteOptions::new(dir.path());
+        options.wal_limit = 1_500_000;
+        let store = SqlStore::open_sqlite(options).await.expect("open");
+        store.claim(&[claim()]).await.expect("claim");
         // This is too little data to trigger a checkpoint.
         commit(&store, vec![turn("a", crashes.into(), &vec![crashes; 1_000_000])]).await;
         // Closing the store would remove the log. A copy of its open files is what a killed process leaves.
