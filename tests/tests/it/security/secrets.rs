@@ -36,6 +36,12 @@ async fn the_log_records_denials_and_changes_but_no_secret() {
             .env("CALLBOARD__ACCESS__ADMIN_KEY", ADMIN)
             .env("CALLBOARD__LOG__FORMAT", "json")
             .env("CALLBOARD__LOG__FILTER", "trace")
+            // Longer timeouts mean fewer Raft ticks. At the default rate, a debug build needs a quarter of a core
+            // just to log them, which a busy machine may not have.
+            .env("CALLBOARD__CLUSTER__ELECTION_MIN_MS", "2000")
+            .env("CALLBOARD__CLUSTER__ELECTION_MAX_MS", "3000")
+            .env("CALLBOARD__CLUSTER__LEASE_MS", "10000")
+            .env("CALLBOARD__CLUSTER__LEASE_MARGIN_MS", "500")
             .stderr(to);
     });
     let channel = connect(node.address().parse().expect("an address")).await;
