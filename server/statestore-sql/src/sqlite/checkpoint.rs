@@ -25,6 +25,8 @@ use crate::{
     sqlite::{connection::StoreConnection, writer::WriteVolume},
 };
 
+/// Copies as much of the log as possible without waiting for other connections.
+pub(crate) const PASSIVE_CHECKPOINT: &str = "PRAGMA wal_checkpoint(PASSIVE)";
 /// The number of written bytes that triggers a checkpoint.
 pub(crate) const START_BYTES: u64 = 4 * 1_024 * 1_024;
 /// The idle time after which a checkpoint runs, even if little was written.
@@ -52,7 +54,7 @@ impl Checkpointer {
         if self.log_bytes() <= self.wal_limit {
             return Ok(());
         }
-        match self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await {
+        match self.connection.run_static(PASSIVE_CHECKPOINT).await {
             // The disk may be full. The log still holds every commit, and `run` retries.
             Err(error @ Error::Unavailable(_)) => {
                 tracing::warn!(%error, "failed to checkpoint the write-ahead log at startup");
@@ -120,14 +122,14 @@ impl Checkpointer {
     async fn checkpoint(&mut self) -> Result<(), Error> {
         self.written.bytes.store(0, Ordering::Relaxed);
         self.log_bytes_min = self.log_bytes();
-        self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await?;
+        self.connection.run_static(PASSIVE_CHECKPOINT).await?;
         let size = self.log_bytes();
         metrics::gauge!(crate::metric_names::LOG_BYTES).set(size as f64);
         if size <= self.wal_limit {
             return Ok(());
         }
         // A second pass copies the commits made during the first, which leaves little for the writer to copy.
-        self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await?;
+        self.connection.run_static(PASSIVE_CHECKPOINT).await?;
         let Some(writer) = self.writer.upgrade() else {
             return Ok(());
         };

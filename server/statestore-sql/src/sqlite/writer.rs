@@ -20,7 +20,7 @@ use crate::{
     ring::Ring,
     sqlite::{
         self,
-        checkpoint::START_BYTES,
+        checkpoint::{PASSIVE_CHECKPOINT, START_BYTES},
         connection::{Parameters, StoreConnection},
         sql::{BEGIN, Statements},
     },
@@ -118,7 +118,7 @@ impl Writer {
                     self.respond(reply, done);
                 }
                 WriteRequest::FinishCheckpoint(reply) => {
-                    let done = self.connection.run_static("PRAGMA wal_checkpoint(PASSIVE)").await;
+                    let done = self.connection.run_static(PASSIVE_CHECKPOINT).await;
                     self.respond(reply, done.map(|_| ()));
                 }
                 WriteRequest::Close => break,

@@ -1,6 +1,10 @@
 //! Tests a full disk, the write-ahead log under load, and changes to the outcome window.
 
-use std::{fs, path::PathBuf, sync::Arc};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use callboard_statestore::{
@@ -11,6 +15,14 @@ use callboard_types::Millis;
 use tempfile::TempDir;
 
 use super::{batch, claim, commit, id, open, pack, revision, turn};
+
+async fn open_with_log_limit(dir: &Path, bytes: u64) -> Arc<SqlStore> {
+    let mut options = SqliteOptions::new(dir);
+    options.wal_limit = bytes;
+    let store = SqlStore::open_sqlite(options).await.expect("open");
+    store.claim(&[claim()]).await.expect("claim");
+    Arc::new(store)
+}
 
 #[tokio::test]
 async fn a_full_disk_refuses_commits_changes_nothing_and_recovers() {
@@ -48,10 +60,7 @@ async fn a_full_disk_refuses_commits_changes_nothing_and_recovers() {
 async fn the_log_stays_bounded_while_commits_never_pause() {
     const LIMIT: u64 = 4 * 1_024 * 1_024;
     let dir = TempDir::new().expect("a directory");
-    let mut options = SqliteOptions::new(dir.path());
-    options.wal_limit = LIMIT;
-    let store = Arc::new(SqlStore::open_sqlite(options).await.expect("open"));
-    store.claim(&[claim()]).await.expect("claim");
+    let store = open_with_log_limit(dir.path(), LIMIT).await;
     // Four callers ensure that a commit is always queued while another one runs.
     let caller = |caller: u64, store: Arc<SqlStore>, log: PathBuf| async move {
         let state = vec![3; 20_000];
@@ -85,10 +94,7 @@ async fn the_log_stays_bounded_while_commits_never_pause() {
 async fn the_log_stays_bounded_while_large_channel_messages_are_recorded() {
     const LIMIT: u64 = 4 * 1_024 * 1_024;
     let dir = TempDir::new().expect("a directory");
-    let mut options = SqliteOptions::new(dir.path());
-    options.wal_limit = LIMIT;
-    let store = SqlStore::open_sqlite(options).await.expect("open");
-    store.claim(&[claim()]).await.expect("claim");
+    let store = open_with_log_limit(dir.path(), LIMIT).await;
     for sequence in 1..=50 * LIMIT / 100_000 {
         let item = Bytes::from(vec![sequence.to_le_bytes()[0]; 100_000]);
         for step in
@@ -108,10 +114,7 @@ async fn the_log_stays_bounded_while_large_channel_messages_are_recorded() {
 async fn the_log_does_not_grow_in_a_crash_loop() {
     let mut dir = TempDir::new().expect("a directory");
     for crashes in 0..10 {
-        let mut options = SqliteOptions::new(dir.path());
-        options.wal_limit = 1_500_000;
-        let store = SqlStore::open_sqlite(options).await.expect("open");
-        store.claim(&[claim()]).await.expect("claim");
+        let store = open_with_log_limit(dir.path(), 1_500_000).await;
         // This is too little data to trigger a checkpoint.
         commit(&store, vec![turn("a", crashes.into(), &vec![crashes; 1_000_000])]).await;
         // Closing the store would remove the log. A copy of its open files is what a killed process leaves.
