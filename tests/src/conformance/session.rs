@@ -348,6 +348,7 @@ pub fn run(key: &str, state: Option<&Value>, turns: impl IntoIterator<Item = Tur
         state: state.map(|state| turn_run::State::StateFull(json(state))),
         tags: BTreeMap::new().into_iter().collect(),
         turns: turns.into_iter().collect(),
+        clock_offset_ms: 0,
     }
 }
 

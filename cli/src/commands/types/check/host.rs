@@ -161,6 +161,7 @@ impl Session {
                 state: state.state.map(RunState::StateFull),
                 tags: state.tags,
                 turns: vec![turn],
+                clock_offset_ms: 0,
             };
             self.send_frame(ToHost::Run(run)).await?;
         }

@@ -398,6 +398,7 @@ class TurnRun(_message.Message):
     STATE_TOKEN_FIELD_NUMBER: _typing.Literal[5]
     TAGS_FIELD_NUMBER: _typing.Literal[6]
     TURNS_FIELD_NUMBER: _typing.Literal[7]
+    CLOCK_OFFSET_MS_FIELD_NUMBER: _typing.Literal[8]
     @_builtins.property
     def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
         """The actor."""
@@ -424,6 +425,10 @@ class TurnRun(_message.Message):
     def turns(self) -> _containers.RepeatedCompositeFieldContainer[Turn]:
         """The turns, at least one."""
         ...
+    clock_offset_ms: _builtins.int
+    """How far a test has advanced the clock of an ephemeral development node, in milliseconds. It is 0 on all other nodes.
+    An SDK adds it to the wall clock when an action asks for the current time.
+    """
     def __init__(
         self,
         *,
@@ -434,6 +439,7 @@ class TurnRun(_message.Message):
         state_token: StateToken | None = ...,
         tags: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         turns: _abc.Iterable[Turn] | None = ...,
+        clock_offset_ms: _builtins.int | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["actor", "state_full", "state_token", "state"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["state"]) -> _typing.Literal["state_full", "state_token"] | None: ...
