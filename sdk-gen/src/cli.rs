@@ -18,7 +18,7 @@ use crate::{
     after_help = "Example: callboard gen --lang typescript -I proto --out src/gen proto/acme/v1/counter.proto"
 )]
 pub struct GenArgs {
-    /// Output language: typescript (ts), python (py) or java.
+    /// Output language: typescript (ts), python (py), java, go or rust.
     #[arg(long, value_name = "NAME")]
     pub lang: String,
     /// Output directory. Previously generated files are removed if their proto file was deleted.

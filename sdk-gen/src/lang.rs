@@ -7,8 +7,10 @@
 //! - The back end does not repeat the checks of [`crate::validate`].
 //! - The output does not depend on the machine, the time or the front end.
 
+pub mod go;
 pub mod java;
 pub mod python;
+pub mod rust;
 pub mod typescript;
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
@@ -87,8 +89,8 @@ pub struct Parameter {
 }
 
 /// Returns all back ends.
-pub fn languages() -> [&'static dyn Language; 3] {
-    [&typescript::TypeScript, &python::Python, &java::Java]
+pub fn languages() -> [&'static dyn Language; 5] {
+    [&typescript::TypeScript, &python::Python, &java::Java, &go::Go, &rust::Rust]
 }
 
 /// Returns the back end with this name. `ts` and `py` are aliases for `typescript` and `python`.

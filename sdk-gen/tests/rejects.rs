@@ -216,8 +216,8 @@ fn all_faults_are_reported_at_once_in_the_order_of_the_file() {
 #[test]
 fn invalid_parameters_are_reported_with_the_valid_ones() {
     let refuse = |text: &str| Options::parse(text).map(|_| ()).expect_err("refused").to_string();
-    insta::assert_snapshot!(refuse("layer=all"), @r#"parameter "lang" is missing; add lang=NAME with one of: typescript, python, java"#);
-    insta::assert_snapshot!(refuse("lang=cobol"), @r#"unknown language "cobol"; use one of: typescript, python, java"#);
+    insta::assert_snapshot!(refuse("layer=all"), @r#"parameter "lang" is missing; add lang=NAME with one of: typescript, python, java, go, rust"#);
+    insta::assert_snapshot!(refuse("lang=cobol"), @r#"unknown language "cobol"; use one of: typescript, python, java, go, rust"#);
     insta::assert_snapshot!(refuse("lang=python,layer=most"), @r#"unknown layer "most"; use one of: messages, actor, all"#);
     insta::assert_snapshot!(refuse("lang=python,lang=java"), @r#"parameter "lang" is given twice"#);
     let unknown = refuse("lang=python,colour=red");
