@@ -11,6 +11,7 @@ pub mod check;
 pub mod fixture;
 pub mod gateway;
 pub mod program;
+pub mod selection;
 pub mod server;
 pub mod session;
 pub mod summary;
@@ -41,6 +42,8 @@ mod workflow;
 
 use fixture::{Fixture, ScenarioFuture};
 use futures::{StreamExt as _, stream};
+use program::Role;
+use selection::{Level, Selection};
 use summary::{Outcome, Summary};
 use tokio::time::Instant;
 
@@ -51,10 +54,16 @@ pub struct Scenario {
     pub group: &'static str,
     /// A sentence that states the tested behaviour.
     pub name: &'static str,
+    /// The program that the scenario tests.
+    pub role: Role,
+    /// The level that the scenario belongs to.
+    pub level: Level,
     /// The function that runs the scenario.
     pub run_scenario: fn(Fixture) -> ScenarioFuture,
     /// True if the scenario measures timing, and must therefore run alone.
     pub alone: bool,
+    /// True if the scenario needs an actor with protobuf state.
+    pub needs_protobuf: bool,
 }
 
 impl Scenario {
@@ -64,16 +73,25 @@ impl Scenario {
     }
 }
 
-/// Lists scenarios as `"sentence" => function`, or `"sentence" alone => function` if it measures time.
+/// Lists a group's name, role and level, and then its scenarios as `"sentence" => function`.
+///
+/// The sentence may be followed by `[Level]` if the scenario has another level than its group. After that comes `alone`
+/// if the scenario measures time, or `protobuf` if it needs protobuf state.
 macro_rules! scenarios {
-    (@alone) => { false };
-    (@alone alone) => { true };
-    ($group:literal: $($name:literal $($alone:ident)? => $function:path,)+) => {
+    (@flags) => { (false, false) };
+    (@flags alone) => { (true, false) };
+    (@flags protobuf) => { (false, true) };
+    (@level $level:ident $($overridden:ident)?) => { $crate::conformance::selection::Level::$level };
+    ($group:literal, $role:ident, $level:ident:
+        $($name:literal $([$own:ident])? $($flag:ident)? => $function:path,)+) => {
         &[$($crate::conformance::Scenario {
             group: $group,
             name: $name,
+            role: $crate::conformance::program::Role::$role,
+            level: $crate::conformance::scenarios!(@level $($own)? $level),
             run_scenario: |fixture| Box::pin($function(fixture)),
-            alone: $crate::conformance::scenarios!(@alone $($alone)?),
+            alone: $crate::conformance::scenarios!(@flags $($flag)?).0,
+            needs_protobuf: $crate::conformance::scenarios!(@flags $($flag)?).1,
         },)+]
     };
 }
@@ -108,24 +126,33 @@ pub fn all() -> Vec<Scenario> {
     .concat()
 }
 
-/// Runs the scenarios whose title contains `only` against `command`, `jobs` at a time. Calls `print` with one line per
-/// finished scenario. Scenarios that measure timing run last, one at a time.
+/// Runs the selected scenarios against `command`, `jobs` at a time. Calls `print` with one line per scenario.
+/// Scenarios that measure timing run last, one at a time.
 ///
 /// # Errors
-/// Fails without running any scenario if the command cannot be started, or sends no Hello on its first start.
+/// Fails without running any scenario if none is selected, or if the command's first start fails.
 pub async fn run(
     command: &[String],
-    only: &str,
+    selection: &Selection,
     jobs: usize,
     mut print: impl FnMut(&str),
 ) -> Result<Summary, check::Failure> {
-    fixture::warm_up(command).await?;
+    let (chosen, omitted) = selection.scenarios();
+    for scenario in &omitted {
+        print(&format!("omitted {} (--json-only)", scenario.title()));
+    }
+    check::ensure(!chosen.is_empty(), "no scenario matches the options")?;
+    if chosen.iter().any(|scenario| scenario.role == Role::Host) {
+        fixture::warm_up_host(command).await?;
+    } else {
+        fixture::warm_up_client(command).await?;
+    }
     // Let the program skip its build check, which can take longer than its startup.
     let built = ["env", "CALLBOARD_CONFORMANCE_BUILT=1"].map(str::to_owned);
     let command = &[&built, command].concat();
-    let mut summary = Summary::default();
-    let chosen = all().into_iter().filter(|scenario| scenario.title().contains(only));
-    let (alone, together): (Vec<_>, Vec<_>) = chosen.partition(|scenario| scenario.alone);
+    let mut summary = Summary { outcomes: Vec::new(), omitted };
+    let (alone, together): (Vec<_>, Vec<_>) =
+        chosen.into_iter().partition(|scenario| scenario.alone);
     for (scenarios, jobs) in [(together, jobs), (alone, 1)] {
         let runs = scenarios.into_iter().map(|scenario| run_scenario(scenario, command));
         let mut runs = stream::iter(runs).buffer_unordered(jobs.max(1));
@@ -147,7 +174,7 @@ async fn run_scenario(scenario: Scenario, command: &[String]) -> Outcome {
         Err(failure) => (Err(failure), program::Log::default()),
     };
     let failure = outcome.err().map(|failure| format!("{failure}{}", log.tail()));
-    Outcome { title: scenario.title(), took: start.elapsed(), failure }
+    Outcome { scenario, took: start.elapsed(), failure }
 }
 
 #[cfg(test)]
@@ -157,7 +184,8 @@ mod tests {
     #[tokio::test]
     async fn a_program_that_ends_before_its_hello_is_shown_with_what_it_printed() {
         let command = ["sh", "-c", "echo cannot find the SDK >&2; exit 3"].map(str::to_owned);
-        let failure = run(&command, "", 1, |_| {}).await.unwrap_err().to_string();
+        let failure =
+            run(&command, &Selection::default(), 1, |_| {}).await.unwrap_err().to_string();
         assert!(failure.contains("ended before its Hello"), "{failure}");
         assert!(failure.contains("cannot find the SDK"), "{failure}");
     }

@@ -6,47 +6,37 @@ use std::{
     thread,
 };
 
-use callboard_tests::conformance;
-
-const USAGE: &str =
-    "usage: callboard-conformance --lang NAME [--only TEXT] [--jobs N] [--junit FILE] -- COMMAND...
-       callboard-conformance --list";
+use callboard_tests::conformance::{self, selection::Selection};
+use clap::Parser;
 
 /// Concurrent scenarios per processor. Many scenarios mostly wait for a program to start or for a timer.
 const JOBS_PER_PROCESSOR: usize = 3;
 
+/// Runs the SDK conformance suite against a program.
+#[derive(Parser)]
+#[command(name = "callboard-conformance", args_override_self = true)]
 struct Arguments {
-    lang: String,
-    only: String,
+    /// The SDK's name, for the heading
+    #[arg(long, value_name = "NAME", required_unless_present = "list")]
+    lang: Option<String>,
+    #[command(flatten)]
+    selection: Selection,
+    /// Print the selected scenarios without running them
+    #[arg(long)]
+    list: bool,
+    /// The number of concurrent scenarios
+    #[arg(long, value_name = "N", default_value_t = default_jobs())]
     jobs: usize,
+    /// Write a JUnit XML report to this file
+    #[arg(long, value_name = "FILE")]
     junit: Option<String>,
+    /// The command that starts the conformance program
+    #[arg(last = true, required_unless_present = "list")]
     command: Vec<String>,
 }
 
-fn parse(arguments: impl Iterator<Item = String>) -> Option<Arguments> {
-    let mut arguments = arguments.peekable();
-    let (mut lang, mut only, mut junit) = (None, String::new(), None);
-    let mut jobs = thread::available_parallelism().map_or(1, usize::from) * JOBS_PER_PROCESSOR;
-    while let Some(argument) = arguments.next() {
-        match argument.as_str() {
-            "--lang" => lang = Some(arguments.next()?),
-            "--only" => only = arguments.next()?,
-            "--jobs" => jobs = arguments.next()?.parse().ok()?,
-            "--junit" => junit = Some(arguments.next()?),
-            "--" => {
-                let command: Vec<String> = arguments.collect();
-                return (!command.is_empty()).then_some(Arguments {
-                    lang: lang?,
-                    only,
-                    jobs,
-                    junit,
-                    command,
-                });
-            }
-            _ => return None,
-        }
-    }
-    None
+fn default_jobs() -> usize {
+    thread::available_parallelism().map_or(1, usize::from) * JOBS_PER_PROCESSOR
 }
 
 #[tokio::main]
@@ -55,20 +45,19 @@ async fn main() -> ExitCode {
         // Ignore write errors, so that a closed pipe does not fail a scenario.
         let _ = writeln!(io::stdout().lock(), "{text}");
     };
-    if std::env::args().nth(1).as_deref() == Some("--list") {
-        for scenario in conformance::all() {
+    let arguments = Arguments::parse();
+    if arguments.list {
+        for scenario in arguments.selection.scenarios().0 {
             print_line(&format!("{}: {}", scenario.group, scenario.name));
         }
         return ExitCode::SUCCESS;
     }
-    let Some(arguments) = parse(std::env::args().skip(1)) else {
-        let _ = writeln!(io::stderr().lock(), "{USAGE}");
-        return ExitCode::from(2);
-    };
-    print_line(&format!("conformance of the {} SDK", arguments.lang));
-    match conformance::run(&arguments.command, &arguments.only, arguments.jobs, print_line).await {
+    print_line(&format!("conformance of the {} SDK", arguments.lang.unwrap_or_default()));
+    match conformance::run(&arguments.command, &arguments.selection, arguments.jobs, print_line)
+        .await
+    {
         Ok(summary) => {
-            print_line(&summary.to_string());
+            print_line(&format!("\n{}\n{summary}", summary.table()));
             if let Some(path) = &arguments.junit
                 && let Err(error) = std::fs::write(path, summary.junit())
             {

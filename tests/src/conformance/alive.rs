@@ -14,11 +14,11 @@ use super::{
     typed::{run_typed_turn, typed},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["alive":
-    "heartbeats reach the node, at most one a second" => heartbeat,
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["alive", Host, Core:
+    "heartbeats reach the node, at most one a second" [TypedState] => heartbeat,
     "time in the host's queue does not count towards the turn timeout" alone => waiting,
     "the host logs a turn that timed out" => too_long,
-    "an actor can delete itself and still reply" => deleted,
+    "an actor can delete itself and still reply" [TypedState] => deleted,
 ];
 
 /// Waits for the next TurnsAlive frame or result. Returns its turn ids, and true if it is a result.

@@ -18,7 +18,7 @@ const TURNS_OF_ACTOR: u64 = 10;
 /// host that flushes once per event-loop tick needs far fewer.
 const MESSAGES_MAX: usize = (ACTORS * TURNS_OF_ACTOR / 5) as usize;
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["batches":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["batches", Host, Core:
     "results of 1,000 turns of 100 actors are batched and ordered per actor" => thousand,
     "many single-turn messages are all answered" => single,
     "runs of the maximum size are accepted" => largest,

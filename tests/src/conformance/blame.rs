@@ -8,12 +8,12 @@ use super::{
     check::{Check, same},
     fixture::Fixture,
     session::{actor, error, reply, run, turn},
-    typed::{run_typed_turn, stored, typed, without_nulls},
+    typed::{stored, typed, without_nulls},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["blame":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["blame", Host, Core:
     "only an error that the action does not declare is a crash" => crashed,
-    "an action can request a retry and set its delay" => again,
+    "an action can request a retry and set its delay" [TypedState] => again,
     "a turn that the host cannot run is not an actor error, and the host logs the actor" => not_run,
 ];
 
@@ -78,6 +78,6 @@ async fn not_run(fixture: Fixture) -> Check {
         same("from_actor and crashed", (failure.from_actor, failure.crashed), (false, false))?;
         fixture.log().wait_for_all(&[name, &key, &action, "4711"]).await?;
     }
-    let result = run_typed_turn(session, None, turn(9, "edit", &json!({"add": 1}))).await?;
-    same("the next turn", without_nulls(reply(&result)?), json!({"count": 1}))
+    let result = session.run_turn("next", None, turn(9, "add", &json!({"amount": 1}))).await?;
+    same("the next turn", reply(&result)?, json!({"total": 1}))
 }

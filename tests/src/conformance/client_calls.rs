@@ -20,7 +20,7 @@ use super::{
     gateway::{Event, IncomingCall, Transport},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client", Client, Core:
     "a call sends all its fields and returns the reply" => call,
     "a call without argument and reply is null both ways" => no_value,
     "each call has a unique UUIDv7, or the request id that the user set" => request_ids,

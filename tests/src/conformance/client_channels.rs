@@ -20,7 +20,7 @@ use super::{
     program::{Mode, Role},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["channels":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["channels", Client, Core:
     "a publish request has all its fields" => publication,
     "a publish is retried with the same id" => publish_retry,
     "a rejected publish returns an error" => refused,

@@ -17,7 +17,7 @@ use super::{
     server::FakeServer,
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover", Client, Cluster:
     "a call on a broken connection fails over with the same id" => broken,
     "a call to an unavailable node fails over with the same id" => refused,
     "all calls in flight on a crashed node are retried on another node" => crashed,

@@ -14,7 +14,7 @@ use super::{
     gateway::Transport,
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client limits":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client limits", Client, Core:
     "an oversized argument is rejected immediately, and the error gives its size" => too_large,
     "the caller receives the node's error even just after the deadline" alone => error_after_deadline,
     "integers keep their precision in arguments and replies" => digits,

@@ -15,7 +15,7 @@ use super::{
     gateway::{IncomingCall, Transport},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client retries":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client retries", Client, Core:
     "RETRY_SAFE and RETRY_SAME_ID are retried with the same id" => retried,
     "RETRY_NEVER is not retried" => never,
     "a retry waits for retry_after_ms and reports the call's age" alone => retry_after,

@@ -16,7 +16,7 @@ use super::{
     gateway::{Event, Transport, status},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client streaming":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client streaming", Client, Streaming:
     "messages are delivered as they arrive, with their metadata" => incremental_delivery,
     "a reader that stops early cancels its call" => early_cancel,
     "a stream is retried only before its first message" => retries,

@@ -26,7 +26,7 @@ use super::{
     fixture::Fixture,
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["tools":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["tools", Client, Management:
     "a schedule request has every field of its spec" => spec,
     "a schedule fires at a date, after a delay, at intervals, every few months or by cron" => when,
     "the generated name of a schedule is the same in each attempt" => nameless,

@@ -16,7 +16,7 @@ use super::{
     session::{End, Session},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["cluster":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["cluster", Host, Cluster:
     "a session is opened to every node that Welcome names" => every_node,
     "every configured address is used, whichever answers first" => every_address,
     "the host reconnects to a lost node without affecting other sessions" => comes_back,

@@ -14,7 +14,7 @@ use super::{
     session::{Session, is_cancelled, reply, run, turn},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["control":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["control", Host, Core:
     "Ping is answered at once" => ping,
     "Ping is answered while an action keeps its thread busy" alone => ping_while_busy,
     "CancelTurn aborts a waiting turn, and the next one runs" => cancel,

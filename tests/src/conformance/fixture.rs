@@ -116,11 +116,30 @@ impl Host {
     }
 }
 
+/// Runs the client program once without commands, allowing time for a build.
+///
+/// # Errors
+/// Fails unless the program exits with code 0. The error includes the command's output.
+pub async fn warm_up_client(command: &[String]) -> Check {
+    let fixture = Fixture::new(command)?;
+    let server = fixture.server().await?;
+    let mut program = fixture.program(Role::Client, &server)?;
+    program.no_more_commands();
+    let failure = match program.wait_for_exit(FIRST_START_TIMEOUT).await {
+        Ok(status) if status.success() => return Ok(()),
+        Ok(status) => {
+            Failure(format!("the client program failed before its first command: {status}"))
+        }
+        Err(failure) => failure,
+    };
+    Err(Failure(format!("{failure}{}", fixture.log.tail())))
+}
+
 /// Starts the command once and waits for its Hello, allowing time for a build.
 ///
 /// # Errors
 /// Fails if no Hello arrives. The error includes the command's output.
-pub async fn warm_up(command: &[String]) -> Check {
+pub async fn warm_up_host(command: &[String]) -> Check {
     let fixture = Fixture::new(command)?;
     let mut server = fixture.server().await?;
     let mut program = fixture.program(Role::Host, &server)?;

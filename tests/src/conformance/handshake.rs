@@ -18,12 +18,13 @@ use super::{
     server::Outgoing,
     session::{reply, run, turn},
     settings,
+    versions::MOVED,
 };
 
 /// The time within which a rejected program must exit.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The actor types that a host program registers.
+/// The actor types that a host program may register.
 const TYPES: [&str; 5] =
     ["Conformance", "ConformanceMoved", "ConformancePool", "ConformanceStream", "ConformanceTyped"];
 
@@ -49,7 +50,7 @@ pub(super) const ACTIONS: [(&str, bool); 18] = [
     ("workflow", false),
 ];
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["handshake":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["handshake", Host, Core:
     "Hello is the first frame and identifies the host" => hello,
     "two programs have two instance ids" => instance_ids,
     "Register lists the types and their actions, and marks read-only actions" => register,
@@ -63,7 +64,8 @@ async fn hello(fixture: Fixture) -> Check {
     let mut host = fixture.host().await?;
     let hello = host.session.hello().await?;
     same("protocol_major", hello.protocol_major, 1)?;
-    same("protocol_minor", hello.protocol_minor, 0)?;
+    let minor = hello.protocol_minor;
+    ensure(minor <= 1, format!("protocol_minor is {minor}; expected 0 or 1"))?;
     same("state_cache_bytes", hello.state_cache_bytes, 0)?;
     ensure(hello.credits >= 1, "Hello offers no credits, so the host would never get a turn")?;
     ensure(hello.sdk_name.starts_with("callboard-"), format!("sdk_name {:?}", hello.sdk_name))?;
@@ -110,7 +112,8 @@ async fn register(fixture: Fixture) -> Check {
         prost::Message::decode(register.descriptor_set.as_ref())
             .map_err(|error| Failure::of("the descriptor set does not decode", error))?;
     let files: Vec<&str> = set.file.iter().map(prost_types::FileDescriptorProto::name).collect();
-    same("the files that a type names", files, ["google/protobuf/wrappers.proto"])
+    let expected = types.contains(&MOVED).then_some("google/protobuf/wrappers.proto");
+    same("the files that a type names", files, Vec::from_iter(expected))
 }
 
 async fn protocol_refused(fixture: Fixture) -> Check {

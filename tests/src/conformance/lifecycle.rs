@@ -23,7 +23,7 @@ use super::{
 /// The time within which a signalled program must exit after its work is done.
 pub(super) const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["lifecycle":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["lifecycle", Host, Core:
     "a broken stream is reopened with the same instance id" => broken_stream,
     "the host reconnects after a server crash" => crashed_server,
     "turns of a broken session do not disturb the next one" => turns_of_broken_session,

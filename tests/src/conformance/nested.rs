@@ -14,7 +14,7 @@ use super::{
     session::{Session, error, is_cancelled, reply, run, turn},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["calls inside turns":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["calls inside turns", Host, Core:
     "a call names its target and gets the reply" => call,
     "call indexes start at 0 in each turn" => indexes,
     "a rejection reaches the action, and the caller if it is not caught" => refused,

@@ -87,7 +87,7 @@ impl Log {
 }
 
 /// The role that the conformance program runs in.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Role {
     /// Registers the type Conformance.
     Host,

@@ -15,7 +15,7 @@ use super::{
 
 const POOL: &str = "ConformancePool";
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["settings":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["settings", Host, Core:
     "Register includes the timer, channel and history settings" => registered_settings,
     "Register includes the pool settings" => pool,
     "a timer runs as an ordinary turn" => timer,

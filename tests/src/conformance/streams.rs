@@ -16,7 +16,7 @@ use super::{
     settings,
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["streaming":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["streaming", Host, Streaming:
     "messages arrive in order, and the state arrives with the result" => in_order,
     "no message is sent while the flow-control window is exhausted" => window,
     "a cancelled stream cleans up and changes nothing, even under backpressure" => cancelled,

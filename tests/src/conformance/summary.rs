@@ -2,10 +2,14 @@
 
 use std::{fmt, time::Duration};
 
+use clap::ValueEnum as _;
+
+use super::{Scenario, program::Role, selection::Level};
+
 /// The result of one scenario.
 #[derive(Debug)]
 pub(super) struct Outcome {
-    pub(super) title: String,
+    pub(super) scenario: Scenario,
     pub(super) took: Duration,
     /// The reason and the end of the program's log, if the scenario failed.
     pub(super) failure: Option<String>,
@@ -16,14 +20,14 @@ impl Outcome {
         let failure = self.failure.as_deref().map_or_else(String::new, |failure| {
             format!("<failure message=\"{}\"/>", escape(failure))
         });
-        let (name, seconds) = (escape(&self.title), self.took.as_secs_f64());
+        let (name, seconds) = (escape(&self.scenario.title()), self.took.as_secs_f64());
         format!("<testcase name=\"{name}\" time=\"{seconds:.3}\">{failure}</testcase>\n")
     }
 }
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (title, millis) = (&self.title, self.took.as_millis());
+        let (title, millis) = (&self.scenario.title(), self.took.as_millis());
         match &self.failure {
             None => write!(f, "ok      {title} ({millis} ms)"),
             Some(failure) => write!(f, "FAILED  {title} ({millis} ms)\n        {failure}"),
@@ -35,6 +39,8 @@ impl fmt::Display for Outcome {
 #[derive(Debug, Default)]
 pub struct Summary {
     pub(super) outcomes: Vec<Outcome>,
+    /// The scenarios that `--json-only` excluded.
+    pub(super) omitted: Vec<Scenario>,
 }
 
 impl Summary {
@@ -51,6 +57,32 @@ impl Summary {
         let (tests, failures) = (self.outcomes.len(), self.failed());
         let attributes = format!("name=\"conformance\" tests=\"{tests}\" failures=\"{failures}\"");
         format!("<testsuite {attributes}>\n{cases}</testsuite>\n")
+    }
+
+    /// A table of passed and total scenarios by level and role. Omitted scenarios count towards the total.
+    #[must_use]
+    pub fn table(&self) -> String {
+        let row =
+            |level: &str, host: &str, client: &str| format!("{level:<13}{host:<19}{client}\n");
+        let mut table = row("level", "host", "client");
+        for level in Level::value_variants() {
+            let name = level.to_possible_value().expect("no level is hidden");
+            let [host, client] = [Role::Host, Role::Client].map(|role| self.cell(*level, role));
+            table += &row(name.get_name(), &host, &client);
+        }
+        table
+    }
+
+    fn cell(&self, level: Level, role: Role) -> String {
+        let belongs = |scenario: &Scenario| (scenario.level, scenario.role) == (level, role);
+        let ran = || self.outcomes.iter().filter(|outcome| belongs(&outcome.scenario));
+        let passed = ran().filter(|outcome| outcome.failure.is_none()).count();
+        let omitted = self.omitted.iter().filter(|scenario| belongs(scenario)).count();
+        match (ran().count() + omitted, omitted) {
+            (0, _) => "-".to_owned(),
+            (total, 0) => format!("{passed}/{total}"),
+            (total, _) => format!("{passed}/{total} ({omitted} omitted)"),
+        }
     }
 
     fn failed(&self) -> usize {
@@ -77,8 +109,10 @@ mod tests {
     #[test]
     fn a_failure_is_reported_with_its_text_escaped() {
         let failure = Some("expected <\"a\"> & got\n\u{1b}[31mb".to_owned());
-        let outcome = Outcome { title: "turns: x".into(), took: Duration::ZERO, failure };
-        let summary = Summary { outcomes: vec![outcome] };
+        let scenario = crate::conformance::all()[0];
+        let outcome = Outcome { scenario, took: Duration::ZERO, failure };
+        let summary = Summary { outcomes: vec![outcome], omitted: vec![scenario] };
+        assert!(summary.table().contains("\ncore         0/2 (1 omitted)    -\n"));
         let message = "expected &lt;&quot;a&quot;> &amp; got&#10;?[31mb";
         assert!(summary.junit().contains(&format!("<failure message=\"{message}\"/>")));
         assert!(!summary.is_success());

@@ -14,7 +14,7 @@ use super::{
     typed::{TYPED, stored, typed},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["turns":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["turns", Host, Core:
     "the first turn of an actor starts from the initial state" => initial,
     "turns of a run execute in order, each on the previous turn's state" => order,
     "an unchanged state is left out of the result" => unchanged,
@@ -23,7 +23,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["turns":
     "each turn with an unknown action or type is rejected" => unknown,
     "an undecodable argument is refused and the action does not run" => bad_argument,
     "a read-only turn never changes the state" => read_only,
-    "a state change in a read-only action is discarded and logged" => dropped,
+    "a state change in a read-only action is discarded and logged" [TypedState] => dropped,
     "an absent value is a payload without a content type" => no_value,
     "a missing argument is treated as an absent value" => missing_argument,
     "tags are sent only when they change" => tags,

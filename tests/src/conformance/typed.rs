@@ -18,7 +18,7 @@ pub(super) const TYPED: &str = "ConformanceTyped";
 /// The content type of the state that this type writes.
 const CONTENT_TYPE: &str = "application/json; version=2";
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["state":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["state", Host, TypedState:
     "the first writable turn stores the initial state, even if it changes nothing" => initial,
     "an unchanged state is not written, regardless of how it was encoded" => unchanged,
     "unknown fields are preserved at any depth" => unknown_fields,

@@ -14,11 +14,11 @@ use super::{
     typed::{run_typed_turn, stored, typed, typed_state, without_nulls},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["values":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["values", Host, TypedState:
     "the usual types of the language are written in the documented form" => written,
     "the usual types of the language are read from the documented form" => read,
     "large integers and long decimals keep their precision" => digits,
-    "numbers keep their precision in nested calls and their replies" => digits_of_calls,
+    "numbers keep their precision in nested calls and their replies" [Core] => digits_of_calls,
     "a value that JSON cannot represent is rejected with its path" => refused,
 ];
 

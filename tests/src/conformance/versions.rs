@@ -17,16 +17,16 @@ use super::{
 };
 
 /// The type whose state changed from JSON to protobuf.
-const MOVED: &str = "ConformanceMoved";
+pub(super) const MOVED: &str = "ConformanceMoved";
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["versions":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["versions", Host, TypedState:
     "Register includes the state version, retries, timeouts and outcome retention" => registration,
     "a state of an older version is migrated before the action sees it" => migrated,
     "a migrated state is written only by a turn that changes something" => migrated_unchanged,
-    "a state that was JSON becomes a protobuf message" => moved,
+    "a state that was JSON becomes a protobuf message" protobuf => moved,
     "an unreadable state is rejected, and the host logs the actor" => unreadable,
     "`$check` reads the state and does nothing else" => check,
-    "parameters of a content type are ignored" => parameters,
+    "parameters of a content type are ignored" [Core] => parameters,
 ];
 
 async fn registration(fixture: Fixture) -> Check {

@@ -13,7 +13,7 @@ use super::{
     session::{error, reply, run, state, turn},
 };
 
-pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["workflow":
+pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["workflow", Host, Core:
     "the result lists effects and broadcasts in creation order" => order,
     "a delay is distinguished from a due time" => times,
     "effects and broadcasts may have no value" => no_value,
