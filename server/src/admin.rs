@@ -1,14 +1,19 @@
-//! The admin HTTP server. It serves health probes and Prometheus metrics, and all its endpoints are read-only.
+//! The admin HTTP server. It serves health probes and Prometheus metrics, which are read-only. On a node for tests, it
+//! also serves the test clock.
+
+mod clock;
 
 use std::{collections::VecDeque, net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{Router, extract::State, http::StatusCode, routing::get};
+use callboard_types::limits;
 use hyper::server::conn::http1;
 use hyper_util::{rt::TokioIo, service::TowerToHyperService};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::telemetry::scrape::Scraper;
+pub(crate) use clock::ClockSlot;
 
 /// The maximum number of open connections. The port has no authentication, so its clients must not be able to exhaust
 /// the node's file descriptors.
@@ -44,13 +49,15 @@ pub(crate) async fn serve(
     listener: std::net::TcpListener,
     ready: watch::Receiver<Readiness>,
     scraper: Scraper,
+    clock: ClockSlot,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let app = Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(|| async move { scraper.text().await }))
-        .with_state(Arc::new(ready));
+        .with_state(Arc::new(ready))
+        .merge(clock::routes(Arc::clone(&clock)));
     let listener = TcpListener::from_std(listener)?;
     let mut connections: VecDeque<AbortOnDropHandle<()>> = VecDeque::new();
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
@@ -67,8 +74,10 @@ pub(crate) async fn serve(
         let service = TowerToHyperService::new(app.clone());
         let serving =
             http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(socket), service);
+        let advance_ms = clock.get().map_or(0, |_| limits::TEST_CLOCK_ADVANCE_MAX_MS);
+        let timeout = CONNECTION_TIMEOUT + Duration::from_millis(advance_ms);
         connections.push_back(AbortOnDropHandle::new(tokio::spawn(async move {
-            let _client_gone = tokio::time::timeout(CONNECTION_TIMEOUT, serving).await;
+            let _client_gone = tokio::time::timeout(timeout, serving).await;
         })));
     }
     Ok(())

@@ -228,6 +228,12 @@ impl Node {
         })
     }
 
+    /// Lets clients of the admin port advance the node's clock. Call it only for a standalone node whose data is
+    /// discarded at exit, because the stored due times are meaningless without the clock's offset.
+    pub fn enable_test_clock(&self) {
+        self.observers.test_clock.get_or_init(|| self.data.test_clock.clone());
+    }
+
     /// Returns the address that callers and hosts connect to.
     #[must_use]
     pub fn gateway_address(&self) -> SocketAddr {

@@ -2,6 +2,7 @@
 
 use std::{ffi::OsString, path::PathBuf, process::ExitCode};
 
+use callboard_server::config::ClusterConfig;
 use clap::Args;
 
 use crate::{
@@ -35,7 +36,7 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
 
-    /// Keep the data in a temporary directory that is deleted on exit
+    /// Keep the data in a temporary directory that is deleted on exit, and let tests advance the node's clock
     #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
 
@@ -70,7 +71,12 @@ impl DevArgs {
         let talk = global.reporter();
         let (ephemeral, has_tls) =
             (self.ephemeral, !loaded.config.listen.tls_cert.as_os_str().is_empty());
-        node::run(&loaded.config, global, node::Role::Dev(&self.command), |ready| {
+        // The environment can select a database or a cluster that outlives this node.
+        let has_test_clock = ephemeral
+            && loaded.config.store.url.is_empty()
+            && loaded.config.cluster == ClusterConfig::default();
+        let role = node::Role::Dev { command: &self.command, has_test_clock };
+        node::run(&loaded.config, global, role, |ready| {
             if talk.level >= 0 {
                 output::print_stderr(&welcome(ready, ephemeral, has_tls));
             }

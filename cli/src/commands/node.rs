@@ -54,8 +54,13 @@ impl Printable for Ready {
 /// The mode in which a node runs.
 #[derive(Clone, Copy)]
 pub(super) enum Role<'a> {
-    /// A development node, with the child command to run alongside it (empty for none). It exits on SIGHUP.
-    Dev(&'a [OsString]),
+    /// A development node. It exits on SIGHUP.
+    Dev {
+        /// The child command to run alongside the node, or empty for none.
+        command: &'a [OsString],
+        /// True if tests may advance the node's clock.
+        has_test_clock: bool,
+    },
     /// A service, which does not exit on SIGHUP.
     Service,
 }
@@ -86,7 +91,7 @@ pub(super) fn run(
         // Certificate renewal tools send SIGHUP even if the node is still starting or has no certificate files, so
         // always handle it.
         let (command, _hangup) = match role {
-            Role::Dev(command) => (command, None),
+            Role::Dev { command, .. } => (command, None),
             Role::Service => (&[][..], Some(signal(SignalKind::hangup())?)),
         };
         // Startup can wait indefinitely for the cluster, so it must be interruptible.
@@ -95,6 +100,7 @@ pub(super) fn run(
             () = signals.next() => return Err(interrupted()),
         };
         let mut node = started.map_err(|error| not_started(config, &error))?;
+if matches!(role, Role::Dev { has_test_clock: true, .. }) { node.enable_test_clock(); }
         let ready = Ready {
             address: node.gateway_address(),
             admin_address: node.admin_address(),

@@ -83,6 +83,11 @@ impl Proposer {
         })
     }
 
+    /// Returns the time that schedules follow: [`now`](Self::now) plus the test clock's offset.
+    pub(crate) fn advanced_now(&self) -> Result<Millis, CallError> {
+        Ok(self.now()?.advanced(self.clock.offset_ms()))
+    }
+
     /// Returns an upper bound on the current cluster time.
     pub(crate) fn latest(&self) -> Millis {
         self.clock.latest_at(Tick::now())

@@ -170,7 +170,7 @@ impl Schedules {
         {
             return Ok(Some(known));
         }
-        let now = self.proposer.now()?;
+        let now = self.proposer.advanced_now()?;
         let first = first_time(system, name, &spec, now, self.proposer.latest());
         if let (Err(refusal), None) = (&first, request) {
             return Err(refusal.clone());
@@ -331,7 +331,7 @@ impl Schedules {
         if let Some(known) = known {
             return Ok(known);
         }
-        let now = self.proposer.now()?;
+        let now = self.proposer.advanced_now()?;
         let first = Some(first_time(system, name, &spec, now, self.proposer.latest())?);
         let update = Update { schedule: named(system, name), spec, first, if_generation };
         let change = if counts { Change::Renew(update) } else { Change::Update(update) };
@@ -343,7 +343,7 @@ impl Schedules {
     /// The caller must then replace the schedule instead of treating the request as a duplicate. The existing schedule
     /// is about to fire and be removed, so the new request would otherwise never fire.
     fn is_same_delay_due(&self, system: &str, name: &str, spec: &Spec) -> Result<bool, CallError> {
-        let now = self.proposer.now()?;
+        let now = self.proposer.advanced_now()?;
         let known = self.get(system, name);
         let rings = known.filter(|known| known.next().is_some_and(|next| next.due() <= now));
         let same = rings.is_some_and(|known| known.spec() == *spec);
@@ -416,7 +416,7 @@ impl Schedules {
         check::name(name)?;
         for _ in 0..ATTEMPTS {
             let known = self.get(system, name);
-            let now = self.proposer.now()?;
+            let now = self.proposer.advanced_now()?;
             let mut resume = Resume {
                 schedule: named(system, name),
                 generation: 0,

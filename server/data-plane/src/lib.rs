@@ -10,6 +10,7 @@
 //! own layer as long as there is no cycle. The tidy tests enforce this.
 
 // Shared types.
+pub mod activity;
 pub mod budget;
 pub mod call;
 pub mod catalog;
@@ -41,8 +42,9 @@ pub mod gateway;
 pub mod inspect;
 pub mod router;
 
-// Sources of calls: gRPC services and the scheduler.
+// Sources of calls: gRPC services, the scheduler and the test clock.
 pub mod grpc;
 pub mod scheduler;
+pub mod test_clock;
 
 pub mod plane;

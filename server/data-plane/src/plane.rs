@@ -31,6 +31,7 @@ use crate::{
     router::Router,
     scheduler::Scheduler,
     store::{ReadJob, ReadQueue, Reader, WriteQueue, Writer},
+    test_clock::TestClock,
     worker::{Worker, WorkerParts},
     workers::{self, Message, Workers},
 };
@@ -83,6 +84,8 @@ pub struct Handle {
     pub dead_letters: DeadLetters,
     /// `InsightService` of `callboard.control.v1`.
     pub insight: StatsCollector,
+    /// The test clock. Only a node for tests may expose it.
+    pub test_clock: TestClock,
     forwarding: Forwarding,
     channels: Channels,
     forwards: ForwardQueue,
@@ -145,12 +148,16 @@ impl DataPlane {
         };
         let scheduler =
             Scheduler::new(router.clone(), lease, Arc::clone(&schedules), Arc::clone(&store));
+        let test_clock = TestClock::new(router.clock(), &workers, scheduler.activity_queries());
         let host_options = (options.host_ping, options.version);
         let hosts = Hosts::new(router.clone(), directory, sessions.clone(), host_options);
         let review = hosts.clone().review_schemas();
         let (here, local) = (insight.clone(), channels.clone());
         let forwarding =
             Forwarding::new(router.clone(), inspector.clone(), here, local, Arc::clone(&sinks));
+        let (states, local) = (Arc::clone(&store), channels.clone());
+        let gateway =
+            Gateway::new(router.clone(), states, inspector.clone(), schedules, local, sinks);
         Self {
             workers: built,
             store_tasks: vec![
@@ -163,19 +170,13 @@ impl DataPlane {
             ],
             catalog: Box::pin(join4(follow, announce, watch, review).map(drop)),
             handle: Handle {
-                gateway: Gateway::new(
-                    router.clone(),
-                    Arc::clone(&store),
-                    inspector.clone(),
-                    Arc::clone(&schedules),
-                    channels.clone(),
-                    sinks,
-                ),
+                gateway,
                 hosts,
                 dead_letters: DeadLetters::new(router.clone(), Arc::clone(&store), broadcasts),
                 actors: Actors::new(router.clone(), store, inspector, insight.clone()),
                 forwarding,
                 insight,
+                test_clock,
                 channels,
                 forwards,
                 sessions,

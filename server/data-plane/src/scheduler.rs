@@ -16,10 +16,11 @@ use callboard_types::{
     OccurrenceResult, Tick,
 };
 use futures::future::BoxFuture;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 use self::machine::{Assignment, AttemptResult, CompletedFiring, FIRINGS_MAX, Fire, Firings, Now};
 use crate::{
+    activity::Activity,
     call::{Call, DeliveryOutcome, DeliveryWaiter, Metadata, Payload, ReplyTo},
     catalog::Catalog,
     deliveries::{
@@ -56,6 +57,9 @@ const SLEEP_MAX_MS: u64 = 500;
 /// The maximum number of deliveries per confirmation call.
 const CONFIRM_MAX: usize = 256;
 
+/// The queue in which the test clock asks the scheduler for reports.
+pub(crate) type ActivityQueries = mpsc::Sender<oneshot::Sender<Activity>>;
+
 type ReportResult = (Vec<OccurrenceResult>, Result<(), CallError>);
 
 /// The firing loop of one node.
@@ -71,6 +75,9 @@ pub struct Scheduler {
     pass_after: Tick,
     /// The time of the last check for due occurrences.
     checked_at: Millis,
+    /// The test clock's offset, which is read once per round. The scheduler's times include it.
+    offset_ms: u64,
+    activity_queries: (ActivityQueries, mpsc::Receiver<oneshot::Sender<Activity>>),
 }
 
 impl std::fmt::Debug for Scheduler {
@@ -101,7 +108,13 @@ impl Scheduler {
             report_after: Tick::default(),
             pass_after: Tick::default(),
             checked_at: Millis::default(),
+            offset_ms: 0,
+            activity_queries: mpsc::channel(1),
         }
+    }
+
+    pub(crate) fn activity_queries(&self) -> ActivityQueries {
+        self.activity_queries.0.clone()
     }
 
     /// Runs until it is dropped.
@@ -120,6 +133,7 @@ impl Scheduler {
                     None => std::future::pending().await,
                 }
             };
+            let mut activity_query = None;
             tokio::select! {
                 _ = self.ends.recv_many(&mut round, ROUND_RESULTS_MAX) => {}
                 reported = reported => {
@@ -131,8 +145,15 @@ impl Scheduler {
                     self.firings.request_pass();
                 }
                 () = catalog.changed() => self.firings.request_pass(),
+                query = self.activity_queries.1.recv() => {
+                    // The report must cover every schedule that exists now.
+                    self.firings.request_pass();
+                    self.pass_after = Tick::default();
+                    activity_query = query;
+                }
                 () = sleep => {}
             }
+            self.offset_ms = self.lease.clock().offset_ms();
             let now = self.now();
             for DeliveryOutcome { ticket, outcome } in round.drain(..) {
                 let ending = match result::classify(&outcome) {
@@ -156,6 +177,9 @@ impl Scheduler {
             }
             self.fire().await;
             reporting = reporting.or_else(|| self.report_results());
+            if let Some(to) = activity_query {
+                let _ = to.send(self.activity());
+            }
         }
     }
 
@@ -181,7 +205,20 @@ impl Scheduler {
 
     fn now(&self) -> Now {
         let tick = Tick::now();
-        Now { tick, wall: self.lease.clock().at_after(tick, self.firings.latest()) }
+        let wall = self.lease.clock().at_after(tick, self.firings.latest().real(self.offset_ms));
+        Now { tick: tick.plus_millis(self.offset_ms), wall: wall.advanced(self.offset_ms) }
+    }
+
+    fn activity(&self) -> Activity {
+        let now = self.now();
+        let occurrence = self.schedules.next_due(self.checked_at).map_or(Tick::NEVER, |due| {
+            now.tick.plus_millis(u64::try_from(due.0.saturating_sub(now.wall.0)).unwrap_or(0))
+        });
+        Activity {
+            unfinished: self.firings.is_busy().then(|| "a schedule is firing".to_owned()),
+            next_due: occurrence.min(self.firings.next_pause()).minus_millis(self.offset_ms),
+            progress: self.firings.attempts(),
+        }
     }
 
     // === firing ===
@@ -191,7 +228,7 @@ impl Scheduler {
         let began = self.now();
         self.checked_at = began.wall;
         let catalog = self.router.catalog_reader().load_full();
-        if !self.lease.is_valid_for(began.tick, catalog.view.version) {
+        if !self.lease.is_valid_for(began.tick.minus_millis(self.offset_ms), catalog.view.version) {
             // Fire nothing without a lease, because other nodes may own the targets by now. Once the lease is back, a
             // new scan finds the occurrences that were missed.
             self.firings.request_pass();
@@ -224,7 +261,7 @@ impl Scheduler {
             tokio::task::yield_now().await;
         }
         if passes {
-            let took = Tick::now().micros_since(began.tick) / 1_000 * PASS_SHARE;
+            let took = self.now().tick.micros_since(began.tick) / 1_000 * PASS_SHARE;
             self.pass_after = began.tick.plus_millis(took.max(PASS_MS));
             metrics::schedule_oldest(self.firings.oldest_ms(began));
         }
@@ -237,6 +274,7 @@ impl Scheduler {
             metrics::schedule_fired(now.wall.0.saturating_sub(occurrence.at.due.0));
             let target = occurrence.target.clone();
             let waiter = DeliveryWaiter::new(self.waiters.clone(), ticket);
+            let created_at = created_at.real(self.offset_ms);
             let mut call = call(occurrence, created_at, ReplyTo::Delivery(waiter));
             call.tries = tries;
             match convert_argument(catalog, &target, call) {
@@ -273,7 +311,7 @@ impl Scheduler {
 
     /// Starts reporting the next batch of results to the cluster.
     fn report_results(&mut self) -> Option<BoxFuture<'static, ReportResult>> {
-        if !self.firings.has_results() || Tick::now() < self.report_after {
+        if !self.firings.has_results() || self.now().tick < self.report_after {
             return None;
         }
         let ends = self.firings.take_results(REPORT_MAX);
@@ -297,7 +335,7 @@ impl Scheduler {
         match reported {
             Ok(()) => {
                 let gone = self.firings.on_committed(now, &ends);
-                self.confirm(gone, now.tick).await;
+                self.confirm(gone, Tick::now()).await;
             }
             Err(error) => {
                 tracing::warn!(%error, ends = ends.len(), "failed to commit schedule results; retrying");

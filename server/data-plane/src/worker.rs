@@ -19,6 +19,7 @@
 //! | `statistics` | turn counts, failures and traces |
 //! | `context` | shared by all: the clocks, the shard index and the send buffer |
 
+mod activity;
 mod actor_type;
 mod admission;
 mod backlog;
@@ -54,6 +55,7 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) use errors::{lease_lost, shutting_down};
 
 use crate::{
+    activity::Activity,
     budget::Budget,
     call::DeliveryOutcome,
     catalog::Catalog,
@@ -126,6 +128,8 @@ pub struct Worker {
     next_tick: Tick,
     /// Notified when a drain has finished.
     drained: Option<oneshot::Sender<()>>,
+    /// The test clock's request for a report at the end of this round.
+    activity_query: Option<oneshot::Sender<Activity>>,
 }
 
 impl Worker {
@@ -153,6 +157,7 @@ impl Worker {
             memory: MemoryMonitor::default(),
             next_tick: now,
             drained: None,
+            activity_query: None,
         }
     }
 
@@ -184,12 +189,16 @@ impl Worker {
         let timer = self.executor.next_timer();
         let timer = Tick(timer.0.div_ceil(TIMER_GRAIN_US).saturating_mul(TIMER_GRAIN_US));
         let deliveries = self.executor.deliveries.next_wake(&self.executor.cx);
-        let polls = self.ownership.next_wake().min(self.broadcasts.next_wake());
+        let polls = self.ownership.next_wake().min(self.broadcasts.next_wake(&self.executor.cx));
         timer.min(self.next_tick).min(polls).min(deliveries)
     }
 
     fn begin_round(&mut self, now: Tick) {
         self.executor.cx.round.now = now;
+        let skipped_ms = self.executor.cx.round.refresh_offset();
+        if skipped_ms > 0 {
+            self.executor.skip_time(skipped_ms);
+        }
         self.check_lease();
     }
 
@@ -271,6 +280,7 @@ impl Worker {
 
             Message::Catalog(catalog) => self.on_catalog(catalog),
             Message::Barrier(to) => drop(to.send(())),
+            Message::Activity(to) => self.activity_query = Some(to),
             Message::Inspect { type_id, key, to } => {
                 let stats = self.query().inspect(type_id, &key);
                 if self.executor.cx.lease_is_valid() {
@@ -391,6 +401,9 @@ impl Worker {
         self.ownership.advance(executor);
         executor.cx.withhold_unleased_replies();
         executor.cx.out.flush();
+        if let Some(to) = self.activity_query.take() {
+            let _ = to.send(activity::report(executor, admission, &self.broadcasts));
+        }
     }
 
     fn read_backlog(&mut self, trickle: bool) {

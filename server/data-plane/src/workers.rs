@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     activation::{machine::TurnCompletion, outcome::StoreLookup},
+    activity::Activity,
     call::{Call, Payload, StreamedMessage},
     catalog::{Catalog, CatalogReader, TypeRuntime, TypeShard},
     channels::Publication,
@@ -355,6 +356,8 @@ pub enum Message {
     WriterReady,
     /// A barrier: reply once all earlier messages have been processed.
     Barrier(oneshot::Sender<()>),
+    /// Report the background work to the test clock, at the end of the round.
+    Activity(oneshot::Sender<Activity>),
     /// Report on one actor. The worker does not reply if it has no lease.
     Inspect {
         /// The actor's type.

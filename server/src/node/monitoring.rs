@@ -12,7 +12,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{Background, Error, config_error, encryption_keys, key_usage::KeyUsage};
 use crate::{
     Config,
-    admin::{self, Readiness},
+    admin::{self, ClockSlot, Readiness},
     telemetry::{otlp::Exporter, scrape::Scraper},
 };
 
@@ -24,6 +24,8 @@ pub(super) struct Monitoring {
     pub(super) address: SocketAddr,
     /// The status that `/readyz` reports.
     pub(super) readiness: watch::Sender<Readiness>,
+    /// The test clock that the admin port serves, if any.
+    pub(super) test_clock: ClockSlot,
     scraper: Scraper,
     /// The exporter and its sampling rate, until the exporter is started.
     exporter: Option<(Exporter, f64)>,
@@ -54,7 +56,9 @@ impl Monitoring {
         let address = listener.local_addr().map_err(unbound)?;
         let (scraper, (readiness, seen)) =
             (Scraper::default(), watch::channel(Readiness::default()));
-        let admin = admin::serve(listener, seen, scraper.clone(), stop.clone());
+        let test_clock = ClockSlot::default();
+        let admin =
+            admin::serve(listener, seen, scraper.clone(), Arc::clone(&test_clock), stop.clone());
         background.spawn(async move {
             if let Err(error) = admin.await {
                 tracing::error!(%error, "the admin listener failed");
@@ -63,6 +67,7 @@ impl Monitoring {
         Ok(Self {
             address,
             readiness,
+            test_clock,
             scraper,
             exporter: exporter.map(|exporter| (exporter, config.otlp.sample.0)),
             keys: Some((encryption_keys(config)?, config.node.data.clone())),

@@ -7,12 +7,18 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use serde::{Deserialize, Serialize};
+
+use crate::limits;
+
+/// The tick at which the machine booted. The headroom keeps a tick from underflowing when a timeout or the test clock's
+/// offset is subtracted from it.
+const BOOT: Tick = Tick((3_600_000 + limits::TEST_CLOCK_OFFSET_MAX_MS) * 1_000);
 
 /// A point on the machine's monotonic clock, in microseconds since an arbitrary origin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,8 +37,7 @@ impl Tick {
     pub fn now() -> Self {
         let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
         let micros = time.tv_sec.unsigned_abs() * 1_000_000 + time.tv_nsec.unsigned_abs() / 1_000;
-        // Add one hour of headroom, so that subtracting a timeout from a tick cannot underflow right after a boot.
-        Self(3_600_000_000 + micros)
+        Self(BOOT.0 + micros)
     }
 
     /// Returns the tick as signed microseconds, for arithmetic with Unix time.
@@ -45,6 +50,16 @@ impl Tick {
     #[must_use]
     pub fn plus_millis(self, millis: u64) -> Self {
         Self(self.0.saturating_add(millis.saturating_mul(1_000)))
+    }
+
+    /// Returns this tick minus a number of milliseconds. [`NEVER`](Self::NEVER) stays unchanged.
+    #[must_use]
+    pub fn minus_millis(self, millis: u64) -> Self {
+        if self == Self::NEVER {
+            self
+        } else {
+            Self(self.0.saturating_sub(millis.saturating_mul(1_000)))
+        }
     }
 
     /// Returns the microseconds from `earlier` to this tick, or 0 if `earlier` is later.
@@ -98,6 +113,18 @@ impl Millis {
     pub fn plus(self, millis: i64) -> Self {
         Self(self.0.saturating_add(millis))
     }
+
+    /// Converts a real time to the time on a test clock that is `offset_ms` ahead.
+    #[must_use]
+    pub fn advanced(self, offset_ms: u64) -> Self {
+        Self(self.0.saturating_add_unsigned(offset_ms))
+    }
+
+    /// Converts a time on a test clock that is `offset_ms` ahead to real time.
+    #[must_use]
+    pub fn real(self, offset_ms: u64) -> Self {
+        Self(self.0.saturating_sub_unsigned(offset_ms))
+    }
 }
 
 /// Reads this machine's wall clock, in microseconds since 1970.
@@ -121,8 +148,8 @@ pub struct ClusterClock(Source);
 
 #[derive(Clone, Debug)]
 enum Source {
-    /// This machine's wall clock, for a standalone node.
-    Own,
+    /// This machine's wall clock, for a standalone node. It holds the test clock's offset in milliseconds.
+    Own(Arc<AtomicU64>),
     /// The offset that the leader's replies provide.
     Synced(Arc<Synced>),
 }
@@ -143,7 +170,7 @@ impl ClusterClock {
     /// Returns the clock of a standalone node, which is its machine's wall clock.
     #[must_use]
     pub fn own() -> Self {
-        Self(Source::Own)
+        Self(Source::Own(Arc::default()))
     }
 
     /// Returns a clock for a cluster node that has not received the time yet. It reads 0 until it is set, so that
@@ -176,7 +203,7 @@ impl ClusterClock {
     #[must_use]
     pub fn micros_at(&self, tick: Tick) -> Option<i64> {
         match &self.0 {
-            Source::Own => Some(wall_micros()),
+            Source::Own(_) => Some(wall_micros()),
             Source::Synced(synced) => {
                 let offset = synced.offset.load(Ordering::Acquire);
                 (offset != UNSYNCED).then(|| tick.micros().saturating_add(offset))
@@ -194,23 +221,49 @@ impl ClusterClock {
     #[must_use]
     pub fn error_us(&self) -> i64 {
         match &self.0 {
-            Source::Own => 0,
+            Source::Own(_) => 0,
             Source::Synced(synced) => synced.error.load(Ordering::Acquire),
         }
     }
 
     /// Returns the upper bound of the true time at a recent tick, or 0 if the clock is not set. Delays start from this
-    /// bound, so that they never end early on any node's clock.
+    /// bound, so that they never end early on any node's clock. It includes the [offset](Self::offset_ms).
     #[must_use]
     pub fn latest_at(&self, tick: Tick) -> Millis {
         let latest = self.micros_at(tick).map(|time| time.saturating_add(self.error_us()));
         Millis(latest.map_or(0, |latest| latest.saturating_add(999) / 1_000))
+            .advanced(self.offset_ms())
     }
 
     /// Returns the current time.
     #[must_use]
     pub fn now(&self) -> Millis {
         self.at(Tick::now())
+    }
+
+    /// Returns how far a test has advanced the clock, in milliseconds. It is 0 in production.
+    ///
+    /// Only due times and the timestamps that users compare with them include this offset. The age of requests and the
+    /// expiry of credentials use real time, because the callers' clocks are not advanced.
+    #[must_use]
+    pub fn offset_ms(&self) -> u64 {
+        match &self.0 {
+            Source::Own(offset) => offset.load(Ordering::Acquire),
+            Source::Synced(_) => 0,
+        }
+    }
+
+    /// Increases the [offset](Self::offset_ms). Has no effect on a cluster node.
+    pub fn advance(&self, millis: u64) {
+        if let Source::Own(offset) = &self.0 {
+            offset.fetch_add(millis, Ordering::AcqRel);
+        }
+    }
+
+    /// Returns the current time plus the [offset](Self::offset_ms).
+    #[must_use]
+    pub fn advanced_now(&self) -> Millis {
+        self.now().advanced(self.offset_ms())
     }
 
     /// Like [`at`](Self::at), but for repeated reads: a small backward correction never yields a time earlier than

@@ -350,6 +350,17 @@ pub const TRACE_WAITING_BYTES_MAX: usize = 8 * 1_024 * 1_024;
 /// Maximum number of sampled turns queued for the OTLP collector. Further turns are dropped and counted.
 pub const SPANS_WAITING_MAX: usize = 4_096;
 
+/// How far the test clock of an ephemeral node can be advanced in total, in milliseconds.
+pub const TEST_CLOCK_OFFSET_MAX_MS: u64 = 50 * 365 * 24 * 3_600 * 1_000;
+/// Maximum number of due times at which one advance of the test clock stops.
+pub const TEST_CLOCK_STEPS_MAX: u32 = 10_000;
+/// How long the test clock waits for the work of one due time, in real milliseconds.
+pub const TEST_CLOCK_SETTLE_MAX_MS: u64 = 15_000;
+/// How long one advance of the test clock may take, in real milliseconds.
+pub const TEST_CLOCK_ADVANCE_MAX_MS: u64 = 240_000;
+/// Largest body of a request to advance the test clock, in bytes.
+pub const TEST_CLOCK_BODY_BYTES_MAX: usize = 1_024;
+
 const _: () = assert!(STATE_BYTES_MAX + PAYLOAD_BYTES_MAX < MESSAGE_BYTES_MAX);
 const _: () = assert!(RUN_TURNS_MAX < SPECULATION_DEPTH_MAX);
 const _: () = assert!(INLINE_OUTCOMES_MAX < KNOWN_IDS_MAX);

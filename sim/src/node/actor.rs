@@ -55,6 +55,7 @@ impl ActorContext<'_> {
             now: self.facts.clock.tick(self.now),
             wall: self.facts.clock.wall(self.now),
             latest: self.facts.clock.wall(self.now),
+            offset_ms: 0,
             definition: &self.facts.types[self.shard.0 as usize],
             epoch: self.epoch,
             low_water: Millis(0),

@@ -38,6 +38,7 @@ mod security;
 mod sessions;
 mod shell;
 mod streaming;
+mod test_clock;
 mod tidy;
 mod tls;
 mod tools;

@@ -159,9 +159,12 @@ impl Schedules {
     }
 }
 
-fn preview(request: PreviewScheduleRequest) -> Result<PreviewScheduleResponse, CallError> {
+fn preview(
+    request: PreviewScheduleRequest,
+    now: Millis,
+) -> Result<PreviewScheduleResponse, CallError> {
     let spec = convert::spec(request.spec.unwrap_or_default())?;
-    let after = if request.after_ms == 0 { Millis::now() } else { Millis(request.after_ms) };
+    let after = if request.after_ms == 0 { now } else { Millis(request.after_ms) };
     let count = match request.count {
         0 => PREVIEW_DEFAULT,
         asked => usize::try_from(asked).unwrap_or(usize::MAX),
@@ -294,6 +297,7 @@ impl SchedulesService for Schedules {
         &self,
         request: Request<PreviewScheduleRequest>,
     ) -> Result<Response<PreviewScheduleResponse>, Status> {
-        preview(request.into_inner()).map(Response::new).map_err(status)
+        let now = Millis::now().advanced(self.0.lease().clock().offset_ms());
+        preview(request.into_inner(), now).map(Response::new).map_err(status)
     }
 }

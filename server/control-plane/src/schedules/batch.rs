@@ -101,7 +101,7 @@ pub(super) async fn commit(
     proposer: &Proposer,
     changes: Vec<Change>,
 ) -> Result<Vec<ChangeResult>, CallError> {
-    let (id, now) = (uuid::Uuid::now_v7().as_u128(), proposer.now()?);
+    let (id, now) = (uuid::Uuid::now_v7().as_u128(), proposer.advanced_now()?);
     let command = Arc::new(Command::ChangeSchedules(ChangeSchedules { id, now, changes }));
     proposer.check_admitted(&command)?;
     proposer.propose_changes(&command).await

@@ -68,7 +68,7 @@ impl Firings<'_> {
     /// # Errors
     /// `StoreUnavailable` if the results were not committed in time. The call can be retried.
     pub async fn record_results(&self, ends: Vec<OccurrenceResult>) -> Result<(), CallError> {
-        let now = self.proposer.now()?;
+        let now = self.proposer.advanced_now()?;
         let supports = |version| self.proposer.cluster_supports(version);
         let end_of_call = match (supports(ANNOTATIONS_VERSION), supports(DELAYED_CALLS_VERSION)) {
             (true, _) => Change::LaterCompletionByValue,

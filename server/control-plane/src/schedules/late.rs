@@ -96,7 +96,7 @@ impl LateScanner {
         loop {
             ticks.tick().await;
             self.prune_dispatched();
-            let Ok(now) = self.0.proposer.now() else { continue };
+            let Ok(now) = self.0.proposer.advanced_now() else { continue };
             let mut changes = self.scan(&mut after, now).await;
             let (leads, tick) = (self.0.proposer.leadership().is_some(), Tick::now());
             if scans.is_due(now, tick, leads) {

@@ -28,6 +28,7 @@ mod sizes;
 mod snapshot_schedule;
 mod status;
 mod streams;
+mod test_clock;
 mod timeouts;
 mod timers;
 mod turns;

@@ -80,6 +80,8 @@ pub struct Outcomes {
     marked_at: Tick,
     /// Whether the stored row contains markers that have since been confirmed.
     confirmed: RowStatus,
+    /// True from the submission of a commit that [`RowStatus::Due`] requested until the next commit is durable.
+    is_saving: bool,
     /// The named timers, which are stored in the same column, after the markers.
     pub timers: NamedTimers,
 }
@@ -202,6 +204,11 @@ impl Outcomes {
         self.marked_at = now;
     }
 
+    /// Shortens the wait for confirmations by `millis`, because the test clock has skipped that time.
+    pub fn skip_time(&mut self, millis: u64) {
+        self.marked_at = self.marked_at.minus_millis(millis);
+    }
+
     /// Returns true if a confirmation may be in flight. A confirmation that arrives after eviction is lost, and its
     /// marker stays in the row.
     #[must_use]
@@ -232,8 +239,15 @@ impl Outcomes {
         self.confirmed == RowStatus::Due
     }
 
+    /// Returns true while a commit that removes confirmed markers is in progress.
+    #[must_use]
+    pub fn is_saving(&self) -> bool {
+        self.is_saving
+    }
+
     /// Records that the current row has been included in a commit.
     pub fn on_row_submitted(&mut self) {
+        self.is_saving |= self.is_save_due();
         self.confirmed = RowStatus::Saved;
     }
 
@@ -314,6 +328,7 @@ impl Outcomes {
 
     /// Records that all commits up to this number are durable.
     pub fn on_committed(&mut self, number: u64) {
+        self.is_saving = false;
         while self.spilling.front().is_some_and(|(commit, _)| *commit <= number) {
             self.spilling.pop_front();
         }

@@ -57,6 +57,13 @@ impl OutcomeCache {
         ends.find(|end| end.request_id == request_id).map(|end| &end.outcome)
     }
 
+    /// Makes the outcomes `millis` older, because the test clock has skipped that time.
+    pub fn skip_time(&mut self, millis: u64) {
+        for entry in &mut self.entries {
+            entry.at = entry.at.minus_millis(millis);
+        }
+    }
+
     /// Removes expired outcomes.
     pub fn prune(&mut self, now: Tick) {
         while self.entries.front().is_some_and(|end| end.at.plus_millis(CACHE_TTL_MS) <= now) {

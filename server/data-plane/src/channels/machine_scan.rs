@@ -150,6 +150,13 @@ impl<M: Clone> Scanner<M> {
         self.rows.is_empty() && self.current.is_none() && !self.reading
     }
 
+    /// Returns true if a retry is pending, and the scanner is not waiting for the store.
+    #[must_use]
+    pub fn waits_for_retry(&self) -> bool {
+        let waits = |scan: &Scan<M>| !scan.reading && !scan.writing && scan.retry_at != Tick::NEVER;
+        self.current.as_ref().is_some_and(waits)
+    }
+
     /// Returns when the next retry is due.
     #[must_use]
     pub fn retry_at(&self) -> Tick {

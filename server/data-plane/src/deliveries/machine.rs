@@ -42,7 +42,7 @@ use super::{
     dead_letter::Origin,
     result::{self, DeliveryResult, UNKNOWN_TARGET_TIMEOUT_MS},
 };
-use crate::{call::Outcome, catalog::TypeShard};
+use crate::{activity::Activity, call::Outcome, catalog::TypeShard};
 
 /// The maximum number of outbox rows that one worker holds in memory.
 pub const ROWS_HELD_MAX: usize = 16_384;
@@ -214,10 +214,29 @@ impl Deliveries {
     /// Returns the latest time at which [`poll`](Self::poll) must be called.
     #[must_use]
     pub fn next_wake(&self, now: Now) -> Tick {
+        self.next_due_in_memory(now).min(self.next_check)
+    }
+
+    fn next_due_in_memory(&self, now: Now) -> Tick {
         let pause = self.pauses.first().map_or(Tick::NEVER, |(at, _)| *at);
         let later = self.later.first_key_value().map(|((due, _), _)| *due);
         let due = later.map_or(Tick::NEVER, |due| due_tick(now, due));
-        pause.min(due).min(self.next_check).min(self.confirms.due())
+        pause.min(due).min(self.confirms.due())
+    }
+
+    /// Reports the pending deliveries to the test clock.
+    #[must_use]
+    pub fn activity(&self, now: Now) -> Activity {
+        let is_sending = !self.flights.is_empty() || !self.ready.is_empty();
+        let uses_store = !self.deletions.is_empty() || self.shards.values().any(Shard::is_scanning);
+        let next_due = (self.shards.values().map(|shard| shard.next_scan_at(now)))
+            .fold(self.next_due_in_memory(now), Tick::min);
+        Activity {
+            unfinished: (is_sending || uses_store)
+                .then(|| "side effects are being delivered".into()),
+            next_due: next_due.minus_millis(now.offset_ms),
+            progress: self.tickets,
+        }
     }
 
     /// Adds the outputs of a turn. They have outbox rows if `first_sequence` is set.
@@ -312,8 +331,9 @@ impl Deliveries {
         let queue = self.queues.get((*self.flights.get(&ticket)?)?);
         let row = queue.rows.front()?;
         let drawn = row.item.created_at();
-        let young = drawn.plus(RESTAMP_AGE_MS) > now.wall && drawn <= now.wall;
-        let created_at = if young { drawn } else { now.wall };
+        let wall = now.real_wall();
+        let young = drawn.plus(RESTAMP_AGE_MS) > wall && drawn <= wall;
+        let created_at = if young { drawn } else { wall };
         Some(Attempt { source: queue.source(), item: &row.item, created_at, tries: queue.failures })
     }
 
@@ -332,7 +352,7 @@ impl Deliveries {
             _ => result::classify(outcome),
         };
         let since = row.item.created_at().max(row.due_at);
-        let too_old = since.plus(limits::DELIVERY_AGE_MAX_MS) < now.wall;
+        let too_old = since.plus(limits::DELIVERY_AGE_MAX_MS) < now.real_wall();
         let within_timeout = now.tick < first_tried.plus_millis(UNKNOWN_TARGET_TIMEOUT_MS);
         let place = found.key.place;
         let mut asked_pause = None;
@@ -461,7 +481,7 @@ impl Deliveries {
         });
         let confirm = match &row.item {
             Item::Call(call) => {
-                let restamped = call.created_at.plus(RESTAMPED_AGE_MS) < now.wall;
+                let restamped = call.created_at.plus(RESTAMPED_AGE_MS) < now.real_wall();
                 let confirmed = Confirmation { request_id: call.request_id.clone(), restamped };
                 Some((call.target.clone(), confirmed))
             }

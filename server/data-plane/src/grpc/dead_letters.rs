@@ -108,7 +108,7 @@ impl DeadLetters {
         if !self.router.clock().is_set() {
             return Err(not_synced());
         }
-        Batch::new(scan, page_token, self.router.clock().now())
+        Batch::new(scan, page_token, self.router.clock().advanced_now())
     }
 
     async fn retry_all(

@@ -343,6 +343,16 @@ impl Firings {
         self.pause_ends.unwrap_or(Tick::NEVER).min(unknown)
     }
 
+    /// Returns true if a call is in flight or a result is not committed yet.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.tickets.is_empty() || self.has_results() || self.reporting > 0
+    }
+
+    /// Returns the number of attempts so far.
+    pub(super) fn attempts(&self) -> u64 {
+        self.ticket
+    }
+
     /// Returns the latest wall-clock time seen.
     pub(super) fn latest(&self) -> Millis {
         self.wall

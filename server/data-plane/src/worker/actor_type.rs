@@ -112,6 +112,7 @@ impl TypeState {
             now: round.now,
             wall: round.wall,
             latest: round.latest,
+            offset_ms: round.offset_ms,
             definition: self.definition(),
             settings: &self.settings,
             epoch: state.epoch,

@@ -15,6 +15,7 @@ use callboard_types::{Epoch, Tick};
 
 use super::{actor_type::ShardStatus, context::Context, executor::Executor};
 use crate::{
+    activity::Activity,
     catalog::TypeShard,
     workers::{ScanReadResult, WorkerBroadcast},
 };
@@ -36,8 +37,14 @@ impl Broadcasts {
     }
 
     /// Returns the time of the next retry, or [`Tick::NEVER`] if there is none.
-    pub(super) fn next_wake(&self) -> Tick {
-        self.scans.next_wake()
+    pub(super) fn next_wake(&self, cx: &Context) -> Tick {
+        self.scans.next_wake(cx)
+    }
+
+    pub(super) fn activity(&self, cx: &Context) -> Activity {
+        let unfinished =
+            self.scans.is_busy().then(|| "a channel message is being delivered".into());
+        Activity { unfinished, next_due: self.next_wake(cx), progress: 0 }
     }
 
     /// Takes a published message for some of this worker's shards.

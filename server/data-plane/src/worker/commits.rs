@@ -58,7 +58,7 @@ pub(super) fn commit(executor: &mut Executor, slot: Slot) {
     if let Some(mut unit) = entry.activation.take_commit(env, id, entry.shard, &mut next_row) {
         for dead in unit.dead_letters {
             cx.metrics.call_given_up();
-            unit.commit.dead_letters.push(dead_letter(dead, cx.round.wall));
+            unit.commit.dead_letters.push(dead_letter(dead, cx.round.advanced_wall()));
         }
         for row in &mut unit.commit.outbox {
             row.item = cx.budget.hold(MemoryCategory::Commits, std::mem::take(&mut row.item));

@@ -17,6 +17,7 @@ use crate::{
         named_timers::Timer,
         operate::cancel_reply,
     },
+    activity::Activity,
     call::{DeliveryOutcome, DeliveryWaiter, ReplyTo},
     catalog::TypeShard,
     deliveries::{
@@ -72,7 +73,11 @@ pub(super) struct DeliveryRunner {
 }
 
 fn now(cx: &Context) -> Now {
-    Now { tick: cx.round.now, wall: cx.round.wall }
+    Now {
+        tick: cx.round.advanced_now(),
+        wall: cx.round.advanced_wall(),
+        offset_ms: cx.round.offset_ms,
+    }
 }
 
 impl DeliveryRunner {
@@ -102,7 +107,11 @@ impl DeliveryRunner {
     }
 
     pub(super) fn next_wake(&self, cx: &Context) -> Tick {
-        self.machine.next_wake(now(cx))
+        self.machine.next_wake(now(cx)).minus_millis(cx.round.offset_ms)
+    }
+
+    pub(super) fn activity(&self, cx: &Context) -> Activity {
+        self.machine.activity(now(cx))
     }
 
     /// Starts the attempts and reads that are due. Called at the end of each round.
@@ -273,7 +282,7 @@ impl DeliveryRunner {
                 Effect::DeleteRow { ticket, place, epoch, sequence, dead } => {
                     let Some(shard) = cx.shards.id(place) else { continue };
                     cx.metrics.delivery_ended(dead.is_some());
-                    let dead = dead.map(|dead| dead_letter(*dead, cx.round.wall));
+                    let dead = dead.map(|dead| dead_letter(*dead, cx.round.advanced_wall()));
                     let done = OutboxDone { shard, epoch, sequence, dead_letter: dead };
                     cx.out.write(WriteJob::delivered(ticket, done));
                 }
@@ -320,7 +329,9 @@ impl DeliveryRunner {
 
 /// Deletes a row that is not due yet, and returns true if it did. The state machine holds only rows that are due.
 fn delete_if_not_due(cx: &mut Context, shard: TypeShard, sequence: u64, due_at: Millis) -> bool {
-    let Some(id) = cx.shards.id(shard).filter(|_| due_at > cx.round.wall) else { return false };
+    let Some(id) = cx.shards.id(shard).filter(|_| due_at > cx.round.advanced_wall()) else {
+        return false;
+    };
     let done = OutboxDone { shard: id, epoch: cx.shards.epoch(shard), sequence, dead_letter: None };
     cx.out.write(WriteJob::delivered(NO_TICKET, done));
     true

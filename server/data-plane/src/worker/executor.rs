@@ -1,9 +1,13 @@
 //! Runs the state machines of a worker's activations and applies their effects.
 
-use std::{cmp::Reverse, collections::BinaryHeap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BinaryHeap},
+    sync::Arc,
+};
 
 use callboard_statestore::InboxInsert;
-use callboard_types::{ActorId, CallError, ClusterView, Kind, Tick, shard::key_hash};
+use callboard_types::{ActorId, CallError, ClusterView, ErrorKind, Kind, Tick, shard::key_hash};
 
 use super::{
     actor_type::ShardStatus, backlog::Backlog, context::Context, deliveries::DeliveryRunner,
@@ -12,7 +16,7 @@ use super::{
 use crate::{
     activation::machine::{Activation, Effect, Env, TurnCall, WakeResult},
     budget::MemoryCategory,
-    call::{Call, Link},
+    call::{Call, Link, ReplyTo},
     catalog::TypeShard,
     deliveries::outcome_call,
     store::{ReadJob, WriteJob},
@@ -34,6 +38,8 @@ pub(super) struct Executor {
     pub(super) backlog: Backlog,
     pub(super) deliveries: DeliveryRunner,
     pub(super) stats: Statistics,
+    /// When each type last rejected a delivery because it had no host. The test clock waits for such types.
+    pub(super) host_missed_at: BTreeMap<u32, Tick>,
     timers: BinaryHeap<Reverse<(Tick, Slot)>>,
     /// A buffer for effects, which is reused between steps to avoid an allocation.
     effects: Vec<Effect>,
@@ -54,6 +60,7 @@ impl Executor {
             backlog: Backlog::default(),
             deliveries,
             stats: Statistics::default(),
+            host_missed_at: BTreeMap::new(),
             timers: BinaryHeap::new(),
             effects: Vec::new(),
             touched: Vec::new(),
@@ -145,6 +152,11 @@ impl Executor {
     fn apply(&mut self, slot: Slot, shard: TypeShard, effect: Effect) {
         match effect {
             Effect::Reply { to, outcome } => {
+                if let (Err(error), ReplyTo::Delivery(_) | ReplyTo::Scan(Some(_))) = (&outcome, &to)
+                    && error.kind == ErrorKind::NoHost
+                {
+                    self.host_missed_at.insert(shard.0, self.cx.round.now);
+                }
                 self.cx.metrics.answered(&outcome);
                 self.cx.out.reply(to, outcome);
             }
@@ -288,6 +300,15 @@ impl Executor {
 
     pub(super) fn next_timer(&self) -> Tick {
         self.timers.peek().map_or(Tick::NEVER, |Reverse((at, _))| *at)
+    }
+
+    /// Shortens the waiting times of all activations, because the test clock has skipped `millis`.
+    #[cold]
+    pub(super) fn skip_time(&mut self, millis: u64) {
+        self.timers.clear();
+        for slot in self.table.slots().collect::<Vec<_>>() {
+            self.step_untouched(slot, |activation, env, fx| activation.skip_time(env, millis, fx));
+        }
     }
 
     pub(super) fn run_timers(&mut self) {

@@ -9,8 +9,10 @@ pub(super) struct Round {
     pub(super) now: Tick,
     /// The cluster time at the start of the round.
     pub(super) wall: Millis,
-    /// An upper bound of the cluster time.
+    /// An upper bound of the cluster time, plus the test clock's offset.
     pub(super) latest: Millis,
+    /// The test clock's offset in milliseconds. It is 0 in production.
+    pub(super) offset_ms: u64,
     /// Whether the node held its lease at the start of the round.
     pub(super) leased: bool,
     /// Whether the node is shutting down and rejects new calls.
@@ -21,7 +23,15 @@ pub(super) struct Round {
 impl Round {
     pub(super) fn new(lease: Lease) -> Self {
         let (now, wall) = (Tick::now(), lease.clock().now());
-        Self { now, wall, latest: wall, leased: lease.is_valid_for(now, 0), draining: false, lease }
+        Self {
+            now,
+            wall,
+            latest: wall,
+            offset_ms: 0,
+            leased: lease.is_valid_for(now, 0),
+            draining: false,
+            lease,
+        }
     }
 
     /// Reads the lease and the cluster time. Returns true if the node has just regained its lease.
@@ -36,6 +46,22 @@ impl Round {
         self.wall = self.lease.clock().at_after(self.now, self.wall);
         self.latest = self.lease.clock().latest_at(self.now).max(self.wall);
         self.leased && !was_leased
+    }
+
+    /// Reads the test clock's offset. Returns the milliseconds that the clock has skipped since the previous round.
+    pub(super) fn refresh_offset(&mut self) -> u64 {
+        let before = std::mem::replace(&mut self.offset_ms, self.lease.clock().offset_ms());
+        self.offset_ms - before
+    }
+
+    /// Returns the monotonic time plus the test clock's offset, for retry delays.
+    pub(super) fn advanced_now(&self) -> Tick {
+        self.now.plus_millis(self.offset_ms)
+    }
+
+    /// Returns the cluster time plus the test clock's offset, for due times.
+    pub(super) fn advanced_wall(&self) -> Millis {
+        self.wall.advanced(self.offset_ms)
     }
 
     /// Checks the lease against the current time, for output that is about to leave the node.

@@ -83,7 +83,7 @@ impl ActorState {
         } else if env.definition.settings.history.is_kept() {
             self.new_history.push(HistoryInsert {
                 revision: self.revision,
-                at: env.wall,
+                at: env.advanced_wall(),
                 state: self.blob.clone(),
                 tags: self.tags.clone(),
             });
@@ -125,7 +125,7 @@ impl ActorState {
             }
             if retention.age_ms > 0 {
                 let age = i64::try_from(retention.age_ms).unwrap_or(i64::MAX);
-                cutoff.before = env.wall.plus(-age);
+                cutoff.before = env.advanced_wall().plus(-age);
             }
         }
         (std::mem::take(&mut self.new_history), (cutoff != nothing).then_some(cutoff))

@@ -73,7 +73,7 @@ impl Activation {
             self.state.advance(env, outcome.is_ok());
         }
         let SideEffectPlan { outputs, timers, link, checkpoint, deactivate, delete } = planned;
-        self.outcomes.timers.apply(timers, env.wall);
+        self.outcomes.timers.apply(timers, env.advanced_wall());
         if delete {
             self.reset_to_deleted(env);
         }
@@ -195,7 +195,7 @@ impl Activation {
                 self.init.on_success();
                 self.apply_state_change(env, end.state, end.tags, fx);
                 self.state.advance(env, true);
-                self.outcomes.timers.apply(planned.timers, env.wall);
+                self.outcomes.timers.apply(planned.timers, env.advanced_wall());
                 let durable = env.definition.durability == Durability::Durable;
                 let outputs = (durable, planned.outputs);
                 self.settle(env, item, Ok(accepted(durable)), outputs, fx);

@@ -11,6 +11,8 @@ pub struct Env<'a> {
     pub wall: Millis,
     /// An upper bound on the cluster time. Delays are measured from it, so that they never expire early.
     pub latest: Millis,
+    /// The test clock's offset in milliseconds. `latest` includes it, and `wall` does not.
+    pub offset_ms: u64,
     /// The actor's type.
     pub definition: &'a TypeDefinition,
     /// The epoch in which this node owns the shard.
@@ -48,6 +50,11 @@ pub struct Env<'a> {
 }
 
 impl Env<'_> {
+    /// Returns the time that due times are compared with: the cluster time plus the test clock's offset.
+    pub(super) fn advanced_wall(&self) -> Millis {
+        self.wall.advanced(self.offset_ms)
+    }
+
     /// Returns the turn timeout for an action, in milliseconds.
     #[must_use]
     pub fn turn_timeout_ms(&self, action: &str) -> u64 {

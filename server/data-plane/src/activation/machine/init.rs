@@ -36,6 +36,11 @@ impl Init {
         self.pending = self.pending && env.definition.init_action().is_some();
     }
 
+    /// Moves the next attempt `millis` earlier, because the test clock has skipped that time.
+    pub(super) fn skip_time(&mut self, millis: u64) {
+        self.not_before = self.not_before.minus_millis(millis);
+    }
+
     pub(super) fn delay_until(&mut self, at: Tick) {
         self.not_before = at;
     }

@@ -67,13 +67,13 @@ pub(super) fn plan(
             effect.target = own_id(env);
             effect.request_id.push_str(ID_SUFFIX);
             let output = effect_output(env, call, effect);
-            let timer = Timer::new(output.item.id(), output.due_at.max(env.wall));
+            let timer = Timer::new(output.item.id(), output.due_at.max(env.advanced_wall()));
             planned.outputs.push(output);
             timer
         });
         planned.timers.push((name, timer));
     }
-    timers.check(&planned.timers, env.wall)?;
+    timers.check(&planned.timers, env.advanced_wall())?;
     for mut broadcast in flow.broadcasts {
         inherit_principal(&mut broadcast.metadata, &call.metadata);
         let item = Item::Broadcast(Box::new(BroadcastItem {
@@ -100,7 +100,7 @@ fn effect_output(env: Env<'_>, call: &Call, mut effect: SideEffect) -> Output {
     let due_at = match effect.due_at {
         Millis(0) if effect.delay_ms == 0 => Millis(0),
         Millis(0) => env.latest.plus(i64::try_from(effect.delay_ms).unwrap_or(i64::MAX)),
-        given if given <= env.wall => Millis(0),
+        given if given <= env.advanced_wall() => Millis(0),
         given => given,
     };
     let item = Item::Call(Box::new(CallItem {

@@ -34,6 +34,11 @@ impl SnapshotSchedule {
         self.due_at = at;
     }
 
+    /// Moves the next save `millis` earlier, because the test clock has skipped that time.
+    pub(super) fn skip_time(&mut self, millis: u64) {
+        self.due_at = self.due_at.minus_millis(millis);
+    }
+
     pub(super) fn cancel(&mut self) {
         self.due_at = Tick::NEVER;
     }

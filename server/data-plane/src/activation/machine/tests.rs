@@ -176,6 +176,7 @@ const WALL: Millis = Millis(1_700_000_000_000);
 
 fn env(definition: &TypeDefinition, now: Tick) -> Env<'_> {
     Env {
+        offset_ms: 0,
         now,
         wall: WALL,
         latest: WALL,

@@ -34,6 +34,13 @@ impl IntervalTimers {
         self.0 = Box::default();
     }
 
+    /// Moves the next firings `millis` earlier, because the test clock has skipped that time.
+    pub(super) fn skip_time(&mut self, millis: u64) {
+        for timer in &mut self.0 {
+            timer.next = timer.next.minus_millis(millis);
+        }
+    }
+
     /// Returns when the next timer is due, or [`Tick::NEVER`] if there are no timers.
     pub(super) fn next_firing(&self) -> Tick {
         self.0.iter().map(|timer| timer.next).min().unwrap_or(Tick::NEVER)

@@ -16,6 +16,15 @@ pub struct Now {
     pub tick: Tick,
     /// The wall clock.
     pub wall: Millis,
+    /// The test clock's offset in milliseconds, which both clocks include.
+    pub offset_ms: u64,
+}
+
+impl Now {
+    /// Returns the wall clock without the test clock's offset. Creation times of calls are real times.
+    pub(super) fn real_wall(self) -> Millis {
+        self.wall.real(self.offset_ms)
+    }
 }
 
 /// An outbox row that was read from the store.

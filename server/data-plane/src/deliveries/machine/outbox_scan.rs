@@ -85,6 +85,10 @@ impl Shard {
         }
     }
 
+    pub(super) fn is_scanning(&self) -> bool {
+        self.scan.is_some()
+    }
+
     /// Returns when the shard needs its next scan.
     pub(super) fn next_scan_at(&self, now: Now) -> Tick {
         if self.scan.is_some() {

@@ -53,7 +53,7 @@ impl Fixture {
     fn new() -> Self {
         let mut stage = Self {
             machine: Deliveries::default(),
-            now: Now { tick: Tick(1_000_000), wall: WALL },
+            now: Now { tick: Tick(1_000_000), wall: WALL, offset_ms: 0 },
             fx: Vec::new(),
         };
         stage.open();

@@ -85,8 +85,13 @@ impl Scans {
         }
     }
 
-    pub(super) fn next_wake(&self) -> Tick {
-        self.retry_at
+    pub(super) fn next_wake(&self, cx: &Context) -> Tick {
+        self.retry_at.minus_millis(cx.round.offset_ms)
+    }
+
+    /// Returns true if a scan has work other than waiting for a retry.
+    pub(super) fn is_busy(&self) -> bool {
+        self.calls_in_flight > 0 || self.shards.values().any(|scan| !scan.machine.waits_for_retry())
     }
 
     /// Returns true if the shard has as many undelivered messages as it may have.
@@ -222,7 +227,7 @@ impl Scans {
                     is_final = *failures >= INIT_TRIES_MAX;
                 }
                 scan.calls_in_flight -= 1;
-                scan.machine.on_ended(ticket.step, is_final, cx.round.now);
+                scan.machine.on_ended(ticket.step, is_final, cx.round.advanced_now());
                 self.calls_in_flight -= 1;
             }
             if is_final { &self.done_total } else { &self.retried_total }.increment(1);
@@ -231,7 +236,7 @@ impl Scans {
             self.throttled = false;
             self.ready.extend(self.shards.keys());
         }
-        if self.retry_at <= cx.round.now {
+        if self.retry_at <= cx.round.advanced_now() {
             self.retry_at = Tick::NEVER;
             self.ready.extend(self.shards.keys());
         }
@@ -243,7 +248,7 @@ impl Scans {
         loop {
             let before = limits::DELIVERIES_IN_FLIGHT_MAX.saturating_sub(self.calls_in_flight);
             let mut capacity = before;
-            scan.machine.step(executor.cx.round.now, &mut capacity, &mut effects);
+            scan.machine.step(executor.cx.round.advanced_now(), &mut capacity, &mut effects);
             scan.calls_in_flight += before - capacity;
             self.calls_in_flight += before - capacity;
             self.retry_at = self.retry_at.min(scan.machine.retry_at());

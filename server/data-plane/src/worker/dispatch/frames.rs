@@ -41,7 +41,7 @@ pub(super) fn send_run(
         state: state.map(|state| turn_run::State::StateFull(convert::state_to_proto(state))),
         tags: convert::tags_to_proto(tags),
         turns: turns.collect(),
-        clock_offset_ms: 0,
+        clock_offset_ms: env.offset_ms,
     };
     cx.metrics.dispatched(run.turns.len(), entry.activation.head_wait_micros());
     cx.out.frame(link, NodeFrame { frame: Some(Frame::Run(run)) });
