@@ -1,0 +1,49 @@
+//! The untyped layer: hosts and clients that work with the protocol's own messages.
+//!
+//! Use it when actor types are known only at run time, as in a proxy or a gateway.
+//!
+//! ```no_run
+//! use callboard::raw::{BoxFuture, Handler, Host, HostOptions, Registration, TurnInput, TurnOutput};
+//!
+//! struct Echo;
+//!
+//! impl Handler for Echo {
+//!     fn run(&self, input: TurnInput) -> BoxFuture<'_, TurnOutput> {
+//!         let argument = input.handle.turn().payload.clone();
+//!         Box::pin(async move { TurnOutput::reply(argument.unwrap_or_default()) })
+//!     }
+//! }
+//!
+//! # async fn run(types: Registration) -> callboard::Result<()> {
+//! let host = Host::start(HostOptions::default(), vec![types], std::sync::Arc::new(Echo))?;
+//! host.registered().await?;
+//! host.drain().await;
+//! # Ok(()) }
+//! ```
+
+mod backoff;
+mod client;
+mod host;
+mod send_buffer;
+
+pub use client::{Client, ClientOptions, RpcOptions, Transport};
+pub use futures::{future::BoxFuture, stream::BoxStream};
+pub use host::{
+    CHECK_ACTION, Handler, Health, Host, HostOptions, Mode, Registration, TurnHandle, TurnInput,
+    TurnOutput,
+};
+
+pub use crate::connection::Channel;
+
+/// The largest gRPC message that the SDK accepts. Nodes enforce lower limits of their own.
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
+
+/// Returns a new request id, which is a UUIDv7.
+pub fn request_id() -> String {
+    uuid::Uuid::now_v7().to_string()
+}
+
+/// Resolves the empty name, which the protocol allows for the default system.
+pub(crate) fn system_name(system: &str) -> &str {
+    if system.is_empty() { "default" } else { system }
+}

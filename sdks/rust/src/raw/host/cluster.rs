@@ -1,0 +1,184 @@
+//! Keeps one session open to each node, and divides the host's credits among the sessions.
+
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+use callboard_proto::host::v1::{Topology, Welcome};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{oneshot, watch},
+    time::sleep,
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{
+    Config, Health, Startup,
+    discovery::Discovery,
+    session::{self, SessionEnd},
+};
+use crate::raw::backoff::Backoff;
+
+pub(super) struct Cluster {
+    pub(super) config: Arc<Config>,
+    /// The credits of each session.
+    pub(super) share: watch::Sender<u32>,
+    nodes: Mutex<Nodes>,
+    startup: watch::Sender<Startup>,
+    draining: CancellationToken,
+    tasks: TaskTracker,
+}
+
+struct Nodes {
+    discovery: Discovery,
+    connectors: BTreeMap<String, Arc<Connector>>,
+}
+
+/// The connection to one address, across reconnections.
+pub(super) struct Connector {
+    pub(super) address: String,
+    /// Cancelled to drain the session and stop reconnecting.
+    pub(super) stop: CancellationToken,
+    status: Mutex<Status>,
+}
+
+#[derive(PartialEq)]
+enum Status {
+    Down(String),
+    Welcomed,
+    Registered,
+}
+
+impl Nodes {
+    fn sessions(&self) -> u32 {
+        let is_up = |connector: &Connector| !matches!(*connector.status.lock(), Status::Down(_));
+        self.connectors.values().map(|connector| u32::from(is_up(connector))).sum()
+    }
+}
+
+impl Cluster {
+    pub(super) fn new(config: Config) -> (Arc<Self>, watch::Receiver<Startup>) {
+        let discovery = Discovery::new(config.dialer.addresses.clone(), config.options.mode);
+        let (startup, receiver) = watch::channel(None);
+        let cluster = Self {
+            share: watch::Sender::new(config.options.credits),
+            config: Arc::new(config),
+            nodes: Mutex::new(Nodes { discovery, connectors: BTreeMap::new() }),
+            startup,
+            draining: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+        };
+        (Arc::new(cluster), receiver)
+    }
+
+    /// Serves the nodes until the host has drained.
+    pub(super) async fn serve(self: Arc<Self>) {
+        self.reconcile(|_| ());
+        self.draining.cancelled().await;
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    pub(super) fn drain(&self) {
+        self.draining.cancel();
+    }
+
+    pub(super) fn health(&self) -> Health {
+        let down = |reason| Health { connected: false, nodes: Vec::new(), reason: Some(reason) };
+        if let Some(Err(rejection)) = &*self.startup.borrow() {
+            return down(rejection.to_string());
+        }
+        if self.draining.is_cancelled() {
+            return down("the host is shutting down".to_owned());
+        }
+        let (mut nodes, mut problems) = (Vec::new(), Vec::new());
+        for (address, connector) in &self.nodes.lock().connectors {
+            match &*connector.status.lock() {
+                Status::Registered => nodes.push(address.clone()),
+                Status::Welcomed => problems.push(format!("registering with {address}")),
+                Status::Down(why) => problems.push(format!("no session with {address}: {why}")),
+            }
+        }
+        match (nodes.is_empty(), problems.is_empty()) {
+            (false, _) => Health { connected: true, nodes, reason: None },
+            (true, false) => down(problems.join("; ")),
+            (true, true) => down("the host is starting".to_owned()),
+        }
+    }
+
+    /// Returns the credits for the Hello of a new session.
+    pub(super) fn initial_credits(&self) -> u32 {
+        (self.config.options.credits / (self.nodes.lock().sessions() + 1)).max(1)
+    }
+
+    /// Records a Welcome. Returns false if another session already serves the node.
+    pub(super) fn welcomed(self: &Arc<Self>, connector: &Connector, welcome: &Welcome) -> bool {
+        self.reconcile(|discovery| {
+            let is_first = discovery.welcomed(&connector.address, welcome);
+            if is_first {
+                *connector.status.lock() = Status::Welcomed;
+            }
+            is_first
+        })
+    }
+
+    pub(super) fn registered(&self, connector: &Connector) {
+        let types = self.config.registrations.iter().flat_map(|system| &system.types);
+        let types: Vec<_> = types.map(|definition| &definition.name).collect();
+        tracing::info!(node = connector.address, ?types, "registered actor types");
+        *connector.status.lock() = Status::Registered;
+        self.startup.send_modify(|startup| _ = startup.get_or_insert(Ok(())));
+    }
+
+    pub(super) fn update(self: &Arc<Self>, topology: Topology) {
+        self.reconcile(|discovery| discovery.update(topology));
+    }
+
+    /// Applies a change, starts and stops connectors to match it, and redistributes the credits.
+    fn reconcile<T>(self: &Arc<Self>, change: impl FnOnce(&mut Discovery) -> T) -> T {
+        let mut nodes = self.nodes.lock();
+        let result = change(&mut nodes.discovery);
+        let wanted = nodes.discovery.wanted();
+        for (_, connector) in nodes.connectors.extract_if(.., |at, _| !wanted.contains(at)) {
+            connector.stop.cancel();
+        }
+        for address in wanted {
+            nodes.connectors.entry(address.clone()).or_insert_with(|| {
+                let status = Mutex::new(Status::Down("not connected yet".to_owned()));
+                let stop = self.draining.child_token();
+                let connector = Arc::new(Connector { address, stop, status });
+                self.tasks.spawn(self.clone().keep_connected(connector.clone()));
+                connector
+            });
+        }
+        self.share.send_replace((self.config.options.credits / nodes.sessions().max(1)).max(1));
+        result
+    }
+
+    async fn keep_connected(self: Arc<Self>, connector: Arc<Connector>) {
+        let (mut backoff, mut logged) = (Backoff::default(), None);
+        while !connector.stop.is_cancelled() {
+            // The session is a task, because it keeps running turns after its node has announced a shutdown.
+            let (report, end) = oneshot::channel();
+            self.tasks.spawn(session::run(self.clone(), connector.clone(), report));
+            let end = end.await.unwrap_or_else(|_| SessionEnd::lost("the session panicked"));
+            let (SessionEnd::Lost(error) | SessionEnd::Rejected(error)) = &end;
+            let is_rejection = matches!(end, SessionEnd::Rejected(_));
+            if is_rejection && self.startup.borrow().is_none() {
+                self.startup.send_replace(Some(Err(error.clone())));
+                self.drain();
+            }
+            let down = Status::Down(error.message().to_owned());
+            let status = mem::replace(&mut *connector.status.lock(), down);
+            let welcomed = !matches!(status, Status::Down(_));
+            self.reconcile(|discovery| discovery.closed(&connector.address, welcomed));
+            if status == Status::Registered {
+                (backoff, logged) = (Backoff::default(), None);
+            }
+            if !connector.stop.is_cancelled() && logged.replace(is_rejection) != Some(is_rejection)
+            {
+                tracing::warn!(node = connector.address, ?error, "no session; reconnecting");
+            }
+            let delay = if is_rejection { backoff.rejection() } else { backoff.reconnect() };
+            connector.stop.run_until_cancelled(sleep(delay)).await;
+        }
+    }
+}

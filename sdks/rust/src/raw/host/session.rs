@@ -1,0 +1,301 @@
+//! A host's session with one node: the handshake, incoming frames and draining.
+
+use std::{sync::Arc, time::Duration};
+
+use callboard_proto::host::v1::{
+    ConnectRequest, ConnectResponse, Credit, Drain, Hello, HostFrame, NodeFrame, Pong, Register,
+    Welcome, host_frame::Frame, host_service_client::HostServiceClient, node_frame,
+};
+use prost::Message;
+use tokio::{
+    sync::oneshot,
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+use tonic::{Status, Streaming};
+
+use super::{
+    Config,
+    cluster::{Cluster, Connector},
+    executor::Executor,
+};
+use crate::{
+    Code, Error,
+    raw::{Channel, MESSAGE_BYTES_MAX, send_buffer::SendBuffer, system_name},
+};
+
+const PROTOCOL_MAJOR: u32 = 1;
+/// Version 1.1 added internal actions and named timers. Older nodes would silently ignore both.
+pub(super) const PROTOCOL_MINOR: u32 = 1;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often turns are checked for timeouts. They share one timer, because most finish long before they need one.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(25);
+/// The reasons with which a node rejects a host. Reconnecting alone does not fix them.
+const REJECTIONS: [&str; 3] = ["PROTOCOL_VERSION", "UNAUTHENTICATED", "PERMISSION_DENIED"];
+
+/// Why the host needs a new session.
+pub(super) enum SessionEnd {
+    Lost(Error),
+    Rejected(Error),
+}
+
+impl SessionEnd {
+    pub(super) fn lost(why: &str) -> Self {
+        Self::Lost(Error::connection_lost(why))
+    }
+}
+
+impl From<Status> for SessionEnd {
+    fn from(status: Status) -> Self {
+        let error = Error::from(status);
+        if error.is_platform(&REJECTIONS) { Self::Rejected(error) } else { Self::Lost(error) }
+    }
+}
+
+impl SendBuffer<HostFrame> {
+    pub(super) fn send(&self, frame: Frame) {
+        let frame = HostFrame { frame: Some(frame) };
+        let bytes = frame.encoded_len();
+        self.push(frame, bytes);
+    }
+}
+
+/// Closes the request stream on drop. Otherwise the stream would keep its connection open.
+struct Outgoing(Arc<SendBuffer<HostFrame>>);
+
+impl Drop for Outgoing {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+/// A stream on which the node has sent its Welcome.
+struct Handshake {
+    outgoing: Outgoing,
+    incoming: Streaming<ConnectResponse>,
+    welcome: Welcome,
+    /// The frames that arrived in the same message as the Welcome.
+    frames: Vec<NodeFrame>,
+    credits: u32,
+}
+
+/// Runs one session. Reports its end, or the node's announcement of a shutdown if that comes first.
+pub(super) async fn run(
+    cluster: Arc<Cluster>,
+    connector: Arc<Connector>,
+    report: oneshot::Sender<SessionEnd>,
+) {
+    let opening = timeout(HANDSHAKE_TIMEOUT, Box::pin(handshake(&cluster, &connector)));
+    let opened = connector.stop.run_until_cancelled(opening).await.and_then(Result::ok);
+    match opened.unwrap_or_else(|| Err(SessionEnd::lost("the node did not answer in time"))) {
+        Err(end) => drop(report.send(end)),
+        Ok(Handshake { outgoing, incoming, welcome, frames, credits }) => {
+            let mut session = Session {
+                executor: Executor::new(cluster.config.clone(), outgoing.0.clone(), &welcome),
+                unregistered: cluster.config.registrations.len(),
+                cluster,
+                connector,
+                outgoing,
+                credits,
+                phase: Phase::Serving,
+                report: Some(report),
+            };
+            let end = session.serve(frames, incoming).await.err();
+            session.report(end.unwrap_or_else(|| SessionEnd::lost("the node closed the session")));
+        }
+    }
+}
+
+async fn handshake(cluster: &Arc<Cluster>, connector: &Connector) -> Result<Handshake, SessionEnd> {
+    let config = &cluster.config;
+    let channel = config.dialer.dial(&connector.address).map_err(SessionEnd::Lost)?;
+    let authorization = config.dialer.authorization().map_err(SessionEnd::Rejected)?;
+    let mut client = HostServiceClient::new(Channel::new(channel, authorization))
+        .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let (outgoing, credits) = (Outgoing(SendBuffer::new()), cluster.initial_credits());
+    outgoing.0.send(Frame::Hello(hello(config, credits)));
+    let requests = outgoing.0.clone().messages(|frames| ConnectRequest { frames });
+    let mut incoming = client.connect(requests).await?.into_inner();
+    let mut frames = incoming.message().await?.unwrap_or_default().frames.into_iter();
+    let Some(node_frame::Frame::Welcome(welcome)) = frames.next().and_then(|first| first.frame)
+    else {
+        return Err(SessionEnd::lost("the node did not begin with Welcome"));
+    };
+    check_protocol(config, &welcome).map_err(SessionEnd::Rejected)?;
+    if !cluster.welcomed(connector, &welcome) {
+        return Err(SessionEnd::lost("another session already serves this node"));
+    }
+    for (register_id, registration) in (1..).zip(&config.registrations) {
+        outgoing.0.send(Frame::Register(Register {
+            register_id,
+            system: system_name(&registration.system).to_owned(),
+            types: registration.types.clone(),
+            descriptor_set: registration.descriptor_set.clone(),
+        }));
+    }
+    Ok(Handshake { outgoing, incoming, welcome, frames: frames.collect(), credits })
+}
+
+fn hello(config: &Config, credits: u32) -> Hello {
+    let options = &config.options;
+    let mut labels = options.labels.clone();
+    labels.extend(options.version.clone().map(|version| ("version".to_owned(), version)));
+    Hello {
+        protocol_major: PROTOCOL_MAJOR,
+        protocol_minor: PROTOCOL_MINOR,
+        sdk_name: options.sdk_name.clone(),
+        sdk_version: env!("CARGO_PKG_VERSION").to_owned(),
+        runtime: options.runtime.clone(),
+        instance_id: config.instance_id.clone(),
+        labels,
+        credits,
+        state_cache_bytes: 0,
+    }
+}
+
+fn check_protocol(config: &Config, welcome: &Welcome) -> Result<(), Error> {
+    let types = config.registrations.iter().flat_map(|system| &system.types);
+    let internal = types.flat_map(|definition| &definition.actions).find(|action| action.internal);
+    let message = if welcome.protocol_major != PROTOCOL_MAJOR {
+        format!(
+            "the node ({}) speaks protocol {}, this SDK speaks {PROTOCOL_MAJOR}: use compatible versions",
+            welcome.server_version, welcome.protocol_major
+        )
+    } else if let Some(action) = internal.filter(|_| welcome.protocol_minor < PROTOCOL_MINOR) {
+        format!(
+            "the node does not support internal actions, and would let any caller run {:?}; upgrade the node",
+            action.name
+        )
+    } else {
+        return Ok(());
+    };
+    Err(Error::platform(Code::FailedPrecondition, "PROTOCOL_VERSION", message))
+}
+
+#[derive(PartialEq)]
+enum Phase {
+    Serving,
+    /// The host has sent Drain.
+    Draining,
+    /// The node has confirmed that it sends no more turns.
+    Drained,
+}
+
+struct Session {
+    cluster: Arc<Cluster>,
+    connector: Arc<Connector>,
+    outgoing: Outgoing,
+    executor: Arc<Executor>,
+    /// The number of Register frames that the node has not confirmed.
+    unregistered: usize,
+    credits: u32,
+    phase: Phase,
+    report: Option<oneshot::Sender<SessionEnd>>,
+}
+
+impl Session {
+    async fn serve(
+        &mut self,
+        first: Vec<NodeFrame>,
+        mut incoming: Streaming<ConnectResponse>,
+    ) -> Result<(), SessionEnd> {
+        self.receive(first)?;
+        let mut share = self.cluster.share.subscribe();
+        share.mark_changed();
+        let mut sweep = interval(SWEEP_INTERVAL);
+        sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let stop = self.connector.stop.clone().cancelled_owned();
+        let drain_deadline = sleep(Duration::ZERO);
+        tokio::pin!(stop, drain_deadline);
+        loop {
+            let (serving, idle) = (self.phase == Phase::Serving, self.executor.is_idle());
+            if idle && self.phase == Phase::Drained {
+                // The node closes its side once it has read the last results.
+                self.outgoing.0.close();
+            }
+            tokio::select! {
+                message = incoming.message() => match message? {
+                    Some(message) => self.receive(message.frames)?,
+                    None => return Ok(()),
+                },
+                _ = sweep.tick(), if !idle => self.executor.sweep(),
+                Ok(()) = share.changed(), if serving => self.set_credits(*share.borrow()),
+                () = &mut stop, if serving => {
+                    self.phase = Phase::Draining;
+                    self.outgoing.0.send(Frame::Drain(Drain { permanent: false }));
+                    drain_deadline.set(sleep(self.cluster.config.options.drain_timeout));
+                }
+                () = &mut drain_deadline, if !serving => {
+                    let node = &self.connector.address;
+                    tracing::warn!(node, "drain timed out; unfinished turns will run on another host");
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn receive(&mut self, frames: Vec<NodeFrame>) -> Result<(), SessionEnd> {
+        use node_frame::Frame as Node;
+        // Frames of newer protocol versions decode as `None`.
+        for frame in frames.into_iter().filter_map(|frame| frame.frame) {
+            match frame {
+                Node::Run(run) => self.executor.enqueue(run),
+                Node::CallResult(result) => {
+                    self.executor.with_turn(result.turn_id, |turn| turn.complete_call(result));
+                }
+                Node::Cancel(cancel) => {
+                    self.executor.with_turn(cancel.turn_id, |turn| turn.cancel())
+                }
+                Node::Window(window) => {
+                    self.executor
+                        .with_turn(window.turn_id, |turn| turn.extend_window(window.bytes));
+                }
+                Node::Ping(ping) => self.outgoing.0.send(Frame::Pong(Pong { nonce: ping.nonce })),
+                Node::Registered(registered) => {
+                    self.registered(registered.error.map(Into::into))?
+                }
+                Node::Drained(_) if self.phase == Phase::Draining => self.phase = Phase::Drained,
+                Node::Draining(_) => self.report(SessionEnd::lost("the node is shutting down")),
+                Node::Topology(topology) => self.cluster.update(topology),
+                Node::Welcome(_) | Node::Deactivated(_) | Node::Drained(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn registered(&mut self, error: Option<Error>) -> Result<(), SessionEnd> {
+        match error {
+            // For example, the cluster has no leader at the moment.
+            Some(error) if error.code() == Code::Unavailable => {
+                return Err(SessionEnd::Lost(error));
+            }
+            Some(error) => return Err(SessionEnd::Rejected(error)),
+            None => {}
+        }
+        if self.unregistered == 1 && self.report.is_some() {
+            self.cluster.registered(&self.connector);
+        }
+        self.unregistered = self.unregistered.saturating_sub(1);
+        Ok(())
+    }
+
+    fn set_credits(&mut self, turns: u32) {
+        if turns != self.credits && self.report.is_some() {
+            self.credits = turns;
+            self.outgoing.0.send(Frame::Credit(Credit { turns }));
+        }
+    }
+
+    fn report(&mut self, end: SessionEnd) {
+        if let Some(report) = self.report.take() {
+            let _ = report.send(end);
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        // Close first: a Cancelled result would end a call that the node should retry on another host.
+        self.outgoing.0.close();
+        self.executor.cancel_all();
+    }
+}
