@@ -1,14 +1,57 @@
 //! The Rust SDK for Callboard, a platform for durable virtual actors.
+//!
+//! | To | Use |
+//! |---|---|
+//! | define actors | [`ActorType`], [`Action`], [`Context`] |
+//! | run them | [`Host::builder`] |
+//! | call them | [`Client`], [`Call`] |
+//! | test them | [`testing::TestNode`] |
+//! | work with types that are known only at run time | [`raw`] |
+//!
+//! ```no_run
+//! use callboard::{ActionResult, ActorType, Context, Host};
+//!
+//! async fn add(ctx: &mut Context<i64>, amount: i64) -> ActionResult<i64> {
+//!     ctx.state += amount;
+//!     Ok(ctx.state)
+//! }
+//!
+//! #[tokio::main]
+//! async fn main() -> callboard::Result<()> {
+//!     Host::builder().actor(ActorType::json("Counter").action("add", add)).serve().await
+//! }
+//! ```
 
+mod action;
+mod actor;
+mod call;
+mod client;
+mod codec;
 mod connection;
+mod context;
+mod descriptors;
 mod error;
+mod host;
 pub mod raw;
+mod state;
+pub mod testing;
 mod time;
 
+pub use action::{Action, ActionError, ActionFn, ActionResult, IntoAction, StreamFn};
+pub use actor::ActorType;
+pub use call::{Call, Message};
 pub use callboard_proto as proto;
-pub use callboard_proto::types::v1::{ActorId, Payload, Retry};
+pub use callboard_proto::{
+    json::Json,
+    types::v1::{ActorId, Deliver, Durability, Payload, Retry, RetryPolicy},
+};
+pub use client::{Accepted, Client, Event, Received, Replies, Reply};
+pub use codec::{Codec, PayloadExt};
 pub use connection::Connection;
+pub use context::{Context, Sender};
 pub use error::{Error, Result};
+pub use host::HostBuilder;
+pub use raw::{ClientOptions, Health, Host, HostOptions, Mode, Transport};
 pub use tonic::Code;
 
 /// Name-value pairs that accompany a call, a reply or a message.

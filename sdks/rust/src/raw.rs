@@ -26,6 +26,7 @@ mod client;
 mod host;
 mod send_buffer;
 
+pub(crate) use client::gateway;
 pub use client::{Client, ClientOptions, RpcOptions, Transport};
 pub use futures::{future::BoxFuture, stream::BoxStream};
 pub use host::{

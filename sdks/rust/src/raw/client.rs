@@ -217,7 +217,7 @@ impl fmt::Debug for Client {
     }
 }
 
-fn gateway(channel: Channel) -> GatewayServiceClient<Channel> {
+pub(crate) fn gateway(channel: Channel) -> GatewayServiceClient<Channel> {
     GatewayServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 

@@ -145,7 +145,20 @@ impl TurnHandle {
     /// the actor's own.
     ///
     /// Calls are deduplicated by their position, so every attempt of a turn must start its calls in the same order.
-    pub async fn call(&self, mut call: TurnCall) -> Result<Payload, CallError> {
+    pub async fn call(&self, call: TurnCall) -> Result<Payload, CallError> {
+        self.nested_call(None, call).await
+    }
+
+    /// Like [`call`](Self::call), but keeps the given `call_index`. Fails while another call with that index is pending.
+    pub async fn call_at(&self, call: TurnCall) -> Result<Payload, CallError> {
+        self.nested_call(Some(call.call_index), call).await
+    }
+
+    async fn nested_call(
+        &self,
+        index: Option<u32>,
+        mut call: TurnCall,
+    ) -> Result<Payload, CallError> {
         let link = &self.0.run.link;
         link.check_payload("argument", call.payload.as_ref())?;
         link.check_frame("call", &call)?;
@@ -158,11 +171,17 @@ impl TurnHandle {
             if progress.is_over() {
                 return Err(turn_is_over());
             }
-            (call.turn_id, call.call_index) = (self.turn().turn_id, progress.next_call);
+            let index = index.unwrap_or(progress.next_call);
+            if progress.calls.contains_key(&index) {
+                return Err(
+                    Error::invalid(format!("call {index} of this turn is still pending")).into()
+                );
+            }
+            (call.turn_id, call.call_index) = (self.turn().turn_id, index);
             if call.request_id.is_empty() {
                 call.request_id = self.saga_request_id(call.call_index).unwrap_or_default();
             }
-            progress.next_call += 1;
+            progress.next_call = progress.next_call.max(index.saturating_add(1));
             progress.calls.insert(call.call_index, sender);
             link.outgoing.send(Frame::Call(call));
         }
