@@ -19,10 +19,12 @@ const QUARANTINED: [(&str, &[&str]); 7] = [
 
 /// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
 /// restricted.
-const MAY_USE: [(&str, &[&str]); 11] = [
+const MAY_USE: [(&str, &[&str]); 13] = [
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
     ("callboard-host", &["callboard-proto"]),
+    ("callboard-sdk", &["callboard-proto"]),
+    ("callboard-proxy", &["callboard-proto", "callboard-sdk"]),
     ("callboard-transport", &["callboard-proto", "callboard-types"]),
     ("callboard-schema", &["callboard-proto", "callboard-types"]),
     (

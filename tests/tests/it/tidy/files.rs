@@ -18,7 +18,7 @@ const PUBLISHED: (&str, usize) = ("proto/callboard/control/v1/control.proto", 69
 const COMMENT_COLUMNS_MAX: usize = 125;
 
 /// The extensions of other source files that the length limit applies to.
-const LANGUAGES: [&str; 6] = ["ts", "py", "java", "sh", "proto", "mjs"];
+const LANGUAGES: [&str; 10] = ["go", "ex", "exs", "cs", "ts", "py", "java", "sh", "proto", "mjs"];
 
 #[test]
 fn no_file_exceeds_the_line_limit() {

@@ -32,7 +32,8 @@ const ALLOWED: [(&str, &str); 7] = [
 ];
 
 /// The extensions of the files that are checked.
-const CHECKED: [&str; 9] = ["java", "md", "mjs", "proto", "py", "rs", "sh", "svelte", "ts"];
+const CHECKED: [&str; 13] =
+    ["cs", "ex", "exs", "go", "java", "md", "mjs", "proto", "py", "rs", "sh", "svelte", "ts"];
 
 #[test]
 fn names_and_text_use_standard_terms() {

@@ -1,0 +1,34 @@
+//! Builds the errors of turns and calls that the proxy rejects itself.
+
+use callboard_proto::types::v1::{CallError, Retry};
+
+// gRPC status codes.
+pub(crate) const INVALID_ARGUMENT: i32 = 3;
+pub(crate) const DEADLINE_EXCEEDED: i32 = 4;
+pub(crate) const NOT_FOUND: i32 = 5;
+pub(crate) const FAILED_PRECONDITION: i32 = 9;
+pub(crate) const INTERNAL: i32 = 13;
+pub(crate) const UNAVAILABLE: i32 = 14;
+
+/// Returns a final error that did not come from an actor's code.
+pub(crate) fn rejection(code: i32, reason: &str, message: impl Into<String>) -> CallError {
+    let (reason, message) = (reason.to_owned(), message.into());
+    CallError { code, reason, message, retry: Retry::Never.into(), ..CallError::default() }
+}
+
+pub(crate) fn invalid_request(message: impl Into<String>) -> CallError {
+    rejection(INVALID_ARGUMENT, "INVALID_ARGUMENT", message)
+}
+
+pub(crate) fn unreadable_argument(cause: &str) -> CallError {
+    rejection(INVALID_ARGUMENT, "INVALID_ARGUMENT_PAYLOAD", format!("the argument {cause}"))
+}
+
+pub(crate) fn unreadable_state(cause: &str) -> CallError {
+    rejection(INTERNAL, "STATE_UNREADABLE", format!("the stored state {cause}"))
+}
+
+pub(crate) fn unknown_action(actor_type: &str, action: &str) -> CallError {
+    let message = format!("this host has no action {action:?} for the type {actor_type:?}");
+    rejection(NOT_FOUND, "UNKNOWN_ACTION", message)
+}

@@ -1,0 +1,141 @@
+//! Keeps a set of types registered with the nodes. New types get a new host, and the old host is then drained.
+
+use std::sync::Arc;
+
+use callboard::raw::{self, BoxFuture, Handler, Host, HostOptions, Mode, TurnInput, TurnOutput};
+use callboard_proto::types::v1::{ActorTypeDefinition, CallError};
+use parking_lot::Mutex;
+use tokio::task::JoinSet;
+
+use crate::{Error, Settings};
+
+/// Turns that wait for a nested call use credits too, so a host has more credits than concurrent turns.
+const CREDITS_PER_TURN: u32 = 4;
+const CREDITS_MIN: u32 = 1_024;
+const CREDITS_MAX: u32 = 65_536;
+
+/// A [`Handler`] that can fail with `?`.
+pub(crate) trait RunTurn: Send + Sync + 'static {
+    fn run(&self, input: &TurnInput) -> impl Future<Output = Result<TurnOutput, CallError>> + Send;
+
+    fn into_handler(self) -> Arc<dyn Handler>
+    where
+        Self: Sized,
+    {
+        Arc::new(Adapter(self))
+    }
+}
+
+struct Adapter<R>(R);
+
+impl<R: RunTurn> Handler for Adapter<R> {
+    fn run(&self, input: TurnInput) -> BoxFuture<'_, TurnOutput> {
+        Box::pin(async move { self.0.run(&input).await.unwrap_or_else(TurnOutput::error) })
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Registration {
+    pub(crate) system: String,
+    pub(crate) version: Option<String>,
+    pub(crate) types: Vec<ActorTypeDefinition>,
+    pub(crate) handler: Arc<dyn Handler>,
+}
+
+pub(crate) struct Hosting {
+    options: HostOptions,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The current host, or why there is none.
+    host: Result<Host, String>,
+    /// The registration that the nodes accepted last.
+    registration: Option<Registration>,
+    draining: JoinSet<()>,
+    is_stopping: bool,
+}
+
+impl Hosting {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        let credits = u32::from(settings.concurrency.get()) * CREDITS_PER_TURN;
+        let options = HostOptions {
+            connection: settings.connection.clone(),
+            mode: if settings.sidecar { Mode::Sidecar } else { Mode::Cluster },
+            credits: credits.clamp(CREDITS_MIN, CREDITS_MAX),
+            sdk_name: "callboard-proxy".to_owned(),
+            runtime: format!("{:.100}", settings.endpoint.to_string()),
+            ..HostOptions::default()
+        };
+        let host = Err(format!("waiting for the endpoint {}", settings.endpoint));
+        let state =
+            State { host, registration: None, draining: JoinSet::new(), is_stopping: false };
+        Self { options, state: Mutex::new(state) }
+    }
+
+    /// Replaces the registered types, and waits until a node has accepted them.
+    pub(crate) async fn register(&self, registration: Registration) -> Result<(), Error> {
+        let Registration { system, version, types, handler } = registration.clone();
+        let version = self.options.version.clone().or(version);
+        let options = HostOptions { version, ..self.options.clone() };
+        let types = vec![raw::Registration { system, types, ..Default::default() }];
+        let host = {
+            let mut state = self.state.lock();
+            if state.is_stopping {
+                return Err(Error::Stopping);
+            }
+            let host = Host::start(options, types, handler)?;
+            // Calls wait in the nodes until the new host is registered.
+            state.replace(Ok(host.clone()));
+            host
+        };
+        let registered = host.registered().await;
+        let mut state = self.state.lock();
+        state.registration = registered.is_ok().then_some(registration);
+        Ok(registered.inspect_err(|error| state.replace(Err(error.to_string())))?)
+    }
+
+    /// Registers the types again if they are withdrawn.
+    pub(crate) async fn resume(&self) -> Result<(), Error> {
+        if self.is_serving() {
+            return Ok(());
+        }
+        let Some(registration) = self.state.lock().registration.clone() else { return Ok(()) };
+        self.register(registration).await
+    }
+
+    /// Stops accepting turns. The running turns finish in the background.
+    pub(crate) fn withdraw(&self, cause: String) {
+        self.state.lock().replace(Err(cause));
+    }
+
+    /// Stops accepting turns for good, and waits for the running turns.
+    pub(crate) async fn stop(&self) {
+        let draining = {
+            let mut state = self.state.lock();
+            state.is_stopping = true;
+            state.replace(Err(Error::Stopping.to_string()));
+            std::mem::take(&mut state.draining)
+        };
+        draining.join_all().await;
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.state.lock().host.is_ok()
+    }
+
+    /// Returns the cause if no turn can arrive.
+    pub(crate) fn readiness(&self) -> Result<(), String> {
+        let health = self.state.lock().host.clone()?.health();
+        if health.connected { Ok(()) } else { Err(health.reason.unwrap_or_default()) }
+    }
+}
+
+impl State {
+    fn replace(&mut self, host: Result<Host, String>) {
+        while self.draining.try_join_next().is_some() {}
+        if let Ok(old) = std::mem::replace(&mut self.host, host) {
+            self.draining.spawn(async move { old.drain().await });
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! The routes through which a running turn makes nested calls and sends heartbeats.
+//!
+//! Each turn gets a random token, which is valid only until the turn ends. The token is the only credential, and it
+//! allows only what the turn's actor may do.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use callboard_proto::{host::v1::TurnCall, types::v1::CallError};
+use http::{Method, StatusCode};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::{failure::Failure, result::target, value::Value};
+use crate::{
+    errors::{INTERNAL, invalid_request, rejection},
+    exchange::Exchange,
+    listener::{self, Request, Response},
+};
+
+/// The body of a POST to `CALLBACK_URL/call`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Call {
+    /// The position of this call among the turn's calls, from 0. It must be the same in every attempt.
+    index: u32,
+    system: Option<String>,
+    r#type: String,
+    key: Option<String>,
+    action: String,
+    #[serde(default, deserialize_with = "Value::present")]
+    argument: Option<Value>,
+    timeout_ms: Option<u32>,
+    metadata: Option<HashMap<String, String>>,
+    /// An idempotency key, for a call that a later turn may repeat.
+    request_id: Option<String>,
+}
+
+/// The response of `CALLBACK_URL/call`.
+#[derive(Serialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) enum CallResult {
+    Reply(Option<Value>),
+    Error(Failure),
+}
+
+/// The running turns, by token. The host's credits bound their number.
+pub(super) struct Callbacks {
+    base_url: String,
+    turns: Mutex<HashMap<u128, Arc<RunningTurn>>>,
+}
+
+pub(super) struct RunningTurn {
+    pub(super) exchange: Exchange,
+    /// The indexes of the calls that are waiting for their reply.
+    pending: watch::Sender<HashSet<u32>>,
+}
+
+/// Keeps a turn's token valid until it is dropped.
+pub(super) struct Grant<'a> {
+    pub(super) turn: Arc<RunningTurn>,
+    pub(super) url: String,
+    token: u128,
+    callbacks: &'a Callbacks,
+}
+
+impl Callbacks {
+    pub(super) fn new(base_url: &str) -> Self {
+        Self { base_url: base_url.trim_end_matches('/').to_owned(), turns: Mutex::default() }
+    }
+
+    pub(super) fn grant(&self, exchange: Exchange) -> Grant<'_> {
+        let pending = watch::Sender::default();
+        let (turn, token) = (Arc::new(RunningTurn { exchange, pending }), rand::random());
+        self.turns.lock().insert(token, Arc::clone(&turn));
+        Grant { turn, url: format!("{}/turns/{token:032x}", self.base_url), token, callbacks: self }
+    }
+
+    pub(super) async fn handle(&self, request: Request) -> Response {
+        // A reverse proxy may leave the path of --callback-url in front.
+        let route = request.uri().path().rsplit_once("/turns/").and_then(|it| it.1.split_once('/'));
+        let (Some((token, route @ ("call" | "heartbeat"))), &Method::POST) =
+            (route, request.method())
+        else {
+            return refuse(
+                StatusCode::NOT_FOUND,
+                "expected a POST to CALLBACK_URL/call or CALLBACK_URL/heartbeat",
+            );
+        };
+        let token = u128::from_str_radix(token, 16).ok();
+        let Some(turn) = token.and_then(|token| self.turns.lock().get(&token).cloned()) else {
+            return refuse(StatusCode::GONE, "the turn has ended, or it runs in another proxy");
+        };
+        if route == "heartbeat" {
+            turn.exchange.heartbeat();
+            return listener::json(StatusCode::OK, &serde_json::json!({}));
+        }
+        let call = listener::read_body(request).await.and_then(|body| {
+            let call = serde_json::from_slice(crate::without_bom(&body));
+            call.map_err(|error| format!("the nested call is not valid: {error}"))
+        });
+        let call = match call {
+            Ok(call) => call,
+            Err(cause) => return refuse(StatusCode::BAD_REQUEST, &cause),
+        };
+        // The task completes the call even if the endpoint disconnects, so that the turn's bookkeeping stays correct.
+        let result = match tokio::spawn(turn.call(call)).await {
+            Ok(Ok(reply)) => CallResult::Reply(reply),
+            Ok(Err(error)) => CallResult::Error(error.into()),
+            Err(_) => return refuse(StatusCode::GONE, "the proxy is stopping"),
+        };
+        listener::json(StatusCode::OK, &result)
+    }
+}
+
+impl RunningTurn {
+    async fn call(self: Arc<Self>, call: Call) -> Result<Option<Value>, CallError> {
+        let index = call.index;
+        // A resent turn repeats its calls, possibly while they still run. The node deduplicates them by their index.
+        while !self.pending.send_if_modified(|pending| pending.insert(index)) {
+            let _ = self.pending.subscribe().wait_for(|pending| !pending.contains(&index)).await;
+        }
+        self.exchange.suspend();
+        let reply = self.exchange.handle.call(call.into()).await;
+        self.pending.send_if_modified(|pending| pending.remove(&index));
+        if self.pending.borrow().is_empty() {
+            self.exchange.resume().await;
+            // The turn may have started another call in the meantime.
+            if !self.pending.borrow().is_empty() {
+                self.exchange.suspend();
+            }
+        }
+        Value::read(Some(&reply?)).map_err(|cause| {
+            rejection(
+                INTERNAL,
+                "INTERNAL",
+                format!("the nested call was applied, but its reply {cause}"),
+            )
+        })
+    }
+}
+
+impl Drop for Grant<'_> {
+    fn drop(&mut self) {
+        self.callbacks.turns.lock().remove(&self.token);
+        self.turn.exchange.suspend();
+    }
+}
+
+impl From<Call> for TurnCall {
+    fn from(from: Call) -> Self {
+        Self {
+            call_index: from.index,
+            target: target(from.system, from.r#type, from.key),
+            action: from.action,
+            payload: from.argument.map(Into::into),
+            timeout_ms: from.timeout_ms.unwrap_or_default(),
+            metadata: from.metadata.unwrap_or_default(),
+            request_id: from.request_id.unwrap_or_default(),
+            ..Self::default()
+        }
+    }
+}
+
+fn refuse(status: StatusCode, message: &str) -> Response {
+    listener::json(status, &CallResult::Error(invalid_request(message).into()))
+}

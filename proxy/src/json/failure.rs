@@ -1,0 +1,90 @@
+//! The error object, which is the same in a turn's result and in the response to a nested call.
+
+use std::collections::HashMap;
+
+use callboard_proto::types::v1::{CallError, Retry};
+use serde::{Deserialize, Serialize};
+
+use crate::errors::{FAILED_PRECONDITION, INTERNAL, INVALID_ARGUMENT, NOT_FOUND};
+
+/// The error of a turn or of a nested call.
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields, expecting = "an object with a reason and a message")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Failure {
+    kind: Option<FailureKind>,
+    /// A stable identifier in UPPER_SNAKE_CASE.
+    reason: Option<String>,
+    /// A gRPC status code, from 1 to 16.
+    code: Option<i32>,
+    message: Option<String>,
+    metadata: Option<HashMap<String, String>>,
+    /// True if the call should be retried.
+    retry: Option<bool>,
+    retry_after_ms: Option<u32>,
+    /// Shown to operators, but never to callers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stack_trace: Option<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+enum FailureKind {
+    #[default]
+    Declared,
+    Exception,
+    Platform,
+}
+
+impl TryFrom<Failure> for CallError {
+    type Error = String;
+
+    fn try_from(from: Failure) -> Result<Self, String> {
+        let kind = from.kind.unwrap_or_default();
+        let reason = from.reason.unwrap_or_else(|| "ACTION_ERROR".to_owned());
+        let code = from.code.unwrap_or(match (kind, reason.as_str()) {
+            (FailureKind::Declared, _) => FAILED_PRECONDITION,
+            (FailureKind::Platform, "UNKNOWN_ACTION") => NOT_FOUND,
+            (FailureKind::Platform, "INVALID_ARGUMENT_PAYLOAD") => INVALID_ARGUMENT,
+            _ => INTERNAL,
+        });
+        if !(1..=16).contains(&code) {
+            return Err(format!(
+                "`error.code` must be a gRPC status code from 1 to 16, not {code}"
+            ));
+        }
+        Ok(Self {
+            code,
+            reason,
+            message: from.message.unwrap_or_default(),
+            retry: if from.retry == Some(true) { Retry::Safe } else { Retry::Never }.into(),
+            retry_after_ms: from.retry_after_ms.unwrap_or_default(),
+            from_actor: kind != FailureKind::Platform,
+            crashed: kind == FailureKind::Exception,
+            metadata: from.metadata.unwrap_or_default(),
+            ..Self::default()
+        })
+    }
+}
+
+impl From<CallError> for Failure {
+    fn from(from: CallError) -> Self {
+        let kind = match (from.from_actor, from.crashed) {
+            (false, _) => FailureKind::Platform,
+            (true, false) => FailureKind::Declared,
+            (true, true) => FailureKind::Exception,
+        };
+        Self {
+            kind: Some(kind),
+            // A repeated turn makes its nested calls with the same request ids, so both kinds of retry are safe.
+            retry: Some(matches!(from.retry(), Retry::Safe | Retry::SameId)),
+            retry_after_ms: Some(from.retry_after_ms),
+            reason: Some(from.reason),
+            code: Some(from.code),
+            message: Some(from.message),
+            metadata: Some(from.metadata),
+            stack_trace: None,
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! The manifest, in which an endpoint declares its actor types.
+
+use callboard_proto::types::v1 as proto;
+use serde::Deserialize;
+
+use super::value::Value;
+
+/// The endpoint's response to GET.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct Manifest {
+    /// The version of the endpoint's code, which rollouts refer to.
+    pub(super) version: Option<String>,
+    pub(super) types: Vec<ActorType>,
+}
+
+/// An actor type. An omitted setting has the node's default.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct ActorType {
+    name: String,
+    actions: Vec<Action>,
+    kind: Option<Kind>,
+    durability: Option<Durability>,
+    state_version: Option<u32>,
+    /// The JSON Schema of the state, for the OpenAPI document.
+    state_schema: Option<Value>,
+    timers: Option<Vec<IntervalTimer>>,
+    subscriptions: Option<Vec<Subscription>>,
+    idle_timeout_ms: Option<u64>,
+    turn_timeout_ms: Option<u64>,
+    snapshot_interval_ms: Option<u64>,
+    /// How long the results of calls are kept to deduplicate retries.
+    outcomes_ms: Option<u64>,
+    history_revisions: Option<u32>,
+    history_age_ms: Option<u64>,
+    mailbox_limit: Option<u32>,
+    shards: Option<u32>,
+    pool_min: Option<u32>,
+    pool_max: Option<u32>,
+    /// True if a turn waits until the previous turn has committed.
+    speculation_off: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+enum Kind {
+    #[serde(alias = "unnamed")]
+    Keyed,
+    Named,
+    Pooled,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+enum Durability {
+    Durable,
+    Snapshot,
+    Volatile,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with the name of an action")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Action {
+    name: String,
+    read_only: Option<bool>,
+    /// True if only actors, timers, schedules and subscriptions may call the action.
+    internal: Option<bool>,
+    speculation_off: Option<bool>,
+    turn_timeout_ms: Option<u64>,
+    retry: Option<RetryPolicy>,
+    /// The JSON Schema of the argument, for the OpenAPI document.
+    argument_schema: Option<Value>,
+    /// The JSON Schema of the reply, for the OpenAPI document.
+    reply_schema: Option<Value>,
+}
+
+/// How failed one-way calls are retried.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct RetryPolicy {
+    attempts_max: Option<u32>,
+    pause_ms: Option<u64>,
+    pause_max_ms: Option<u64>,
+    /// The reasons of the declared errors to retry.
+    reasons: Option<Vec<String>>,
+}
+
+/// Runs an action at an interval while the actor is in memory.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct IntervalTimer {
+    action: String,
+    interval_ms: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Subscription {
+    channel: String,
+    /// The action that receives the messages, by default `receive`.
+    action: Option<String>,
+    deliver: Option<Deliver>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+enum Deliver {
+    Active,
+    Every,
+}
+
+impl From<ActorType> for proto::ActorTypeDefinition {
+    fn from(from: ActorType) -> Self {
+        let kind = match from.kind {
+            None | Some(Kind::Keyed) => proto::Kind::Unnamed,
+            Some(Kind::Named) => proto::Kind::Named,
+            Some(Kind::Pooled) => proto::Kind::Pooled,
+        };
+        let durability = match from.durability {
+            None => proto::Durability::Unspecified,
+            Some(Durability::Durable) => proto::Durability::Durable,
+            Some(Durability::Snapshot) => proto::Durability::Snapshot,
+            Some(Durability::Volatile) => proto::Durability::Volatile,
+        };
+        let timer =
+            |IntervalTimer { action, interval_ms }| proto::TimerDefinition { action, interval_ms };
+        let mut actions: Vec<proto::ActionDefinition> =
+            from.actions.into_iter().map(Into::into).collect();
+        // An endpoint may list a hash map, and a different order must not count as a changed manifest.
+        actions.sort_by(|a, b| a.name.cmp(&b.name));
+        Self {
+            name: from.name,
+            kind: kind.into(),
+            durability: durability.into(),
+            actions,
+            state_version: from.state_version.unwrap_or_default(),
+            state_json_schema: schema_text(from.state_schema),
+            timers: from.timers.into_iter().flatten().map(timer).collect(),
+            subscriptions: from.subscriptions.into_iter().flatten().map(Into::into).collect(),
+            idle_timeout_ms: from.idle_timeout_ms.unwrap_or_default(),
+            turn_timeout_ms: from.turn_timeout_ms.unwrap_or_default(),
+            snapshot_interval_ms: from.snapshot_interval_ms.unwrap_or_default(),
+            outcomes_ms: from.outcomes_ms.unwrap_or_default(),
+            history_revisions: from.history_revisions.unwrap_or_default(),
+            history_age_ms: from.history_age_ms.unwrap_or_default(),
+            mailbox_limit: from.mailbox_limit.unwrap_or_default(),
+            shards: from.shards.unwrap_or_default(),
+            pool_min: from.pool_min.unwrap_or_default(),
+            pool_max: from.pool_max.unwrap_or_default(),
+            speculation_off: from.speculation_off.unwrap_or_default(),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Action> for proto::ActionDefinition {
+    fn from(from: Action) -> Self {
+        Self {
+            name: from.name,
+            read_only: from.read_only.unwrap_or_default(),
+            internal: from.internal.unwrap_or_default(),
+            speculation_off: from.speculation_off.unwrap_or_default(),
+            turn_timeout_ms: from.turn_timeout_ms.unwrap_or_default(),
+            retry: from.retry.map(|retry| proto::RetryPolicy {
+                attempts_max: retry.attempts_max.unwrap_or_default(),
+                pause_ms: retry.pause_ms.unwrap_or_default(),
+                pause_max_ms: retry.pause_max_ms.unwrap_or_default(),
+                reasons: retry.reasons.unwrap_or_default(),
+            }),
+            input_json_schema: schema_text(from.argument_schema),
+            output_json_schema: schema_text(from.reply_schema),
+            ..Self::default()
+        }
+    }
+}
+
+impl From<Subscription> for proto::ChannelSubscription {
+    fn from(Subscription { channel, action, deliver }: Subscription) -> Self {
+        let deliver = match deliver {
+            None => proto::Deliver::Unspecified,
+            Some(Deliver::Active) => proto::Deliver::Active,
+            Some(Deliver::Every) => proto::Deliver::Every,
+        };
+        Self { channel, action: action.unwrap_or_default(), deliver: deliver.into() }
+    }
+}
+
+fn schema_text(schema: Option<Value>) -> String {
+    schema.map(|schema| schema.text().to_owned()).unwrap_or_default()
+}

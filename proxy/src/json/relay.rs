@@ -1,0 +1,93 @@
+//! Runs a turn on a JSON endpoint.
+
+use std::{collections::HashMap, sync::Arc};
+
+use callboard::raw;
+use callboard_proto::types::v1::CallError;
+use tokio::sync::Semaphore;
+
+use super::{
+    callbacks::Callbacks,
+    result::{Before, TurnResult},
+    turn::Turn,
+    value::Value,
+};
+use crate::{
+    endpoint::{Endpoint, Fault},
+    errors::{unreadable_argument, unreadable_state},
+    exchange::{Exchange, OnClose},
+    hosting::RunTurn,
+    payload,
+};
+
+/// Relays the turns of one manifest's types.
+pub(super) struct Relay {
+    /// The state version of each type.
+    pub(super) versions: HashMap<String, u32>,
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) limit: Arc<Semaphore>,
+    pub(super) callbacks: Arc<Callbacks>,
+}
+
+impl Relay {
+    fn before<'a>(&self, input: &'a raw::TurnInput) -> Result<Before<'a>, CallError> {
+        let stored = input.state.as_ref();
+        let unreadable = |cause: String| unreadable_state(&cause);
+        Ok(Before {
+            state: Value::read(stored).map_err(unreadable)?,
+            state_version: stored.map_or(Ok(0), payload::state_version).map_err(unreadable)?,
+            declared_version: self
+                .versions
+                .get(&input.handle.actor().r#type)
+                .copied()
+                .unwrap_or_default(),
+            tags: &input.tags,
+        })
+    }
+}
+
+impl RunTurn for Relay {
+    async fn run(&self, input: &raw::TurnInput) -> Result<raw::TurnOutput, CallError> {
+        let (before, turn) = (self.before(input)?, input.handle.turn());
+        let argument =
+            Value::read(turn.payload.as_ref()).map_err(|cause| unreadable_argument(&cause))?;
+        let exchange = Exchange::begin(&self.limit, input.handle.clone()).await;
+        let grant = self.callbacks.grant(exchange);
+        let exchange = &grant.turn.exchange;
+        let request = Turn {
+            actor: input.handle.actor().into(),
+            action: &turn.action,
+            argument: argument.as_ref(),
+            state: before.state.as_ref(),
+            state_version: before.state_version,
+            tags: before.tags,
+            metadata: &turn.metadata,
+            caller: turn.caller.as_ref().map(Into::into),
+            read_only: turn.read_only,
+            request_id: &turn.request_id,
+            idempotency_key: input.handle.idempotency_key(),
+            attempt: turn.attempt,
+            created_at_ms: turn.created_at_ms,
+            timeout_ms: exchange.timeout.as_millis(),
+            clock_offset_ms: input.handle.clock_offset().as_millis(),
+            epoch: input.handle.epoch(),
+            revision: turn.revision,
+            callback_url: &grant.url,
+        };
+        let body = serde_json::to_vec(&request).expect("plain data encodes").into();
+        let response = exchange.send(&self.endpoint, body, OnClose::Resend);
+        let result = response.await.and_then(|body| read_result(&body, &before));
+        result.map_err(|fault| fault.into_error(&self.endpoint.url))
+    }
+}
+
+fn read_result(body: &[u8], before: &Before<'_>) -> Result<raw::TurnOutput, Fault> {
+    let body = crate::without_bom(body);
+    // serde would read an array as the fields in their order.
+    if body.trim_ascii_start().starts_with(b"[") {
+        return Err(Fault::of_body(body, "a valid result", &"expected a JSON object"));
+    }
+    let result = serde_json::from_slice::<TurnResult>(body).map_err(|error| error.to_string());
+    let result = result.and_then(|result| result.into_output(before));
+    result.map_err(|cause| Fault::of_body(body, "a valid result", &cause))
+}

@@ -1,0 +1,200 @@
+//! What a Spawn application has registered, and its translation into actor types.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use callboard_proto::types::v1::{
+    ActionDefinition, ActorTypeDefinition, ChannelSubscription, Deliver, Durability, Kind,
+    TimerDefinition,
+};
+use prost::Message as _;
+use prost_types::Any;
+
+use super::{
+    DIRECTORY_TYPE,
+    value::JSON_TYPES,
+    wire::{self, ActorState, Channel, RegistrationRequest},
+};
+
+/// Spawn's time limit for an action and for a call, in milliseconds.
+pub(super) const TIMEOUT_MS: u32 = 60_000;
+/// The idle timeout of a stateless named subscriber, which receives messages only while it is in memory: ten years.
+const SUBSCRIBER_IDLE_MS: u64 = 10 * 365 * 86_400_000;
+
+/// The registered application.
+#[derive(Clone, Default)]
+pub(super) struct Application {
+    pub(super) system: String,
+    pub(super) types: BTreeMap<String, ActorType>,
+    pub(super) sdk: Sdk,
+}
+
+#[derive(Clone)]
+pub(super) struct ActorType {
+    pub(super) definition: ActorTypeDefinition,
+    /// The state and tags of a new actor.
+    pub(super) initial: ActorState,
+}
+
+/// The SDKs whose behaviour the proxy must allow for.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Sdk {
+    /// Decodes each chunk of a request as a whole message.
+    Node,
+    /// Closes the connection when an action throws.
+    Java,
+    #[default]
+    Other,
+}
+
+impl Application {
+    /// Translates a registration, or returns why it cannot be served.
+    pub(super) fn read(
+        request: RegistrationRequest,
+        default_system: &str,
+        history_revisions: u32,
+    ) -> Result<Self, String> {
+        let registered = request.actor_system.ok_or("the registration has no actor system")?;
+        let mut types = BTreeMap::new();
+        for actor in registered.registry.unwrap_or_default().actors.into_values() {
+            let definition = definition(&actor, history_revisions)?;
+            let initial = actor.state.unwrap_or_default();
+            types.insert(definition.name.clone(), ActorType { definition, initial });
+        }
+        let info = request.service_info.unwrap_or_default();
+        let text = [info.service_name, info.service_runtime, info.support_library_name].join(" ");
+        let sdk = match text.to_lowercase() {
+            text if text.contains("nodejs") => Sdk::Node,
+            text if ["java", "jvm", "jdk"].iter().any(|word| text.contains(word)) => Sdk::Java,
+            _ => Sdk::Other,
+        };
+        let system =
+            if registered.name.is_empty() { default_system.into() } else { registered.name };
+        Ok(Self { system, types, sdk })
+    }
+
+    pub(super) fn find(&self, system: &str, name: &str) -> Option<&ActorType> {
+        self.types.get(name).filter(|_| system == self.system)
+    }
+
+    /// Returns the name by which this application knows the message that wraps JSON.
+    pub(super) fn json_type(&self) -> &'static str {
+        let mut states = self.types.values().filter_map(|it| it.initial.state.as_ref());
+        JSON_TYPES[usize::from(states.any(|state| state.type_url.ends_with("/spawn.JSONType")))]
+    }
+}
+
+impl ActorType {
+    pub(super) fn is_keyed(&self) -> bool {
+        self.definition.kind() == Kind::Unnamed
+    }
+
+    /// Returns the state of a new actor. Spawn's Java SDK registers an empty `Any`, but cannot read one.
+    pub(super) fn initial_state(&self) -> Option<Any> {
+        self.initial.state.clone().filter(|state| *state != Any::default())
+    }
+
+    pub(super) fn has_action(&self, name: &str) -> bool {
+        self.definition.actions.iter().any(|action| action.name == name)
+    }
+}
+
+fn definition(actor: &wire::Actor, history_revisions: u32) -> Result<ActorTypeDefinition, String> {
+    let name = actor.id.clone().unwrap_or_default().name;
+    if name == DIRECTORY_TYPE {
+        return Err(format!("the actor name {name} is reserved; rename the actor"));
+    }
+    let settings = actor.settings.clone().unwrap_or_default();
+    let kind = match settings.kind {
+        wire::KIND_UNKNOWN | wire::KIND_NAMED => Kind::Named,
+        wire::KIND_UNNAMED | wire::KIND_TASK => Kind::Unnamed,
+        wire::KIND_POOLED => Kind::Pooled,
+        other => {
+            return Err(format!(
+                "the actor {name:?} has the kind {other}; only NAMED, UNNAMED, POOLED and TASK are supported"
+            ));
+        }
+    };
+    let is_durable = settings.stateful && kind != Kind::Pooled;
+    let timer = |timer: &wire::TimerAction| TimerDefinition {
+        action: timer.action.clone().unwrap_or_default().name,
+        interval_ms: timer.interval_ms.try_into().unwrap_or_default(),
+    };
+    let timers: Vec<_> = actor.timer_actions.iter().map(timer).collect();
+    let actions = actor.actions.iter().map(|action| action.name.clone());
+    let actions: BTreeSet<_> = actions.chain(timers.iter().map(|it| it.action.clone())).collect();
+    let deliver = if is_durable && kind == Kind::Named { Deliver::Every } else { Deliver::Active };
+    let subscriptions = subscriptions(&name, actor, &actions, deliver);
+    let idle_timeout_ms = if kind == Kind::Named && !is_durable && !subscriptions.is_empty() {
+        SUBSCRIBER_IDLE_MS
+    } else {
+        let timeout = settings.deactivation.and_then(|strategy| strategy.timeout);
+        timeout.and_then(|timeout| timeout.ms.try_into().ok()).unwrap_or_default()
+    };
+    let pool_size = |size: i32| size.try_into().ok().filter(|_| kind == Kind::Pooled).unwrap_or(0);
+    Ok(ActorTypeDefinition {
+        name,
+        kind: kind.into(),
+        durability: if is_durable { Durability::Durable } else { Durability::Volatile }.into(),
+        actions: actions
+            .into_iter()
+            .map(|name| ActionDefinition { name, ..Default::default() })
+            .collect(),
+        timers,
+        subscriptions,
+        idle_timeout_ms,
+        turn_timeout_ms: TIMEOUT_MS.into(),
+        // An action's own calls are ordinary calls, so nothing else keeps them from revealing an uncommitted state.
+        speculation_off: is_durable,
+        pool_min: pool_size(settings.min_pool_size),
+        pool_max: pool_size(settings.max_pool_size),
+        history_revisions: if is_durable { history_revisions } else { 0 },
+        ..ActorTypeDefinition::default()
+    })
+}
+
+fn subscriptions(
+    name: &str,
+    actor: &wire::Actor,
+    actions: &BTreeSet<String>,
+    deliver: Deliver,
+) -> Vec<ChannelSubscription> {
+    let channels = actor.metadata.iter().flat_map(|metadata| &metadata.channels);
+    let channels = channels.map(|bytes| channel(bytes)).filter(|it| !it.topic.is_empty());
+    let subscriptions = channels.filter_map(|Channel { topic, action }| {
+        let action = if action.is_empty() { "receive".to_owned() } else { action };
+        // Spawn accepts such a registration, and applications use it for actors that only publish.
+        if !actions.contains(&action) {
+            tracing::warn!(
+                actor = name,
+                channel = topic,
+                action,
+                "ignoring a subscription whose action does not exist"
+            );
+            return None;
+        }
+        Some(ChannelSubscription { channel: topic, action, deliver: deliver.into() })
+    });
+    subscriptions.collect()
+}
+
+/// Decodes a subscription. Older SDKs send only the topic's text, which can look like a message with unknown fields.
+fn channel(bytes: &[u8]) -> Channel {
+    let is_message = bytes.first().is_some_and(u8::is_ascii_control);
+    let topic = || Channel { topic: String::from_utf8_lossy(bytes).into(), action: String::new() };
+    Channel::decode(bytes).ok().filter(|_| is_message).unwrap_or_else(topic)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subscription_is_a_message_or_a_plain_topic() {
+        let message = Channel { topic: "news".to_owned(), action: "read".to_owned() };
+        assert_eq!(channel(&message.encode_to_vec()), message);
+        // "hi" is also a valid message, with the number 105 in field 13.
+        for topic in ["news", "hi", "店"] {
+            assert_eq!(channel(topic.as_bytes()).topic, topic);
+        }
+    }
+}

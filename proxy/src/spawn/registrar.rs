@@ -1,0 +1,181 @@
+//! Accepts a Spawn application's registration, and registers its types with the nodes.
+
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use callboard::raw::{TurnInput, TurnOutput};
+use callboard_proto::types::v1::CallError;
+use prost::Message as _;
+use tokio::{
+    sync::{Mutex, Semaphore, watch},
+    time::timeout,
+};
+
+use super::{
+    Options,
+    application::Application,
+    directory::{self, Directory},
+    relay::Relay,
+    wire::{self, RegistrationRequest},
+};
+use crate::{
+    Error, Settings,
+    endpoint::Endpoint,
+    errors::{FAILED_PRECONDITION, rejection},
+    hosting::{Hosting, Registration, RunTurn},
+    monitor::CheckError,
+};
+
+/// How long a registration waits for the nodes.
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct Registrar {
+    pub(super) endpoint: Arc<Endpoint>,
+    options: Options,
+    limit: Arc<Semaphore>,
+    directory: Arc<Directory>,
+    application: watch::Sender<Arc<Application>>,
+    hosting: Arc<Hosting>,
+    /// The directory has its own sessions. The application's turns wait for it, and could otherwise use all credits.
+    directory_hosting: Arc<Hosting>,
+    /// The saved registration, until it or a newer one is registered. The lock serializes registrations.
+    saved: Mutex<Option<RegistrationRequest>>,
+}
+
+impl Registrar {
+    pub(super) fn new(
+        settings: &Settings,
+        options: &Options,
+        directory: Arc<Directory>,
+    ) -> Result<Self, Error> {
+        let url = settings.endpoint.clone().join("/api/v1/actors/actions");
+        let endpoint =
+            Endpoint::new(url, wire::CONTENT_TYPE, None, settings.endpoint_ca.as_deref())?;
+        let saved = options.registration_file.as_deref().map(load).transpose()?.flatten();
+        let application = Application { system: settings.system.clone(), ..Application::default() };
+        Ok(Self {
+            endpoint: endpoint.into(),
+            options: options.clone(),
+            limit: Semaphore::new(settings.concurrency.get().into()).into(),
+            directory,
+            application: watch::Sender::new(application.into()),
+            hosting: Hosting::new(settings).into(),
+            directory_hosting: Hosting::new(settings).into(),
+            saved: Mutex::new(saved),
+        })
+    }
+
+    pub(super) fn application(&self) -> Arc<Application> {
+        Arc::clone(&self.application.borrow())
+    }
+
+    pub(super) fn hostings(&self) -> Vec<Arc<Hosting>> {
+        vec![Arc::clone(&self.hosting), Arc::clone(&self.directory_hosting)]
+    }
+
+    /// As in Spawn, the proxy is ready before the registration. The application may wait for that, or have no actors.
+    pub(super) fn readiness(&self) -> Result<(), String> {
+        if self.application().types.is_empty() { Ok(()) } else { self.hosting.readiness() }
+    }
+
+    /// Replaces the application's types. A type that a new version has dropped must not stay, because Spawn's Node SDK
+    /// reports success for actors that it does not know.
+    pub(super) async fn register(&self, request: RegistrationRequest) -> Result<(), CallError> {
+        let registered = timeout(REGISTER_TIMEOUT, async {
+            let mut saved = self.saved.lock().await;
+            *saved = None;
+            let encoded = request.encode_to_vec();
+            self.apply(request).await?;
+            let Some(path) = &self.options.registration_file else { return Ok(()) };
+            save(path, &encoded).map_err(|error| file_error(path, &error))
+        });
+        let cause = match registered.await {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => {
+                format!("no node answered within {REGISTER_TIMEOUT:?}; check CALLBOARD_SERVER")
+            }
+        };
+        tracing::error!(cause, "the Spawn application's registration failed");
+        Err(rejection(FAILED_PRECONDITION, "REGISTRATION_FAILED", cause))
+    }
+
+    /// Checks that the application is running, and registers its types if they are withdrawn or only saved.
+    pub(super) async fn check(&self) -> Result<(), CheckError> {
+        let mut saved = self.saved.lock().await;
+        if saved.is_none() && self.application().types.is_empty() {
+            return Ok(());
+        }
+        self.endpoint.probe().await?;
+        match saved.take() {
+            Some(request) => Ok(self.apply(request).await?),
+            None => Ok(self.hosting.resume().await?),
+        }
+    }
+
+    async fn apply(&self, request: RegistrationRequest) -> Result<(), Error> {
+        let previous = self.application();
+        let application =
+            Application::read(request, &previous.system, self.options.history_revisions);
+        let application = Arc::new(application.map_err(Error::Settings)?);
+        let system = application.system.clone();
+        if system != previous.system || !self.directory_hosting.is_serving() {
+            self.directory_hosting.register(directory::registration(&system)).await?;
+        }
+        let types: Vec<_> = application.types.values().map(|it| it.definition.clone()).collect();
+        if types.is_empty() {
+            self.hosting.withdraw("the application has no actors".to_owned());
+        } else {
+            let handler = Relay {
+                application: Arc::clone(&application),
+                endpoint: Arc::clone(&self.endpoint),
+                limit: Arc::clone(&self.limit),
+                directory: Arc::clone(&self.directory),
+            }
+            .into_handler();
+            let handler =
+                if self.options.register_only { NeverRun.into_handler() } else { handler };
+            self.hosting.register(Registration { system, version: None, types, handler }).await?;
+        }
+        self.application.send_replace(application);
+        Ok(())
+    }
+}
+
+/// Leaves turns to a later host. The nodes start `init` and the timers of named actors as soon as a type is registered.
+struct NeverRun;
+
+impl RunTurn for NeverRun {
+    async fn run(&self, _: &TurnInput) -> Result<TurnOutput, CallError> {
+        std::future::pending().await
+    }
+}
+
+fn load(path: &Path) -> Result<Option<RegistrationRequest>, Error> {
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(file_error(path, &error)),
+        Ok(bytes) if bytes.is_empty() => Ok(None),
+        Ok(bytes) => {
+            RegistrationRequest::decode(&*bytes).map(Some).map_err(|error| file_error(path, &error))
+        }
+    }
+}
+
+fn save(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    Ok(())
+}
+
+fn file_error(path: &Path, cause: &dyn std::fmt::Display) -> Error {
+    Error::Settings(format!("--registration-file {} cannot be used: {cause}", path.display()))
+}

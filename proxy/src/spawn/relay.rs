@@ -1,0 +1,233 @@
+//! Runs a turn on a Spawn application.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use callboard::raw;
+use callboard_proto::{
+    host::v1::{self as proto, workflow::Next},
+    types::v1::{ActorId, CallError, Kind, Retry},
+};
+use prost::Message as _;
+use tokio::{sync::Semaphore, time::sleep};
+
+use super::{
+    application::{ActorType, Application, Sdk},
+    calls::is_reserved,
+    directory::Directory,
+    value,
+    wire::{self, ActorInvocation, ActorInvocationResponse, Noop},
+};
+use crate::{
+    endpoint::{Endpoint, Fault},
+    errors::{INVALID_ARGUMENT, rejection, unknown_action, unreadable_argument, unreadable_state},
+    exchange::{Exchange, OnClose},
+    hosting::RunTurn,
+    payload,
+};
+
+const INIT_ACTIONS: [&str; 4] = ["init", "Init", "setup", "Setup"];
+/// The metadata entry that gives an action its request id, from which it can derive idempotency keys.
+const CALL_ID: &str = "callboard-call-id";
+/// The largest request for Spawn's Node SDK, in bytes. Node reads 64 KiB at a time, including the headers.
+const NODE_REQUEST_BYTES_MAX: usize = 63 << 10;
+/// How long a killed process may keep its port open after its connections have closed.
+const EXIT_DELAY: Duration = Duration::from_millis(100);
+
+/// Relays the turns of one registration's types.
+pub(super) struct Relay {
+    pub(super) application: Arc<Application>,
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) limit: Arc<Semaphore>,
+    pub(super) directory: Arc<Directory>,
+}
+
+impl RunTurn for Relay {
+    async fn run(&self, input: &raw::TurnInput) -> Result<raw::TurnOutput, CallError> {
+        let (actor, action) = (input.handle.actor(), &input.handle.turn().action);
+        let own =
+            self.application.find(&actor.system, &actor.r#type).filter(|it| it.has_action(action));
+        let own = own.ok_or_else(|| unknown_action(&actor.r#type, action))?;
+        if own.is_keyed() {
+            // A native caller can create the actor, and Spawn's SDKs must then find it by name.
+            self.directory.bind(actor).await.map_err(directory_failed)?;
+        }
+        let body = self.invocation(own, input)?;
+        let response = self.send(input, body).await.and_then(|body| read_response(&body));
+        let (context, response) = response.map_err(|fault| fault.into_error(&self.endpoint.url))?;
+
+        let is_new = input.state.is_none();
+        let state = context.state.and_then(value::to_payload);
+        let state = state.or_else(|| value::to_payload(own.initial_state().filter(|_| is_new)?));
+        // Several SDKs never return the tags, so no tags means no change.
+        let tags = if context.tags.is_empty() { tags(own, input) } else { context.tags };
+        let workflow = response.workflow.filter(|_| !INIT_ACTIONS.contains(&action.as_str()));
+        let workflow = self.workflow(input, workflow.unwrap_or_default()).await?;
+        let reply =
+            match (response.value.and_then(value::to_payload), response.noop, &workflow.next) {
+                (_, _, Some(Next::Forward(_))) => None,
+                // Spawn's callers can tell an omitted reply from `Noop`.
+                (None, None, None) => Some(payload::json("null".to_owned())),
+                (reply, ..) => reply,
+            };
+        Ok(raw::TurnOutput {
+            state: state.filter(|state| Some(state) != input.state.as_ref()),
+            tags: (tags != input.tags).then_some(tags),
+            workflow: Some(workflow),
+            ..raw::TurnOutput::reply(reply.unwrap_or_default())
+        })
+    }
+}
+
+impl Relay {
+    fn invocation(&self, own: &ActorType, input: &raw::TurnInput) -> Result<Bytes, CallError> {
+        let (turn, json_type) = (input.handle.turn(), self.application.json_type());
+        if input.state.as_ref().is_some_and(|state| payload::state_version(state) != Ok(0)) {
+            return Err(unreadable_state("has a version, which a Spawn application cannot read"));
+        }
+        let state = value::to_any(input.state.as_ref(), json_type)
+            .map_err(|cause| unreadable_state(&cause))?;
+        let argument = turn.payload.as_ref().filter(|argument| !value::is_null(argument));
+        let value =
+            value::to_any(argument, json_type).map_err(|cause| unreadable_argument(&cause))?;
+        let actor = Some(self.spawn_id(input.handle.actor()));
+        let calls_itself = INIT_ACTIONS.contains(&turn.action.as_str())
+            || turn.metadata.contains_key("callboard-timer");
+        let caller = turn.caller.as_ref().map(|caller| self.spawn_id(caller));
+        let caller = caller.or_else(|| actor.clone().filter(|_| calls_itself));
+        let mut metadata = turn.metadata.clone();
+        metadata.insert(CALL_ID.to_owned(), input.handle.idempotency_key().to_owned());
+        let context = wire::Context {
+            state: state.or_else(|| own.initial_state()),
+            caller: caller.clone(),
+            actor: actor.clone(),
+            metadata,
+            tags: tags(own, input),
+        };
+        let (action_name, noop) = (turn.action.clone(), value.is_none().then_some(Noop {}));
+        let invocation = ActorInvocation {
+            actor,
+            action_name,
+            current_context: Some(context),
+            value,
+            noop,
+            caller,
+        };
+        let body = invocation.encode_to_vec();
+        if self.application.sdk == Sdk::Node && body.len() > NODE_REQUEST_BYTES_MAX {
+            let message = format!(
+                "the state and the argument have {} bytes together, but the endpoint {} uses Spawn's Node SDK, which \
+                 crashes above {NODE_REQUEST_BYTES_MAX} bytes; the call was not run",
+                body.len(),
+                self.endpoint.url
+            );
+            return Err(rejection(INVALID_ARGUMENT, "PAYLOAD_TOO_LARGE", message));
+        }
+        Ok(body.into())
+    }
+
+    fn spawn_id(&self, ActorId { system, r#type, key }: &ActorId) -> wire::ActorId {
+        let kind = self.application.find(system, r#type).map(|own| own.definition.kind());
+        let is_spawned = kind.map_or(r#type != key, |kind| kind == Kind::Unnamed);
+        let (name, parent) =
+            if is_spawned { (key, r#type.clone()) } else { (r#type, String::new()) };
+        wire::ActorId { name: name.clone(), system: system.clone(), parent }
+    }
+
+    async fn send(&self, input: &raw::TurnInput, body: Bytes) -> Result<Bytes, Fault> {
+        let exchange = Exchange::begin(&self.limit, input.handle.clone()).await;
+        let is_java = self.application.sdk == Sdk::Java;
+        let on_close = if is_java { OnClose::Fail } else { OnClose::Resend };
+        let response = exchange.send(&self.endpoint, body, on_close).await;
+        if is_java && matches!(response, Err(Fault::Closed(_))) {
+            sleep(EXIT_DELAY).await;
+            if self.endpoint.probe().await.is_ok() {
+                let cause = "closed the connection, as Spawn's Java SDK does when an action throws; see its log";
+                return Err(Fault::BadResponse(cause.to_owned()));
+            }
+        }
+        response
+    }
+
+    async fn workflow(
+        &self,
+        input: &raw::TurnInput,
+        from: wire::Workflow,
+    ) -> Result<proto::Workflow, CallError> {
+        let mut workflow = proto::Workflow::default();
+        for request in from.effects.into_iter().filter_map(|effect| effect.request) {
+            let (system, name, parent) = request.target().map_err(|cause| {
+                Fault::BadResponse(format!("returned an invalid side effect: {cause}"))
+                    .into_error(&self.endpoint.url)
+            })?;
+            let target = Some(self.resolve(input, system, name, parent).await?);
+            let (delay_ms, due_at_ms) = request.schedule();
+            let mut metadata = input.handle.turn().metadata.clone();
+            metadata.extend(request.metadata);
+            metadata.retain(|name, _| !is_reserved(name));
+            let (action, payload) =
+                (request.action_name, request.value.and_then(value::to_payload));
+            workflow.effects.push(proto::Effect {
+                target,
+                action,
+                payload,
+                delay_ms,
+                due_at_ms,
+                metadata,
+            });
+        }
+        if let Some(wire::Broadcast { channel, value, .. }) =
+            from.broadcast.filter(|it| !it.channel.is_empty())
+        {
+            let payload = value.and_then(value::to_payload);
+            workflow.broadcasts.push(proto::Broadcast { channel, payload, ..Default::default() });
+        }
+        let is_pipe = from.pipe.is_some();
+        if let Some(route) = from.pipe.or(from.forward) {
+            let target = Some(self.resolve(input, "", &route.actor, &route.register_ref).await?);
+            let next = proto::NextCall { target, action: route.action_name };
+            workflow.next = Some(if is_pipe { Next::Pipe(next) } else { Next::Forward(next) });
+        }
+        Ok(workflow)
+    }
+
+    async fn resolve(
+        &self,
+        input: &raw::TurnInput,
+        system: &str,
+        name: &str,
+        parent: &str,
+    ) -> Result<ActorId, CallError> {
+        let own = self.spawn_id(input.handle.actor());
+        // An actor that uses its own name means itself, even if an actor of another type has the same key.
+        let is_itself =
+            parent.is_empty() && name == own.name && (system.is_empty() || system == own.system);
+        let parent = if is_itself { &own.parent } else { parent };
+        self.directory
+            .resolve(&self.application, system, name, parent)
+            .await
+            .map_err(directory_failed)
+    }
+}
+
+/// Returns the actor's tags before the turn.
+fn tags(own: &ActorType, input: &raw::TurnInput) -> callboard::Metadata {
+    if input.tags.is_empty() { own.initial.tags.clone() } else { input.tags.clone() }
+}
+
+fn read_response(body: &[u8]) -> Result<(wire::Context, ActorInvocationResponse), Fault> {
+    let invalid = |cause: &dyn std::fmt::Display| {
+        Fault::of_body(body, "a complete ActorInvocationResponse", cause)
+    };
+    let mut response = ActorInvocationResponse::decode(body).map_err(|error| invalid(&error))?;
+    let context =
+        response.updated_context.take().ok_or_else(|| invalid(&"updated_context is missing"))?;
+    Ok((context, response))
+}
+
+/// Fails a turn because of a failed call to the directory. Such a call is idempotent, so a retry is safe.
+fn directory_failed(error: CallError) -> CallError {
+    let retry = if error.code == INVALID_ARGUMENT { Retry::Never } else { Retry::Safe }.into();
+    let message = format!("the proxy cannot look up the name of a Spawn actor: {}", error.message);
+    CallError { message, retry, from_actor: true, crashed: true, ..error }
+}
