@@ -20,6 +20,7 @@ mod keys;
 mod manpages;
 mod new;
 mod node;
+mod proxy;
 mod publish;
 mod quotas;
 mod restore;
@@ -53,6 +54,8 @@ pub(crate) enum Command {
     Dev(dev::DevArgs),
     /// Run a node as a service
     Serve(serve::ServeArgs),
+    /// Run a host that relays turns to an HTTP endpoint or to a Spawn application
+    Proxy(proxy::ProxyArgs),
     /// Create a project with an actor, a test and a Compose file
     New(new::NewArgs),
     /// Call an action on an actor
@@ -105,7 +108,7 @@ pub(crate) enum Command {
     Cluster(cluster::ClusterCommand),
     /// Export the state and tags of actors as JSON Lines
     Export(data::ExportArgs),
-    /// Import the state and tags of actors from an `export` file
+    /// Import the state and tags of actors from an `export` file, or from Spawn's database
     Import(data::ImportArgs),
     /// Delete actors by key or tag, with their history, schedules and dead letters
     Purge(data::PurgeArgs),
@@ -164,6 +167,7 @@ impl Command {
         match self {
             Self::Dev(args) => return args.run(global),
             Self::Serve(args) => return args.run(global),
+            Self::Proxy(args) => return args.run(global),
             Self::Invoke(args) => client(args.run(global)),
             Self::Publish(args) => client(args.run(global)),
             Self::Subscribe(args) => client(args.run(global)),

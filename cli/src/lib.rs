@@ -9,6 +9,7 @@ mod commands;
 mod connection;
 mod contexts;
 mod duration;
+mod environment;
 mod failure;
 mod name;
 mod new_file;
@@ -25,8 +26,8 @@ use crate::{args::Global, commands::Command, failure::Exit};
 
 /// Durable virtual actors in any language
 ///
-/// Callboard runs actors written in TypeScript, Python and Java. It places each actor on a node, routes calls to it,
-/// and manages its mailbox and durable state.
+/// Callboard runs actors written in TypeScript, Python, Java, Go, Rust, Elixir and C#. It places each actor on a node,
+/// routes calls to it, and manages its mailbox and durable state.
 ///
 /// Exit codes: 0 ok, 1 other, 2 usage, 3 not found, 4 unavailable, 5 deadline exceeded, 6 conflict or precondition, 7
 /// denied, 8 the actor's own code returned an error, 130 interrupted.

@@ -183,6 +183,22 @@ impl Security {
         self.token = None;
     }
 
+    /// Returns the Rust SDK's connection settings for a comma-separated list of servers.
+    pub(crate) fn connection(&self, servers: &str) -> Result<callboard::Connection, Failure> {
+        let SavedSecurity { ca, token, cert, cert_key } = self.saved()?;
+        let mut connection = callboard::Connection::new(servers);
+        if let Some(ca) = ca {
+            connection = connection.ca(ca);
+        }
+        if let Some(Token(token)) = token {
+            connection = connection.token(token);
+        }
+        if let Some(cert) = cert {
+            connection = connection.client_certificate(&cert, cert_key.as_ref().unwrap_or(&cert));
+        }
+        Ok(connection)
+    }
+
     /// Returns the connection settings for `server`, which is `host:port`, `https://host:port` or `http://host:port`.
     pub(crate) fn route(&self, server: &str) -> Result<Route, Failure> {
         let own = std::env::var_os(format!("{ENV_PREFIX}LISTEN__TLS_CERT"));

@@ -6,6 +6,7 @@ mod input;
 mod line;
 mod purge;
 mod selection;
+mod spawn;
 
 use std::time::Duration;
 

@@ -10,6 +10,7 @@ use crate::{
     commands::{
         config,
         node::{self, Ready},
+        proxy::ProxyOptions,
     },
     failure::Failure,
     output,
@@ -22,7 +23,8 @@ const LOG_LEVELS: [&str; 4] = ["error", "warn,openraft=error", "info,openraft=er
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
     callboard dev\n  \
-    callboard dev --ephemeral --port 0 -- node build/main.js")]
+    callboard dev --ephemeral --port 0 -- node build/main.js\n  \
+    callboard dev --proxy http://127.0.0.1:8080 -- python3 counter.py")]
 pub(crate) struct DevArgs {
     /// Port for callers and hosts on loopback; 0 picks a free port [default: 7070]
     #[arg(long, value_name = "PORT")]
@@ -44,6 +46,13 @@ pub(crate) struct DevArgs {
     /// The node stops when the command exits
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
+
+    /// URL of an HTTP endpoint that runs actors. The node's process also runs `callboard proxy` for it
+    #[arg(long, value_name = "URL", help_heading = "Proxy options")]
+    proxy: Option<String>,
+
+    #[command(flatten)]
+    proxy_options: ProxyOptions,
 }
 
 // === impl DevArgs ===
@@ -51,6 +60,14 @@ pub(crate) struct DevArgs {
 impl DevArgs {
     /// Runs the node.
     pub(super) fn run(self, global: &Global) -> Result<ExitCode, Failure> {
+        let has_proxy = self.proxy.is_some() || self.proxy_options.spawn;
+        if !has_proxy && self.proxy_options.listen.is_some() {
+            return Err(Failure::usage(
+                "--listen sets the proxy's address, so it needs --proxy or --spawn",
+            )
+            .advice("set the node's port with --port"));
+        }
+        let proxy = has_proxy.then_some((&self.proxy_options, self.proxy.as_deref()));
         let folder = self.ephemeral.then(tempfile::tempdir).transpose()?;
         let data = folder.as_ref().map(|folder| folder.path().to_owned()).or(self.data);
         let mut flags = Vec::new();
@@ -75,8 +92,8 @@ impl DevArgs {
         let has_test_clock = ephemeral
             && loaded.config.store.url.is_empty()
             && loaded.config.cluster == ClusterConfig::default();
-        let role = node::Role::Dev { command: &self.command, has_test_clock };
-        node::run(&loaded.config, global, role, |ready| {
+        let dev = node::DevNode { command: &self.command, proxy, has_test_clock };
+        node::run(&loaded.config, global, node::Role::Dev(&dev), |ready| {
             if talk.level >= 0 {
                 output::print_stderr(&welcome(ready, ephemeral, has_tls));
             }

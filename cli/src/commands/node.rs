@@ -11,11 +11,13 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::{
     args::Global,
-    commands::config::environment,
+    commands::{
+        config::environment,
+        proxy::{LocalHost, ProxyOptions},
+    },
     failure::{Exit, Failure, Retry},
     output::{Format, Printable},
 };
-use child::Child;
 
 /// The addresses and identity of a node that has started.
 #[derive(Serialize)]
@@ -55,14 +57,36 @@ impl Printable for Ready {
 #[derive(Clone, Copy)]
 pub(super) enum Role<'a> {
     /// A development node. It exits on SIGHUP.
-    Dev {
-        /// The child command to run alongside the node, or empty for none.
-        command: &'a [OsString],
-        /// True if tests may advance the node's clock.
-        has_test_clock: bool,
-    },
+    Dev(&'a DevNode<'a>),
     /// A service, which does not exit on SIGHUP.
     Service,
+}
+
+/// What a development node has in addition to a service.
+#[derive(Default)]
+pub(super) struct DevNode<'a> {
+    /// The child command to run alongside the node, or empty for none.
+    pub(super) command: &'a [OsString],
+    /// The options and the endpoint of a proxy to run in the node's process.
+    pub(super) proxy: Option<(&'a ProxyOptions, Option<&'a str>)>,
+    /// True if tests may advance the node's clock.
+    pub(super) has_test_clock: bool,
+}
+
+impl DevNode<'_> {
+    async fn start_host(
+        &self,
+        global: &Global,
+        node: SocketAddr,
+        has_tls: bool,
+    ) -> Result<LocalHost, Failure> {
+        let server = format!("{}://{node}", if has_tls { "https" } else { "http" });
+        let global = Global { server, ..global.clone() };
+        let settings =
+            self.proxy.map(|(options, url)| options.settings(url, &global, self.command));
+        LocalHost::start(settings.transpose()?, self.command, child::node_variables(node, has_tls))
+            .await
+    }
 }
 
 /// Runs a node until it receives a signal, fails, or its child command exits. If the child command exits, returns the
@@ -90,9 +114,9 @@ pub(super) fn run(
         let mut signals = Signals::listen()?;
         // Certificate renewal tools send SIGHUP even if the node is still starting or has no certificate files, so
         // always handle it.
-        let (command, _hangup) = match role {
-            Role::Dev { command, .. } => (command, None),
-            Role::Service => (&[][..], Some(signal(SignalKind::hangup())?)),
+        let (dev, _hangup) = match role {
+            Role::Dev(dev) => (Some(dev), None),
+            Role::Service => (None, Some(signal(SignalKind::hangup())?)),
         };
         // Startup can wait indefinitely for the cluster, so it must be interruptible.
         let started = tokio::select! {
@@ -100,7 +124,9 @@ pub(super) fn run(
             () = signals.next() => return Err(interrupted()),
         };
         let mut node = started.map_err(|error| not_started(config, &error))?;
-if matches!(role, Role::Dev { has_test_clock: true, .. }) { node.enable_test_clock(); }
+        if dev.is_some_and(|dev| dev.has_test_clock) {
+            node.enable_test_clock();
+        }
         let ready = Ready {
             address: node.gateway_address(),
             admin_address: node.admin_address(),
@@ -116,10 +142,10 @@ if matches!(role, Role::Dev { has_test_clock: true, .. }) { node.enable_test_clo
             global.printer().one(&ready)?;
         }
         let has_tls = !config.listen.tls_cert.as_os_str().is_empty();
-        let mut child = Child::start(command, ready.address, has_tls)?;
+        let mut host = dev.unwrap_or(&DevNode::default()).start_host(global, ready.address, has_tls).await?;
         tokio::select! {
             error = node.failed() => Err(died(&error)),
-            code = child.ended() => {
+            code = host.ended() => {
                 let code = code?;
                 Box::pin(shut_down(node, global, &mut signals)).await?;
                 Ok(code)
@@ -128,7 +154,7 @@ if matches!(role, Role::Dev { has_test_clock: true, .. }) { node.enable_test_clo
                 global.reporter().note("stopping: waiting for running calls to finish; send the signal again to stop immediately");
                 // Stop the host first, so that it finishes its turns while the node can still accept their results.
                 tokio::select! {
-                    () = child.stop() => {}
+                    () = host.stop() => {}
                     () = signals.next() => return Err(interrupted()),
                 }
                 Box::pin(shut_down(node, global, &mut signals)).await?;
@@ -154,8 +180,8 @@ async fn shut_down(node: Node, global: &Global, signals: &mut Signals) -> Result
     }
 }
 
-/// The signals that end a node.
-struct Signals {
+/// The signals that end a node or a proxy.
+pub(super) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
@@ -163,7 +189,7 @@ struct Signals {
 // === impl Signals ===
 
 impl Signals {
-    fn listen() -> Result<Self, Failure> {
+    pub(super) fn listen() -> Result<Self, Failure> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
@@ -171,7 +197,7 @@ impl Signals {
     }
 
     /// Waits for SIGINT or SIGTERM.
-    async fn next(&mut self) {
+    pub(super) async fn next(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}
@@ -179,7 +205,7 @@ impl Signals {
     }
 }
 
-fn interrupted() -> Failure {
+pub(super) fn interrupted() -> Failure {
     Failure::new(Exit::Interrupted, "INTERRUPTED", "interrupted")
 }
 

@@ -51,6 +51,7 @@ mod postgres;
 mod requests;
 mod ring;
 mod shared;
+pub mod spawn_snapshots;
 mod sqlite;
 mod workflow;
 

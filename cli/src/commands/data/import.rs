@@ -1,12 +1,17 @@
 //! `callboard import FILE`.
 
-use callboard_proto::control::v1::{ImportActorsRequest, ImportActorsResponse, ImportResult};
+use callboard_proto::control::v1::{
+    ActorData, ImportActorsRequest, ImportActorsResponse, ImportResult,
+};
+use callboard_proxy::spawn::DIRECTORY_TYPE;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
+use tokio::sync::mpsc;
 
 use super::{
     Progress, failed_item,
     input::{Batch, Input},
+    spawn::{self, SpawnArgs, SpawnReader},
 };
 use crate::{
     args::Global,
@@ -34,6 +39,9 @@ pub(crate) struct ImportArgs {
     /// Validate lines, types, sizes and permissions without importing anything
     #[arg(long)]
     dry_run: bool,
+
+    #[command(flatten)]
+    spawn: SpawnArgs,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -73,6 +81,25 @@ impl Printable for Import {
     }
 }
 
+/// Where the actors come from.
+enum Source<'a> {
+    File(mpsc::Receiver<Result<Batch, Failure>>),
+    Spawn(Box<SpawnReader<'a>>),
+}
+
+impl Source<'_> {
+    async fn next(
+        &mut self,
+        connection: &Connection,
+        system: &str,
+    ) -> Result<Option<Batch>, Failure> {
+        match self {
+            Self::File(batches) => batches.recv().await.transpose(),
+            Self::Spawn(reader) => reader.next(connection, system).await,
+        }
+    }
+}
+
 // === impl ImportArgs ===
 
 impl ImportArgs {
@@ -80,7 +107,7 @@ impl ImportArgs {
     pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
         let mut counts = Import::default();
-        if self.dry_run || self.input.is_file() {
+        if self.dry_run || self.is_from_spawn() || self.input.is_file() {
             let checked = self.pass(&connection, global, true, &mut 0).await;
             counts = checked.map_err(|failure| {
                 failure.advice_also("fix the problem and import again; nothing was imported")
@@ -94,7 +121,11 @@ impl ImportArgs {
             let mut next = self.input.from_line;
             counts = self.pass(&connection, global, false, &mut next).await.map_err(|failure| {
                 // Hide the node's retry hint, because it applies to one actor and not to the whole import.
-                failure.retry(Retry::Never).advice_also(&format!(
+                let failure = failure.retry(Retry::Never);
+                if self.is_from_spawn() {
+                    return failure.advice_also("import again; actors that already have the state are left unchanged");
+                }
+                failure.advice_also(&format!(
                     "continue with --from-line {next}: all earlier lines were imported, and some later lines may have \
                      been imported too"
                 ))
@@ -116,12 +147,16 @@ impl ImportArgs {
         next: &mut u64,
     ) -> Result<Import, Failure> {
         let (mut counts, mut progress) = (Import::default(), Progress::new(global.reporter()));
-        let mut batches = self.input.batches(&global.system);
-        while let Some(batch) = batches.recv().await.transpose()? {
+        let mut source = match SpawnReader::open(&self.spawn, &self.input).await? {
+            Some(reader) => Source::Spawn(Box::new(reader)),
+            None => Source::File(self.input.batches(&global.system)),
+        };
+        while let Some(batch) = source.next(connection, &global.system).await? {
             let Some(last) = batch.lines.last() else { continue };
             let answer = self.send(connection, &batch, validate_only).await?;
             for ((result, line), data) in answer.results().zip(&batch.lines).zip(&batch.actors) {
                 match result {
+                    _ if !self.is_counted(data) && result != ImportResult::Conflict => {}
                     ImportResult::Created => counts.created += 1,
                     ImportResult::Replaced => counts.replaced += 1,
                     ImportResult::Unchanged => counts.unchanged += 1,
@@ -137,17 +172,41 @@ impl ImportArgs {
                             id.key.escape_debug()
                         );
                         return Err(Failure::new(Exit::Conflict, "ACTOR_EXISTS", text)
-                            .at(&self.input.place(*line))
+                            .at(&self.place(*line, data))
                             .advice("choose --on-conflict skip or replace"));
                     }
                 }
             }
-            counts.actors += batch.actors.len();
+            counts.actors += batch.actors.iter().filter(|data| self.is_counted(data)).count();
             *next = last + 1;
             let done = if validate_only { "checked" } else { "imported" };
             progress.report(&format!("{done} up to line {last}"));
         }
+        if let Source::Spawn(reader) = source
+            && validate_only
+            && reader.unmatched > 0
+        {
+            global
+                .reporter()
+                .warn(&format!("rows left out because they match no type: {}", reader.unmatched));
+        }
         Ok(counts)
+    }
+
+    fn is_from_spawn(&self) -> bool {
+        self.spawn.from_spawn.is_some()
+    }
+
+    /// Returns false for the directory entries that accompany Spawn's rows, so that the counts match Spawn's table.
+    fn is_counted(&self, data: &ActorData) -> bool {
+        !self.is_from_spawn() || data.actor.as_ref().is_some_and(|id| id.r#type != DIRECTORY_TYPE)
+    }
+
+    fn place(&self, line: u64, data: &ActorData) -> String {
+        match &data.actor {
+            Some(id) if self.is_from_spawn() => spawn::place(&id.system, &id.key),
+            _ => self.input.place(line),
+        }
     }
 
     async fn send(
@@ -163,8 +222,8 @@ impl ImportArgs {
             connection.data().import_actors(request).await
         };
         connection.call_with_retry(send).await.map_err(|failure| {
-            match failed_item(&failure, &batch.lines) {
-                Some(line) => failure.at(&self.input.place(*line)),
+            match failed_item(&failure, &batch.lines).zip(failed_item(&failure, &batch.actors)) {
+                Some((line, data)) => failure.at(&self.place(*line, data)),
                 None => failure,
             }
         })

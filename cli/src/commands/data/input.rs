@@ -11,7 +11,10 @@ use std::{
 use callboard_proto::{control::v1::ActorData, types::v1::ActorId};
 use callboard_server::backup;
 use callboard_types::{limits, text};
-use clap::{Args, builder::NonEmptyStringValueParser};
+use clap::{
+    Args,
+    builder::{ArgPredicate, NonEmptyStringValueParser},
+};
 use tokio::sync::mpsc;
 
 use super::{line, selection::Selection};
@@ -21,11 +24,12 @@ use crate::{failure::Failure, payload::SENT_BYTES_MAX};
 #[derive(Args, Clone)]
 pub(super) struct Input {
     /// JSON Lines file written by `callboard export`, or - for stdin
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "FILE", required = false, required_unless_present = "from_spawn")]
+    #[arg(default_value_if("from_spawn", ArgPredicate::IsPresent, "-"))]
     file: PathBuf,
 
     #[command(flatten)]
-    selection: Selection,
+    pub(super) selection: Selection,
 
     /// System to import all actors into. Overrides the system that each input line names
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -44,6 +48,21 @@ pub(super) struct Batch {
     pub(super) lines: Vec<u64>,
     names: HashSet<ActorId>,
     bytes: usize,
+}
+
+impl Batch {
+    /// Returns true if this many actors and bytes can be added.
+    pub(super) fn has_capacity(&self, actors: usize, bytes: usize) -> bool {
+        self.actors.len() + actors <= limits::BULK_ACTORS_MAX
+            && self.bytes + bytes <= limits::PAGE_BYTES
+    }
+
+    pub(super) fn push(&mut self, line: u64, bytes: usize, actor: ActorData) {
+        self.names.extend(actor.actor.clone());
+        self.actors.push(actor);
+        self.lines.push(line);
+        self.bytes += bytes;
+    }
 }
 
 impl Input {
@@ -100,15 +119,11 @@ impl Input {
                 .actor(bytes, system)
                 .map_err(|why| Failure::usage(why).at(&self.place(number)))?;
             let Some((id, actor)) = actor else { continue };
-            let is_full = batch.actors.len() == limits::BULK_ACTORS_MAX
-                || batch.bytes + length > limits::PAGE_BYTES;
+            let is_full = !batch.has_capacity(1, length);
             if (is_full || batch.names.contains(&id)) && !send(std::mem::take(&mut batch)) {
                 break;
             }
-            batch.names.insert(id);
-            batch.actors.push(actor);
-            batch.lines.push(number);
-            batch.bytes += length;
+            batch.push(number, length, actor);
         }
         Ok(batch)
     }

@@ -1,4 +1,4 @@
-//! Manages the child process, usually a host, that `callboard dev -- COMMAND` and `callboard types check` run.
+//! Manages the child process, usually a host, of the commands that take `-- COMMAND`.
 
 use std::{
     ffi::OsString,
@@ -11,6 +11,19 @@ use tokio::process::Command;
 
 use crate::failure::{Exit, Failure};
 
+/// Changes to a child's environment. `None` removes a variable.
+pub(in crate::commands) type Variables = Vec<(&'static str, Option<String>)>;
+
+/// Returns the variables with which a child finds the node in this process.
+pub(super) fn node_variables(server: SocketAddr, has_tls: bool) -> Variables {
+    if has_tls {
+        return vec![("CALLBOARD_SERVER", Some(format!("https://{server}")))];
+    }
+    // Remove the inherited TLS variables. They are meant for another node, and would make the child use TLS.
+    let removed = ["CALLBOARD_CA", "CALLBOARD_CERT", "CALLBOARD_CERT_KEY"].map(|name| (name, None));
+    [("CALLBOARD_SERVER", Some(server.to_string()))].into_iter().chain(removed).collect()
+}
+
 /// An optional child process, which is killed when this value is dropped.
 pub(in crate::commands) struct Child {
     process: Option<tokio::process::Child>,
@@ -19,13 +32,12 @@ pub(in crate::commands) struct Child {
 // === impl Child ===
 
 impl Child {
-    /// Starts the command with the node's address in CALLBOARD_SERVER. Starts nothing if `command` is empty.
-    pub(super) fn start(
+    /// Starts the command. Starts nothing if `command` is empty.
+    pub(in crate::commands) fn start(
         command: &[OsString],
-        server: SocketAddr,
-        has_tls: bool,
+        variables: Variables,
     ) -> Result<Self, Failure> {
-        Self::with_output(command, server, has_tls, Stdio::inherit())
+        Self::with_output(command, variables, Stdio::inherit())
     }
 
     /// Starts the command with its stdout redirected to stderr, so that it does not mix with the CLI's data.
@@ -33,27 +45,23 @@ impl Child {
         command: &[OsString],
         server: SocketAddr,
     ) -> Result<Self, Failure> {
-        Self::with_output(command, server, false, io::stderr().into())
+        Self::with_output(command, node_variables(server, false), io::stderr().into())
     }
 
     fn with_output(
         command: &[OsString],
-        server: SocketAddr,
-        has_tls: bool,
+        variables: Variables,
         output: Stdio,
     ) -> Result<Self, Failure> {
         let Some((program, arguments)) = command.split_first() else {
             return Ok(Self { process: None });
         };
         let mut process = Command::new(program);
-        if has_tls {
-            process.env("CALLBOARD_SERVER", format!("https://{server}"));
-        } else {
-            process.env("CALLBOARD_SERVER", server.to_string());
-            // Remove the inherited TLS variables. They are meant for another node, and would make the child use TLS.
-            for name in ["CALLBOARD_CA", "CALLBOARD_CERT", "CALLBOARD_CERT_KEY"] {
-                process.env_remove(name);
-            }
+        for (name, value) in variables {
+            match value {
+                Some(value) => process.env(name, value),
+                None => process.env_remove(name),
+            };
         }
         let process =
             process.args(arguments).stdout(output).kill_on_drop(true).spawn().map_err(|error| {

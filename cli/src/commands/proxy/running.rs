@@ -1,0 +1,84 @@
+//! Runs the user's command and the proxy in front of it as one host.
+
+use std::{ffi::OsString, net::SocketAddr, process::ExitCode};
+
+use callboard_proxy::{Dialect, Error, Proxy, Settings};
+
+use crate::{
+    commands::node::child::{Child, Variables},
+    failure::{Exit, Failure},
+};
+
+/// A child command and a proxy, each of which is optional.
+pub(in crate::commands) struct LocalHost {
+    proxy: Option<Proxy>,
+    child: Child,
+}
+
+// === impl LocalHost ===
+
+impl LocalHost {
+    /// Starts the proxy, and then the command. The command receives `variables`, and those that its dialect needs.
+    pub(in crate::commands) async fn start(
+        settings: Option<Settings>,
+        command: &[OsString],
+        mut variables: Variables,
+    ) -> Result<Self, Failure> {
+        let mut proxy = None;
+        if let Some(settings) = settings {
+            let started = Proxy::start(&settings).await?;
+            let Settings { endpoint, secret, dialect, .. } = settings;
+            variables.extend(match dialect {
+                Dialect::Json { .. } => [
+                    ("CALLBOARD_ENDPOINT_ADDRESS", Some(endpoint.address())),
+                    ("CALLBOARD_ENDPOINT_SECRET", secret.map(|secret| secret.expose().to_owned())),
+                ],
+                Dialect::Spawn(_) => [
+                    ("USER_FUNCTION_PORT", Some(endpoint.port().to_string())),
+                    ("PROXY_HTTP_PORT", Some(started.address().port().to_string())),
+                ],
+            });
+            proxy = Some(started);
+        }
+        Ok(Self { proxy, child: Child::start(command, variables)? })
+    }
+
+    pub(in crate::commands) fn proxy_address(&self) -> Option<SocketAddr> {
+        self.proxy.as_ref().map(Proxy::address)
+    }
+
+    /// Waits until the command exits or the proxy ends.
+    pub(in crate::commands) async fn ended(&mut self) -> Result<ExitCode, Failure> {
+        let Some(proxy) = &mut self.proxy else { return self.child.ended().await };
+        let ended = tokio::select! {
+            code = self.child.ended() => code,
+            ended = proxy.ended() => ended.map(|()| ExitCode::SUCCESS).map_err(Failure::from),
+        };
+        // The running turns cannot finish. Without the proxy's sessions, the nodes send them to another host.
+        self.proxy = None;
+        ended
+    }
+
+    /// Finishes the running turns, and then stops the command.
+    pub(in crate::commands) async fn stop(&mut self) {
+        if let Some(proxy) = &self.proxy {
+            // The proxy's server stays up, because a Spawn application may make calls while it shuts down.
+            proxy.drain().await;
+        }
+        self.child.stop().await;
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match &error {
+            Error::Settings(message) => Self::usage(message),
+            Error::Listen { .. } => Self::new(Exit::Other, "LISTEN", error.to_string())
+                .advice("choose another port, or stop the process that uses this port"),
+            Error::Stopping => Self::new(Exit::Interrupted, "INTERRUPTED", error.to_string()),
+            Error::Node(rejection) => {
+                tonic::Status::new(rejection.code(), error.to_string()).into()
+            }
+        }
+    }
+}
