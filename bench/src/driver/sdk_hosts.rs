@@ -25,7 +25,7 @@ struct List {
 pub(crate) struct SdkHost {
     /// The language's display name.
     pub(crate) name: String,
-    /// The program and its arguments. It runs in the driver's working directory, with `CALLBOARD_SERVER` set.
+    /// The program and its arguments. It runs in the driver's working directory, with `CALLBOARD_SERVER` and `CALLBOARD` set.
     command: Vec<String>,
     /// The actor type to call.
     #[serde(rename = "type")]
@@ -37,7 +37,18 @@ pub(crate) struct SdkHost {
     /// Calls in flight.
     pub(crate) in_flight: usize,
     /// The throughput of the language's gRPC runtime without an SDK, for comparison.
-    pub(crate) runtime_alone: String,
+    pub(crate) runtime_alone: Option<String>,
+    /// The throughput that this host should reach.
+    pub(crate) target: Option<Target>,
+}
+
+/// A fraction of the highest throughput among earlier hosts of the list.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Target {
+    pub(crate) ratio: f64,
+    /// The names of the hosts to compare with.
+    pub(crate) of: Vec<String>,
 }
 
 /// Reads the list.
@@ -57,7 +68,12 @@ pub(crate) fn read(path: &Path) -> Result<Vec<SdkHost>, Error> {
 
 impl SdkHost {
     /// Starts the host in its own process group, because the command is often a script that starts another process.
-    pub(crate) fn start(&self, server: &str, log: &Path) -> Result<RunningHost, Error> {
+    pub(crate) fn start(
+        &self,
+        binary: &Path,
+        server: &str,
+        log: &Path,
+    ) -> Result<RunningHost, Error> {
         let (program, arguments) = self
             .command
             .split_first()
@@ -66,6 +82,7 @@ impl SdkHost {
         let child = Command::new(program)
             .args(arguments)
             .env("CALLBOARD_SERVER", server)
+            .env("CALLBOARD", std::path::absolute(binary)?)
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)
@@ -108,10 +125,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_committed_list_of_hosts_can_be_read() {
+    fn the_committed_list_of_hosts_compares_only_with_earlier_hosts() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("hosts.toml");
         let hosts = read(&path).expect("the list is valid");
-        let names: Vec<_> = hosts.iter().map(|host| host.name.as_str()).collect();
-        assert_eq!(names, ["typescript", "python", "java"]);
+        assert!(hosts.iter().any(|host| host.target.is_some()));
+        for (index, host) in hosts.iter().enumerate() {
+            for name in host.target.iter().flat_map(|target| &target.of) {
+                assert!(hosts[..index].iter().any(|earlier| earlier.name == *name), "{name}");
+            }
+        }
     }
 }
