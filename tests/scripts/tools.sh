@@ -6,11 +6,15 @@
 #   tests/scripts/tools.sh node FOLDER        installs and builds the Node.js project in FOLDER; prints nothing
 #   tests/scripts/tools.sh debian PACKAGE...  Debian packages, if they are missing (needs root or sudo); prints nothing
 #   tests/scripts/tools.sh mysql              the programs of MySQL 8, which Debian does not have; needs micromamba
+#   tests/scripts/tools.sh elixir             the programs of Elixir and Erlang; needs micromamba
+#   tests/scripts/tools.sh dotnet             the folder of the .NET SDK, for DOTNET_ROOT and the PATH; needs micromamba
 #   tests/scripts/tools.sh heavy-only WHAT    fails if a core suite or a check of `make verify` is running
 set -euo pipefail
 
 GRPCURL_VERSION=v1.9.3
 MYSQL_VERSION=8.4
+ELIXIR_VERSION=1.19.5
+DOTNET_VERSION=10.0.401
 SERVICE_POLICY=/usr/sbin/policy-rc.d
 root=$(cd "$(dirname "$0")/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
@@ -77,14 +81,15 @@ node() {
   npm run --silent build
 }
 
-mysql() {
-  local folder=$tools/mysql-$MYSQL_VERSION
-  one_at_a_time mysql
-  if [ ! -x "$folder/bin/mysqld" ]; then
-    command -v micromamba >/dev/null || fail "installing MySQL requires micromamba, which is not on the PATH"
-    micromamba create -y -q -p "$folder" -c conda-forge "mysql-server=$MYSQL_VERSION" "mysql-client=$MYSQL_VERSION" >&2
+# conda NAME PROGRAM PACKAGE...: installs packages from conda-forge, and prints the folder that contains PROGRAM.
+conda() {
+  local folder=$tools/$1
+  one_at_a_time "$1"
+  if [ ! -x "$folder/$2" ]; then
+    command -v micromamba >/dev/null || fail "installing $1 requires micromamba, which is not on the PATH"
+    micromamba create -y -q -p "$folder" -c conda-forge "${@:3}" >&2
   fi
-  echo "$folder/bin"
+  dirname "$folder/$2"
 }
 
 # Fails if the current suite is in the group core or verify, because only heavy suites may need system packages. It
@@ -124,9 +129,11 @@ debian() {
 case ${1:-} in
   debian) [ $# -ge 2 ] || fail "usage: $0 debian PACKAGE..."; debian "${@:2}" >&2 ;;
   heavy-only) heavy_only "${@:2}" ;;
-  mysql) mysql ;;
+  mysql) conda "mysql-$MYSQL_VERSION" bin/mysqld "mysql-server=$MYSQL_VERSION" "mysql-client=$MYSQL_VERSION" ;;
+  elixir) conda "elixir-$ELIXIR_VERSION" bin/mix "elixir=$ELIXIR_VERSION" 'erlang>=27,<28' ;;
+  dotnet) conda "dotnet-$DOTNET_VERSION" lib/dotnet/dotnet "dotnet-sdk=$DOTNET_VERSION" ;;
   grpcurl) grpcurl ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | heavy-only WHAT" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | heavy-only WHAT" ;;
 esac

@@ -1,0 +1,148 @@
+"""Turns, side effects and callbacks of the JSON dialect."""
+
+import re
+import shlex
+import threading
+
+from endpoint import add, callback, response
+from processes import ROOT, TIMEOUT, Node, Proxy, eventually, request, run
+
+
+def test_the_manuals_counter_runs_under_dev_and_under_proxy(tmp_path):
+    page = (ROOT / "docs/http-hosts.md").read_text()
+    (tmp_path / "counter.py").write_text(re.search(r"```python\n(.*?)```", page, re.S)[1])
+    commands = re.findall(r"```sh\n(.*?)```", page.replace(":8080", ":0"), re.S)
+    dev, invoke, proxy = (shlex.split(command)[1:] for command in commands)
+    with Node(tmp_path / "data", *dev[1:], cwd=tmp_path) as node:
+        eventually(lambda: "Counter" in run("--server", node.address, "types", "list").stdout)
+        assert '"total": 2' in node.run(*invoke)
+    with Node(tmp_path / "data") as node, Proxy(node, *proxy[1:], cwd=tmp_path):
+        assert '"total": 4' in node.run(*invoke)
+
+
+def test_numbers_keep_their_digits(node, endpoint, start_proxy):
+    numbers, seen = b"[9007199254740993,12345678901234567890.125,1.10]", []
+    result = response(b'\xef\xbb\xbf{"state":%b,"reply":%b}\r\n' % (numbers, numbers))
+    endpoint.actions["put"] = lambda turn: seen.append(turn["body"]) or result
+    start_proxy().ready()
+    for _ in range(2):
+        assert request(f"http://{node.address}/v1/default/T/k/put", numbers)[1].strip() == numbers
+    assert seen[-1].count(numbers) == 2
+
+
+def test_side_effects_are_delivered(node, endpoint, start_proxy):
+    endpoint.settings["subscriptions"] = [{"channel": "c", "action": "add", "deliver": "every"}]
+    start_proxy().ready()
+    node.call("T/b/add", 1)
+    result = {
+        "state": 0,
+        "tells": [{"type": "T", "key": "b", "action": "add", "argument": 10, "delay_ms": 1}],
+        "broadcasts": [{"channel": "c", "message": 100}],
+        "timers": [
+            {"name": "cancelled", "action": "add", "argument": 7},
+            {"name": "cancelled", "cancel": True},
+            {"name": "kept", "action": "add", "argument": 1000, "delay_ms": 1},
+        ],
+    }
+    node.call("T/a/result", result)
+    eventually(lambda: (node.state("T/a"), node.state("T/b")) == (1100, 111))
+    pipe = {"type": "T", "key": "b", "action": "add"}
+    assert node.call("T/a/result", {"reply": 2, "pipe": pipe}) == 113
+
+
+def test_a_state_keeps_its_version_and_cannot_go_back(node, endpoint, start_proxy):
+    endpoint.settings["state_version"] = 2
+    endpoint.actions["version"] = lambda turn: {"reply": turn["state_version"]}
+    start_proxy().ready()
+    node.call("T/k/result", {"state": 1, "state_version": 2})
+    for result in ({"state": 5}, {"state": 5, "state_version": 1}):
+        assert "state_version" in node.fail("T/k/result", result)[1]
+    assert (node.call("T/k/version"), node.state("T/k")) == (2, 1)
+
+
+def test_a_repeated_turn_applies_its_nested_calls_once_in_any_order(node, endpoint, start_proxy):
+    orders = [[0, 1], [1, 0]]
+
+    def pay(turn):
+        for index in orders.pop():
+            callback(turn, "call", index=index, type="T", key=f"n{index}", action="add", argument=5)
+        return b"" if orders else {"state": "paid"}
+
+    endpoint.actions["pay"] = pay
+    start_proxy("--concurrency", 1).ready()
+    node.call("T/k/pay")
+    assert [node.state(f"T/{key}") for key in ("k", "n0", "n1")] == ["paid", 5, 5]
+
+
+def test_an_error_of_a_nested_call_can_be_propagated(node, endpoint, start_proxy):
+    error = {"error": {"reason": "NO_FUNDS", "message": "too poor"}, "state": 1}
+    call = {"index": 0, "type": "T", "key": "b", "action": "result", "argument": error}
+    endpoint.actions["ask"] = lambda turn: callback(turn, "call", **call)[1]
+    start_proxy().ready()
+    assert node.fail("T/a/ask") == ("NO_FUNDS", "too poor")
+    assert node.state("T/b") is None
+
+
+def test_a_callback_url_expires_with_its_turn(node, endpoint, start_proxy):
+    endpoint.actions["leak"] = lambda turn: {"reply": {"callback_url": turn["callback_url"]}}
+    start_proxy().ready()
+    turn = node.call("T/a/leak")
+    assert callback(turn, "call", index=0, type="T", key="b", action="add", argument=1)[0] == 410
+    assert node.state("T/b") is None
+
+
+def test_heartbeats_and_queueing_do_not_time_a_turn_out(node, endpoint, start_proxy, threads):
+    started = threading.Event()
+
+    def work(turn):
+        started.set()
+        for _ in range(30):
+            callback(turn, "heartbeat")
+            threading.Event().wait(0.2)
+        return {"reply": turn["attempt"]}
+
+    endpoint.actions |= {"work": work, "attempt": lambda turn: {"reply": turn["attempt"]}}
+    endpoint.settings["turn_timeout_ms"] = 4000
+    start_proxy("--concurrency", 1).ready()
+    long = threads.submit(node.call, "T/a/work")
+    assert started.wait(TIMEOUT)
+    assert (node.call("T/b/attempt"), long.result()) == (1, 1)
+
+
+def test_concurrency_is_limited_and_connections_are_reused(node, endpoint, start_proxy, threads):
+    barrier, running = threading.Barrier(3, lambda: threading.Event().wait(0.02)), []
+
+    def meet(turn):
+        running.append(turn)
+        barrier.wait(TIMEOUT)
+        count = len(running)
+        running.remove(turn)
+        return {"reply": count}
+
+    endpoint.actions["meet"] = meet
+    start_proxy("--concurrency", 3).ready()
+    assert max(threads.map(node.call, [f"T/{key}/meet" for key in range(60)])) == 3
+    assert len(endpoint.connections) < 15
+
+
+def test_a_changed_manifest_is_registered(node, endpoint, start_proxy):
+    start_proxy("--discovery-interval", "100ms").ready()
+    assert node.fail("T/k/plus", 1)[0] == "UNKNOWN_ACTION"
+    endpoint.actions = endpoint.actions | {"plus": add}
+    eventually(lambda: node.post("T/k/plus", 1) == (200, 1))
+
+
+def test_sigterm_finishes_the_running_turn(node, endpoint, start_proxy):
+    def last(turn):
+        proxy.process.terminate()
+        eventually(proxy.problem)
+        return {"reply": callback(turn, "heartbeat")[0]}
+
+    endpoint.actions["last"] = last
+    proxy = start_proxy().ready()
+    assert node.call("T/k/last") == 200
+    assert proxy.process.wait(TIMEOUT) == 0
+
+
+def test_the_proxy_exits_with_its_command(node):
+    assert run("--server", node.address, "proxy", "0", "--", "sh", "-c", "exit 9").returncode == 9
