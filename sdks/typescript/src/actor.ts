@@ -104,7 +104,7 @@ export interface TurnFacts extends Invoker {
   setReplyMetadata(name: string, value: string): void;
   /** A logger that adds the actor, action and request id to each line. */
   readonly log: ActorLog;
-  /** Returns the current time. Use it instead of `new Date()`, so that the test kit can control the clock. */
+  /** Returns the current time. Use it instead of `new Date()`, so that tests can control the clock. */
   now(): Date;
   /**
    * Returns a reference for calling another actor from this turn. The request ids of these calls are derived from the

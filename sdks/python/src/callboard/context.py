@@ -177,9 +177,10 @@ class ReadContext(Generic[S]):
 
     def now(self) -> datetime:
         """Returns the current time in UTC. Prefer it to `datetime.now()`, because the test kit
-        controls it.
+        and the node's test clock control it.
         """
-        return datetime.fromtimestamp(self._running.now(), timezone.utc)
+        seconds = self._running.now() + self._run.clock_offset_ms / 1000
+        return datetime.fromtimestamp(seconds, timezone.utc)
 
     @property
     def cancelled(self) -> bool:

@@ -194,6 +194,7 @@ export function specOf(run: TurnRun, actor: ActorAddress, turn: Turn): TurnSpec 
     revision: turn.revision,
     readOnly: turn.readOnly,
     windowBytes: turn.windowBytes,
+    clockOffsetMs: Number(run.clockOffsetMs),
   };
 }
 

@@ -138,7 +138,8 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   get deadline(): Date {
-    return new Date(Math.min(this.#execution.deadlineMs, FOREVER_MS));
+    const { deadlineMs, spec } = this.#execution;
+    return new Date(Math.min(deadlineMs + (spec.clockOffsetMs ?? 0), FOREVER_MS));
   }
 
   get signal(): AbortSignal {
@@ -155,7 +156,8 @@ export class TurnContext implements Ctx<unknown> {
   }
 
   now(): Date {
-    return new Date(this.#execution.environment.now());
+    const { environment, spec } = this.#execution;
+    return new Date(environment.now() + (spec.clockOffsetMs ?? 0));
   }
 
   ref<Actions extends ActionMap>(def: Pick<ActorDef<Actions>, "type" | "actions">, key?: string): RefTo<Actions> {

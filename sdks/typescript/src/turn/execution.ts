@@ -50,6 +50,8 @@ export interface TurnSpec {
   readonly readOnly: boolean;
   /** How many bytes of messages a streaming action may send ahead of its reader; 0 if there is no reader. */
   readonly windowBytes: number;
+  /** How far a test has advanced the node's clock. It shifts the times that the action sees, but not the timeout. */
+  readonly clockOffsetMs?: number;
 }
 
 /** The state and tags that a turn starts from. */
@@ -58,7 +60,7 @@ export interface ActorImage {
   readonly tags: Readonly<Record<string, string>>;
 }
 
-/** The environment in which a turn runs: a host session or the test kit. */
+/** The environment in which a turn runs: a host session, an HTTP request or the test kit. */
 export interface TurnEnvironment {
   readonly logger: Logger;
   /** The time in Unix milliseconds. */

@@ -30,6 +30,7 @@ function turns(count: number): Parameters<NodeSession["send"]> {
         actor: { $typeName: "callboard.type.v1.ActorId", system: "default", type: "Echo", key: `k${turnId % 1000n}` },
         activationId: turnId % 1000n,
         epoch: 1n,
+        clockOffsetMs: 0n,
         state: { case: "stateFull", value: argument },
         tags: {},
         turns: [

@@ -26,6 +26,7 @@ export function runOf(type: string, key: string, turns: readonly TurnRequest[], 
       actor: { $typeName: "callboard.type.v1.ActorId", system: "default", type, key },
       activationId: 1n,
       epoch: 1n,
+      clockOffsetMs: 0n,
       state: state === undefined ? { case: undefined } : { case: "stateFull", value: state },
       tags: {},
       turns: turns.map(([turnId, action, argument, timeoutMs = 600_000]) => ({

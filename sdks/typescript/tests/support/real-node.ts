@@ -41,15 +41,38 @@ export function callboard(...args: string[]): ChildProcessByStdio<null, Readable
   return child;
 }
 
-/** Starts a node and a host for these actors, and returns a client. */
-export async function realNode(...actors: AnyActor[]): Promise<{ server: string; client: Client }> {
-  const node = callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0");
+/** The addresses of a node, and a client. */
+export interface RealNode {
+  readonly server: string;
+  readonly admin: string;
+  readonly client: Client;
+}
+
+/** Starts a node with further arguments for `callboard dev`. */
+export async function devNode(...args: string[]): Promise<RealNode> {
+  const node = callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0", ...args);
   const first = await createInterface(node.stdout)[Symbol.asyncIterator]().next();
-  const { address: server } = JSON.parse(first.value as string) as { address: string };
-  const host = await serve({ actors, server, logger: silentLogger, handleSignals: false, version: "v7" });
+  const { address: server, adminAddress: admin } = JSON.parse(first.value as string) as { address: string; adminAddress: string };
   const client = connect({ server, timeout: TIMEOUT_MS });
-  ends.push(() => (client.close(), host.stop()));
-  return { server, client };
+  ends.push(() => client.close());
+  return { server, admin, client };
+}
+
+/** Starts a node and a host for these actors. */
+export async function realNode(...actors: AnyActor[]): Promise<RealNode> {
+  const node = await devNode();
+  const host = await serve({ actors, server: node.server, logger: silentLogger, handleSignals: false, version: "v7" });
+  ends.push(() => (node.client.close(), host.stop()));
+  return node;
+}
+
+/** Advances a node's test clock, and waits for the work that becomes due. */
+export async function advance({ admin }: RealNode, ms: number): Promise<void> {
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify({ ms }) };
+  const response = await fetch(`http://${admin}/clock/advance`, request);
+  if (!response.ok) {
+    throw new Error(await response.text());
+  }
 }
 
 /** Polls until the result is as wanted. A node may update its turn statistics after it has replied. */

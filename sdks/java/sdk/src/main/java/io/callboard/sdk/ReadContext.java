@@ -73,7 +73,7 @@ public interface ReadContext<S> extends Caller {
   /**
    * Returns the time at which the node will time out the turn.
    *
-   * @return the deadline, by this host's clock
+   * @return the deadline, by the clock of {@link #now}
    */
   Instant deadline();
 
@@ -128,7 +128,7 @@ public interface ReadContext<S> extends Caller {
   FencingToken fencingToken();
 
   /**
-   * Returns the current time. In a test kit, this is the time of the kit's clock.
+   * Returns the current time. In tests, it follows the kit's clock or the node's test clock.
    *
    * @return the current time
    */

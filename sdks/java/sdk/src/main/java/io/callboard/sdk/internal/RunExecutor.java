@@ -3,6 +3,7 @@ package io.callboard.sdk.internal;
 import io.callboard.host.v1.TurnRun;
 import io.callboard.sdk.ActorId;
 import io.callboard.type.v1.Payload;
+import java.time.Duration;
 import java.time.InstantSource;
 import java.util.List;
 import java.util.Map;
@@ -22,6 +23,8 @@ final class RunExecutor<S> {
   private final TurnEngine<?, S> engine;
   private final ActorId self;
   private final long epoch;
+  /** How far a test has advanced the node's clock; zero in production. */
+  private final Duration clockOffset;
   private final List<RunningTurn> turns;
   private final Runnable onFinished;
   private StateCell<S> cell;
@@ -40,6 +43,7 @@ final class RunExecutor<S> {
     this.engine = engine;
     this.self = Wire.actorId(run.getActor());
     this.epoch = run.getEpoch();
+    this.clockOffset = Duration.ofMillis(run.getClockOffsetMs());
     this.turns = turns;
     this.onFinished = onFinished;
     this.cell = engine.cell(run.getStateFull());
@@ -93,8 +97,8 @@ final class RunExecutor<S> {
         turn.turn(),
         epoch,
         tags,
-        turn::deadline,
-        InstantSource.system(),
+        () -> turn.deadline().plus(clockOffset),
+        InstantSource.offset(InstantSource.system(), clockOffset),
         turn.token(),
         call -> session.call(turn, call),
         executor,

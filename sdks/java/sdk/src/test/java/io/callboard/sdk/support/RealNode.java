@@ -22,6 +22,7 @@ public final class RealNode implements AutoCloseable {
   private static String binary = System.getenv("CALLBOARD");
 
   public final String server;
+  public final String admin;
   public final Client client;
   private final Process node;
   private final Host host;
@@ -30,7 +31,9 @@ public final class RealNode implements AutoCloseable {
   public RealNode(Host.Builder actors) throws Exception {
     node = callboard("dev", "--ephemeral", "--port", "0", "--admin-port", "0").start();
     try {
-      server = new ObjectMapper().readTree(node.inputReader().readLine()).get("address").asText();
+      var started = new ObjectMapper().readTree(node.inputReader().readLine());
+      server = started.get("address").asText();
+      admin = started.get("adminAddress").asText();
       host = actors.server(server).version("v7").drainOnSignal(false).start().awaitReady(Duration.ofSeconds(TIMEOUT_S));
     } catch (Exception e) {
       node.destroy();
