@@ -198,11 +198,14 @@ function aborted(signal: AbortSignal): Promise<never> {
   });
 }
 
+/** The types that an HTTP host can serve. */
+export const jsonActors = [conformance, pool, typed];
+
 /** Runs the host until a signal stops it. */
 export async function runHost(): Promise<void> {
   try {
     const sidecar = process.env["CALLBOARD_CONFORMANCE_MODE"] === "sidecar";
-    await serve({ actors: [conformance, pool, typed, Moved, streams], ...(sidecar ? { mode: "sidecar" } : {}) });
+    await serve({ actors: [...jsonActors, Moved, streams], ...(sidecar ? { mode: "sidecar" } : {}) });
   } catch (error) {
     const reason = isCallboardError(error) ? error.reason : "UNKNOWN";
     console.error(`refused: ${reason}: ${String(error)}`);

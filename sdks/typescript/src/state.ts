@@ -162,7 +162,8 @@ export function requireCompatible(schema: DescMessage, bytes: Uint8Array, what: 
   }
 }
 
-function withVersion(contentType: string, version: number): string {
+/** Adds a state version to a content type. @internal */
+export function withVersion(contentType: string, version: number): string {
   return version === 0 ? contentType : `${contentType}; version=${version}`;
 }
 

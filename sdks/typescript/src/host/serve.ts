@@ -1,9 +1,7 @@
 /** Implements `serve`, which connects this process to a cluster as a host of actor types. */
 import { randomUUID } from "node:crypto";
 
-import type { AnyActor, Binding } from "../binding.js";
-import { bind } from "../binding.js";
-import { INIT_NAMES } from "../definition.js";
+import type { AnyActor } from "../binding.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 import { variable } from "../environment.js";
@@ -12,6 +10,7 @@ import { guarded, stderrLogger } from "../logger.js";
 import { handleUnawaitedErrors } from "../turn/unawaited-errors.js";
 import type { ServerOptions } from "../wire/channel-factory.js";
 import { ChannelFactory } from "../wire/channel-factory.js";
+import { bindAll } from "./bindings.js";
 import type { HostHealth, HostMode } from "./connection-manager.js";
 import { ConnectionManager } from "./connection-manager.js";
 import { stopOnSignals } from "./signals.js";
@@ -85,20 +84,9 @@ const DEFAULT_DRAIN: Duration = "25s";
  *   connection settings are invalid.
  */
 export async function serve(options: ServeOptions): Promise<Host> {
-  if (options.actors.length === 0) {
-    throw new TypeError("A host needs at least one actor type: serve({ actors: [counter] }).");
-  }
-  const bindings = new Map<string, Binding>();
-  for (const actor of options.actors) {
-    const binding = bind(actor);
-    if (bindings.has(binding.def.type)) {
-      throw new TypeError(`Two actors are both named "${binding.def.type}"; each type name must have exactly one implementation.`);
-    }
-    bindings.set(binding.def.type, binding);
-  }
   const drainMs = toMillis(options.drainTimeout ?? DEFAULT_DRAIN);
   const logger = guarded(options.logger ?? stderrLogger());
-  bindings.forEach((binding) => warnOfSetup(binding, logger));
+  const bindings = bindAll("serve", options.actors, logger);
   const version = options.version || options.labels?.["version"] || variable("CALLBOARD_HOST_VERSION");
   const connections = new ConnectionManager({
     identity: { instanceId: randomUUID(), labels: { ...options.labels, ...(version && { version }) } },
@@ -125,15 +113,4 @@ export async function serve(options: ServeOptions): Promise<Host> {
     closed: connections.closed,
     stop: ({ permanent = false } = {}) => connections.stop(permanent),
   };
-}
-
-/** Warns about an action named "setup". Its author may not know that it also runs automatically on each activation. */
-function warnOfSetup({ def, actions }: Binding, logger: Logger): void {
-  const name = INIT_NAMES.find((each) => each.toLowerCase() === "setup" && actions.has(each));
-  if (name !== undefined) {
-    const message =
-      `the action "${name}" runs automatically each time an actor is activated, before any call: rename it to "init" if that is ` +
-      "intended, or to another name if it should run only when called";
-    logger.log("warn", message, { type: def.type });
-  }
 }

@@ -17,6 +17,7 @@ import type { CallRequest } from "../turn/calls.js";
 import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
+import { watchDeadline } from "./deadline.js";
 import { supportedEnd, unsupportedTypes } from "./features.js";
 import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
@@ -55,11 +56,6 @@ export interface SessionEvents {
 
 /** How long to wait for Welcome. */
 const WELCOME_TIMEOUT_MS = 10_000;
-/**
- * How long after a turn's deadline the host aborts the turn. The delay lets the node time out first, because the node
- * decides whether to retry.
- */
-const TIMEOUT_GRACE_MS = 100;
 /** How long the node may take to close the stream after the host has closed its side. */
 const CLOSE_TIMEOUT_MS = 2_000;
 
@@ -352,15 +348,7 @@ export class Session implements TurnQueueEvents {
   #watchTurns(): void {
     const started = this.#unwatched;
     this.#unwatched = [];
-    started.forEach((turn) => this.#watch(turn));
-  }
-
-  #watch(turn: Execution): void {
-    if (!turn.ended && Number.isFinite(turn.deadlineMs)) {
-      const leftMs = (): number => turn.deadlineMs + TIMEOUT_GRACE_MS - Date.now();
-      // A heartbeat may have moved the deadline since the timer was set.
-      turn.timer = setTimeout(() => (leftMs() > 0 ? this.#watch(turn) : turn.abort("timeout")), Math.max(0, leftMs()));
-    }
+    started.forEach(watchDeadline);
   }
 
   // === shutdown ===

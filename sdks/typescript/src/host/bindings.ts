@@ -1,0 +1,37 @@
+/** Validates and binds the actor types of a host. */
+import type { AnyActor, Binding } from "../binding.js";
+import { bind } from "../binding.js";
+import { INIT_NAMES } from "../definition.js";
+import type { Logger } from "../logger.js";
+
+/**
+ * Returns the bindings by type name.
+ *
+ * @param entry The function that the user called, for error messages.
+ */
+export function bindAll(entry: string, actors: readonly AnyActor[], logger: Logger): Map<string, Binding> {
+  if (actors.length === 0) {
+    throw new TypeError(`A host needs at least one actor type: ${entry}({ actors: [counter] }).`);
+  }
+  const bindings = new Map<string, Binding>();
+  for (const actor of actors) {
+    const binding = bind(actor);
+    if (bindings.has(binding.def.type)) {
+      throw new TypeError(`Two actors are both named "${binding.def.type}"; each type name must have exactly one implementation.`);
+    }
+    bindings.set(binding.def.type, binding);
+  }
+  bindings.forEach((binding) => warnOfSetup(binding, logger));
+  return bindings;
+}
+
+/** Warns about an action named "setup". Its author may not know that it also runs automatically on each activation. */
+function warnOfSetup({ def, actions }: Binding, logger: Logger): void {
+  const name = INIT_NAMES.find((each) => each.toLowerCase() === "setup" && actions.has(each));
+  if (name !== undefined) {
+    const message =
+      `the action "${name}" runs automatically each time an actor is activated, before any call: rename it to "init" if that is ` +
+      "intended, or to another name if it should run only when called";
+    logger.log("warn", message, { type: def.type });
+  }
+}

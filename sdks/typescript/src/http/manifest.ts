@@ -1,0 +1,78 @@
+/** Writes the manifest, in which an endpoint declares its actor types. */
+import { definitionOf } from "../binding.js";
+import type { ActorDef } from "../definition.js";
+import type { ActionDefinition, ActorTypeDefinition } from "../gen/callboard/type/v1/type_pb.js";
+import { Deliver, Durability, Kind } from "../gen/callboard/type/v1/type_pb.js";
+
+const KINDS: Record<number, string> = { [Kind.UNNAMED]: "keyed", [Kind.NAMED]: "named", [Kind.POOLED]: "pooled" };
+const DELIVERS: Record<number, string> = { [Deliver.ACTIVE]: "active", [Deliver.EVERY]: "every" };
+const DURABILITIES: Record<number, string> = {
+  [Durability.DURABLE]: "durable",
+  [Durability.SNAPSHOT]: "snapshot",
+  [Durability.VOLATILE]: "volatile",
+};
+
+/**
+ * Returns the manifest as JSON.
+ *
+ * @throws TypeError if a type uses protobuf or has a streaming action.
+ */
+export function manifestText(defs: readonly ActorDef[], version: string | undefined): string {
+  const types = defs.map(definitionOf);
+  types.forEach(checkSupported);
+  return JSON.stringify({ version, types: types.map(typeEntry) }, (_name, value: unknown) =>
+    typeof value === "bigint" ? Number(value) : value,
+  );
+}
+
+function checkSupported({ name, stateType, actions }: ActorTypeDefinition): void {
+  // ProtoJSON is no substitute: the stored states are binary, and their unknown fields would be lost.
+  if (stateType || actions.some(({ inputType, outputType }) => inputType || outputType)) {
+    throw new TypeError(`Actor "${name}" uses protobuf, but an HTTP host supports only JSON. Run it with serve().`);
+  }
+  const stream = actions.find(({ streaming }) => streaming);
+  if (stream !== undefined) {
+    throw new TypeError(`Actor "${name}" has the streaming action "${stream.name}", but an HTTP host cannot stream. Run it with serve().`);
+  }
+}
+
+function typeEntry(type: ActorTypeDefinition): object {
+  return {
+    name: type.name,
+    kind: KINDS[type.kind],
+    durability: DURABILITIES[type.durability],
+    actions: type.actions.map(actionEntry),
+    state_version: type.stateVersion,
+    state_schema: parseSchema(type.stateJsonSchema),
+    timers: type.timers.map(({ action, intervalMs }) => ({ action, interval_ms: intervalMs })),
+    subscriptions: type.subscriptions.map(({ channel, action, deliver }) => ({ channel, action, deliver: DELIVERS[deliver] })),
+    idle_timeout_ms: type.idleTimeoutMs,
+    turn_timeout_ms: type.turnTimeoutMs,
+    snapshot_interval_ms: type.snapshotIntervalMs,
+    outcomes_ms: type.outcomesMs,
+    history_revisions: type.historyRevisions,
+    history_age_ms: type.historyAgeMs,
+    mailbox_limit: type.mailboxLimit,
+    shards: type.shards,
+    pool_min: type.poolMin,
+    pool_max: type.poolMax,
+    speculation_off: type.speculationOff,
+  };
+}
+
+function actionEntry({ retry, ...action }: ActionDefinition): object {
+  return {
+    name: action.name,
+    read_only: action.readOnly,
+    internal: action.internal,
+    speculation_off: action.speculationOff,
+    turn_timeout_ms: action.turnTimeoutMs,
+    retry: retry && { attempts_max: retry.attemptsMax, pause_ms: retry.pauseMs, pause_max_ms: retry.pauseMaxMs, reasons: retry.reasons },
+    argument_schema: parseSchema(action.inputJsonSchema),
+    reply_schema: parseSchema(action.outputJsonSchema),
+  };
+}
+
+function parseSchema(text: string): unknown {
+  return text === "" ? undefined : JSON.parse(text);
+}
