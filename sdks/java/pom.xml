@@ -91,4 +91,15 @@
       </plugins>
     </pluginManagement>
   </build>
+
+  <profiles>
+    <!-- A profile, so that other builds do not download Spring. -->
+    <profile>
+      <id>spring</id>
+      <modules>
+        <module>spring-boot-starter</module>
+        <module>spring-boot-starter/example</module>
+      </modules>
+    </profile>
+  </profiles>
 </project>

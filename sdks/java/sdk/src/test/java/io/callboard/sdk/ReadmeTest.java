@@ -14,10 +14,7 @@ import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
-/**
- * Checks that every code sample in the README is part of a compiled source file. The block that is marked "java spring" is the
- * exception, because this build does not depend on Spring.
- */
+/** Checks that every code sample in the README is part of a compiled source file. */
 class ReadmeTest {
   private static final Pattern BLOCK = Pattern.compile("```(java|xml)\n(.*?)```", Pattern.DOTALL);
 

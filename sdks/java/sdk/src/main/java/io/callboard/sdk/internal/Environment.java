@@ -20,7 +20,16 @@ public final class Environment {
    * @return the value, or null if the variable is unset or blank
    */
   public static String variable(String name, UnaryOperator<String> environment) {
-    String given = environment.apply(name);
+    return clean(environment.apply(name));
+  }
+
+  /**
+   * Removes the surrounding whitespace and quotes from a value that a framework has read from the environment.
+   *
+   * @param given the value, or null
+   * @return the value, or null if it is null or blank
+   */
+  public static String clean(String given) {
     String value = given == null ? "" : trim(given);
     if (QUOTED.matcher(value).matches()) {
       value = trim(value.substring(1, value.length() - 1));

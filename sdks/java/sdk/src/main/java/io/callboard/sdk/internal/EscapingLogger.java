@@ -12,7 +12,7 @@ import java.util.regex.Pattern;
  * A logger that escapes control characters. Actor keys, action names and error messages come from callers, and could
  * otherwise forge a log line or send escape sequences to the reader's terminal.
  */
-final class EscapingLogger implements System.Logger {
+public final class EscapingLogger implements System.Logger {
   /**
    * Matches the characters to escape: Unicode line separators, text direction overrides, and all
    * control characters except the tab.
@@ -21,7 +21,8 @@ final class EscapingLogger implements System.Logger {
 
   private final System.Logger base;
 
-  EscapingLogger(String name) {
+  /** Creates a logger that writes to the system logger with this name. */
+  public EscapingLogger(String name) {
     this.base = System.getLogger(name);
   }
 
