@@ -44,7 +44,12 @@ impl ActorType<()> {
     }
 }
 
-impl<S: Default + Serialize + DeserializeOwned + Send + Sync + 'static> ActorType<S> {
+/// A type that can be the state of a JSON actor.
+pub trait JsonState: Default + Serialize + DeserializeOwned + Send + Sync + 'static {}
+
+impl<S: Default + Serialize + DeserializeOwned + Send + Sync + 'static> JsonState for S {}
+
+impl<S: JsonState> ActorType<S> {
     /// Defines a type whose state is stored as JSON.
     pub fn json(name: impl Into<String>) -> Self {
         Self::new(name, Codec::json())

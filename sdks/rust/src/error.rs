@@ -14,6 +14,10 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 pub(crate) const CONNECTION_LOST: &str = "CONNECTION_LOST";
 
+/// Parts of the errors that occur if only one side uses TLS.
+const TLS_MISMATCH: [&str; 5] =
+    ["invalid size", "corrupt message", "handshake eof", "reset", "closed"];
+
 /// The reasons with which a host reports that it could not start a turn.
 const NOT_RUN: [&str; 3] = ["UNKNOWN_ACTION", "INVALID_ARGUMENT_PAYLOAD", "STATE_UNREADABLE"];
 
@@ -258,7 +262,11 @@ impl From<Status> for Error {
         // Only a status that tonic created from a transport error has a source.
         if let Some(source) = status.source() {
             let cause = with_causes(source);
-            return Self::connection_lost(format!("the connection to the node failed: {cause}"));
+            let advice = match TLS_MISMATCH.iter().any(|symptom| cause.contains(symptom)) {
+                true => "; use an https:// address if the node has TLS, or http:// if it does not",
+                false => "",
+            };
+            return Self::connection_lost(format!("the connection failed: {cause}{advice}"));
         }
         let mut error = match status.code() {
             Code::Unavailable => Self::connection_lost(status.message()),

@@ -38,7 +38,7 @@ pub mod testing;
 mod time;
 
 pub use action::{Action, ActionError, ActionFn, ActionResult, IntoAction, StreamFn};
-pub use actor::ActorType;
+pub use actor::{ActorType, JsonState};
 pub use call::{Call, Message};
 pub use callboard_proto as proto;
 pub use callboard_proto::{

@@ -1,0 +1,44 @@
+//! Tests of the SDK against real nodes. The conformance suite covers the protocol frame by frame.
+
+#![cfg(test)]
+
+mod actors;
+mod calls;
+mod security;
+
+use callboard::{Action, ActionResult, ActorType, Context, Host, HostBuilder, testing::TestNode};
+
+type Ctx = Context<Vec<u32>>;
+
+const PUSH: Action<u32, usize> = Action::json("Log", "push");
+const READ: Action<(), Vec<u32>> = Action::json("Log", "read");
+
+async fn push(ctx: &mut Ctx, entry: u32) -> ActionResult<usize> {
+    ctx.state.push(entry);
+    Ok(ctx.state.len())
+}
+
+/// A type that records its calls in order.
+fn log() -> ActorType<Vec<u32>> {
+    ActorType::json("Log")
+        .action(PUSH, push)
+        .read_only(READ, async |ctx: &Ctx, ()| Ok(ctx.state.clone()))
+}
+
+fn host(actor: ActorType<Vec<u32>>) -> HostBuilder {
+    Host::builder().actor(actor)
+}
+
+/// Returns `$CALLBOARD`, or the program in the target directory of this test.
+fn program() -> String {
+    let built = std::env::current_exe().unwrap().with_file_name("../callboard");
+    std::env::var("CALLBOARD").unwrap_or_else(|_| built.display().to_string())
+}
+
+async fn start(host: HostBuilder) -> TestNode {
+    TestNode::start_program(&program(), host).await.unwrap()
+}
+
+async fn entries(node: &TestNode, key: &str) -> Vec<u32> {
+    node.client().call(READ.to(key, &())).await.unwrap()
+}

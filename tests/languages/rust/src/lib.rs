@@ -1,1 +1,0 @@
-//! A program that uses the Rust SDK.
