@@ -14,9 +14,9 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 pub(crate) const CONNECTION_LOST: &str = "CONNECTION_LOST";
 
-/// Parts of the errors that occur if only one side uses TLS.
-const TLS_MISMATCH: [&str; 5] =
-    ["invalid size", "corrupt message", "handshake eof", "reset", "closed"];
+/// Parts of transport errors that already name their cause. A TLS mismatch shows up as one of several vague errors.
+const CLEAR_CAUSES: [&str; 5] =
+    ["tcp connect", "dns", "certificate", "timed out", "reading a body"];
 
 /// The reasons with which a host reports that it could not start a turn.
 const NOT_RUN: [&str; 3] = ["UNKNOWN_ACTION", "INVALID_ARGUMENT_PAYLOAD", "STATE_UNREADABLE"];
@@ -262,8 +262,8 @@ impl From<Status> for Error {
         // Only a status that tonic created from a transport error has a source.
         if let Some(source) = status.source() {
             let cause = with_causes(source);
-            let advice = match TLS_MISMATCH.iter().any(|symptom| cause.contains(symptom)) {
-                true => "; use an https:// address if the node has TLS, or http:// if it does not",
+            let advice = match CLEAR_CAUSES.iter().all(|clear| !cause.contains(clear)) {
+                true => "; if this persists, use https:// for a node with TLS, or else http://",
                 false => "",
             };
             return Self::connection_lost(format!("the connection failed: {cause}{advice}"));

@@ -243,7 +243,7 @@ impl Session {
                     self.executor.with_turn(result.turn_id, |turn| turn.complete_call(result));
                 }
                 Node::Cancel(cancel) => {
-                    self.executor.with_turn(cancel.turn_id, |turn| turn.cancel())
+                    self.executor.with_turn(cancel.turn_id, |turn| turn.cancel());
                 }
                 Node::Window(window) => {
                     self.executor
@@ -251,7 +251,7 @@ impl Session {
                 }
                 Node::Ping(ping) => self.outgoing.0.send(Frame::Pong(Pong { nonce: ping.nonce })),
                 Node::Registered(registered) => {
-                    self.registered(registered.error.map(Into::into))?
+                    self.registered(registered.error.map(Into::into))?;
                 }
                 Node::Drained(_) if self.phase == Phase::Draining => self.phase = Phase::Drained,
                 Node::Draining(_) => self.report(SessionEnd::lost("the node is shutting down")),
