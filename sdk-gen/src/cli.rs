@@ -74,7 +74,9 @@ pub fn run(args: &GenArgs) -> Result<Report, Error> {
     if args.include_imports {
         model = model.with_imports();
     }
-    let files = crate::generate(&model, language, &options)?;
+    language.infer_parameters(&args.out, &mut options)?;
+    let mut files = crate::generate(&model, language, &options)?;
+    files.extend(language.run_plugins(&model, &options, &args.out)?);
     let origins = Origins {
         generated: model.targets().map(|file| file.path.clone()).collect(),
         roots: match &args.descriptor_set {

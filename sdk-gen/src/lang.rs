@@ -13,7 +13,7 @@ pub mod python;
 pub mod rust;
 pub mod typescript;
 
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{collections::BTreeMap, fmt, path::Path, str::FromStr};
 
 use crate::{
     error::Error,
@@ -75,6 +75,28 @@ pub trait Language: Sync {
     /// [`Error::Protos`] for declarations that this language cannot express, [`Error::Usage`] for conflicting
     /// parameters.
     fn generate(&self, model: &Model, options: &Options) -> Result<Vec<OutputFile>, Error>;
+
+    /// Sets omitted parameters from the project around the output directory. Only `callboard gen` calls this.
+    ///
+    /// # Errors
+    /// [`Error::Usage`] if a required parameter cannot be derived.
+    fn infer_parameters(&self, _out: &Path, _options: &mut Options) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Runs the language's official protobuf plugins and returns their files. Only `callboard gen` calls this, because
+    /// protoc and buf run those plugins themselves.
+    ///
+    /// # Errors
+    /// [`Error::Usage`] if a plugin cannot run or rejects the protos.
+    fn run_plugins(
+        &self,
+        _model: &Model,
+        _options: &Options,
+        _out: &Path,
+    ) -> Result<Vec<OutputFile>, Error> {
+        Ok(Vec::new())
+    }
 }
 
 /// A parameter of a back end: `name=value` in the plugin's options and in `--plugin-opt`.

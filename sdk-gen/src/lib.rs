@@ -5,7 +5,7 @@
 //! front ends (frontend)        model           back ends (lang)
 //!   .proto files   ─┐                        ┌─ TypeScript
 //!   plugin stdin   ─┼─► Model ─► validate ──►┼─ Python        ─► OutputFile ─► output
-//!   descriptor set ─┘                        └─ Java
+//!   descriptor set ─┘                        └─ Java, Go, Rust
 //! ```
 //!
 //! A front end builds a [`model::Model`]. A back end implements [`lang::Language`] and only reads the model.

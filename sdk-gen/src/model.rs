@@ -139,6 +139,10 @@ pub struct File {
     pub comments: Comments,
     /// `java_package`, `java_outer_classname` and `java_multiple_files`.
     pub java: JavaOptions,
+    /// `go_package`, if set.
+    pub go_package: Option<String>,
+    /// The positions and comments of the declarations, which `descriptor` omits.
+    pub source_info: Option<prost_types::SourceCodeInfo>,
     /// The file as a serialised `google.protobuf.FileDescriptorProto`, in a canonical form that does not depend on the
     /// compiler. Source information and default JSON names are removed, custom options are kept, and Spawn options are
     /// translated to their Callboard equivalents.
@@ -558,6 +562,8 @@ pub struct Method {
     pub idempotency: Idempotency,
     /// `(callboard.options.v1.action).speculation_off`.
     pub speculation_off: bool,
+    /// `(callboard.options.v1.action).internal`.
+    pub internal: bool,
     /// `deprecated = true`.
     pub deprecated: bool,
     /// The comments on the declaration.

@@ -133,6 +133,8 @@ impl Builder<'_> {
                 outer_classname: java.and_then(|options| options.java_outer_classname.clone()),
                 multiple_files: java.is_some_and(|options| options.java_multiple_files()),
             },
+            go_package: raw.options.as_ref().and_then(|options| options.go_package.clone()),
+            source_info: raw.source_code_info.clone(),
             descriptor: Vec::new(),
             descriptor_dependencies: Vec::new(),
         }
@@ -335,12 +337,14 @@ impl Builder<'_> {
             ));
         }
         let action = options::extension(&options, "callboard.options.v1.action");
-        let speculation_off = action
-            .as_ref()
-            .and_then(|value| value.as_message())
-            .and_then(|message| message.get_field_by_name("speculation_off"))
-            .and_then(|value| value.as_bool())
-            .unwrap_or(false);
+        let flag = |name| {
+            action
+                .as_ref()
+                .and_then(|value| value.as_message())
+                .and_then(|message| message.get_field_by_name(name))
+                .and_then(|value| value.as_bool())
+                .unwrap_or(false)
+        };
         use prost_types::method_options::IdempotencyLevel;
         Method {
             name: method.name().to_owned(),
@@ -353,7 +357,8 @@ impl Builder<'_> {
                 Some(IdempotencyLevel::Idempotent) => Idempotency::Idempotent,
                 Some(IdempotencyLevel::IdempotencyUnknown) | None => Idempotency::Unknown,
             },
-            speculation_off,
+            speculation_off: flag("speculation_off"),
+            internal: flag("internal"),
             deprecated: raw.options.as_ref().is_some_and(|options| options.deprecated()),
             comments: self.source.comments(method.path()),
             position,
