@@ -1,0 +1,139 @@
+package callboard
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"callboard.invalid/callboard/internal/backoff"
+	"callboard.invalid/callboard/internal/batch"
+	"callboard.invalid/callboard/pb/hostv1"
+)
+
+var errNotConnected = errors.New("not connected yet")
+
+// link is a host's series of sessions with one address. Host.mu guards it.
+type link struct {
+	address string
+	stop    context.CancelFunc
+	session *session // the session that has received Welcome, if any
+	problem error    // nil while the node may send turns
+	backoff backoff.Backoff
+}
+
+// update makes a change under the lock. It then starts and stops links to match the view, and divides the credits.
+func (h *Host) update(change func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	change()
+	if h.running.Err() != nil {
+		return
+	}
+	wanted := h.view.Wanted()
+	for address := range h.links {
+		if !wanted[address] {
+			take(h.links, address).stop()
+			h.view.Closed(address)
+			h.view.Failed(address)
+		}
+	}
+	for address := range wanted {
+		if h.links[address] == nil {
+			ctx, stop := context.WithCancel(h.running)
+			l := &link{address: address, stop: stop, problem: errNotConnected}
+			h.links[address] = l
+			h.tasks.Go(func() { h.keepConnected(ctx, l) })
+		}
+	}
+	share := h.creditShare(0)
+	for _, l := range h.links {
+		if s := l.session; s != nil && s.welcomed.Load() && s.credits != share {
+			s.credits = share
+			s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Credit{Credit: &hostv1.Credit{Turns: share}}})
+		}
+	}
+}
+
+// creditShare returns the turns in flight for each of the open sessions and the additional ones. It requires h.mu.
+func (h *Host) creditShare(additional int) uint32 {
+	sessions := additional
+	for _, l := range h.links {
+		if l.session != nil {
+			sessions++
+		}
+	}
+	return uint32(max(1, h.config.TurnsMax/max(1, sessions)))
+}
+
+func (h *Host) initialCredits(s *session) uint32 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s.credits = h.creditShare(1)
+	return s.credits
+}
+
+func (h *Host) keepConnected(ctx context.Context, l *link) {
+	for {
+		s := &session{host: h, link: l, writer: batch.NewWriter(), lost: make(chan error, 1)}
+		h.tasks.Go(func() { s.run(ctx) })
+		reason := <-s.lost
+		delay := backoff.ReconnectMax
+		if errors.Is(reason, errRejected) {
+			delay = backoff.RejectedMax
+		}
+		h.update(func() {
+			if delay = l.backoff.Next(delay); ctx.Err() == nil {
+				h.disconnected(ctx, l, reason)
+			}
+		})
+		if !backoff.Sleep(ctx, delay) {
+			return
+		}
+	}
+}
+
+// opened handles a Welcome. It returns false if the session is not needed.
+func (h *Host) opened(s *session, welcome *hostv1.Welcome) (needed bool) {
+	h.update(func() {
+		l := s.link
+		if needed = h.links[l.address] == l && h.view.Opened(l.address, welcome.NodeId, welcome.Nodes); needed {
+			l.session = s
+		}
+	})
+	return needed
+}
+
+func (h *Host) registered(s *session) {
+	h.config.Logger.Info("registered the actor types", "node", s.link.address)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if s.link.session == s {
+		s.link.problem, s.link.backoff = nil, backoff.Backoff{}
+	}
+	if !h.accepted {
+		h.accepted = true
+		close(h.ready)
+	}
+}
+
+// disconnected requires h.mu.
+func (h *Host) disconnected(ctx context.Context, l *link, reason error) {
+	rejected := errors.Is(reason, errRejected)
+	// A later rejection probably comes from an upgrade or a key rotation in progress, so the host keeps trying.
+	if rejected && !h.accepted {
+		h.rejection = reason
+		h.stop()
+		return
+	}
+	if l.session != nil {
+		h.view.Closed(l.address)
+	} else {
+		h.view.Failed(l.address)
+	}
+	level := slog.LevelDebug
+	if l.problem == nil || l.problem == errNotConnected || rejected != errors.Is(l.problem, errRejected) {
+		level = slog.LevelWarn
+	}
+	h.config.Logger.Log(ctx, level, "no session with the node; reconnecting", "node", l.address, "error", reason)
+	l.session, l.problem = nil, reason
+}
