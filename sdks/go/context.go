@@ -1,6 +1,7 @@
 package callboard
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -9,7 +10,10 @@ import (
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
-const principalEntry = "callboard-principal"
+const (
+	principalEntry = "callboard-principal"
+	sagaKeyEntry   = "callboard-key"
+)
 
 // Context is the first parameter of an action. As a [context.Context], it is cancelled when the turn is cancelled,
 // times out or ends. It has no deadline, because heartbeats extend the timeout.
@@ -39,8 +43,13 @@ func (t *turn) Key() string { return t.run.frame.Actor.GetKey() }
 // Caller returns the actor that made the call, if an actor made it.
 func (t *turn) Caller() (ActorID, bool) { return actorID(t.frame.Caller), t.frame.Caller != nil }
 
-// RequestID returns the call's id, which is the same in every attempt. Use it to make external effects idempotent.
+// RequestID returns the call's id, which is the same in every attempt.
 func (t *turn) RequestID() string { return t.frame.RequestId }
+
+// IdempotencyKey returns a key for external systems. Unlike the request id, it stays the same when a saga retries a step.
+func (t *turn) IdempotencyKey() string {
+	return cmp.Or(t.frame.Metadata[sagaKeyEntry], t.frame.RequestId)
+}
 
 // Attempt returns how often the call has been sent to a host, starting at 1.
 func (t *turn) Attempt() int { return int(t.frame.Attempt) }

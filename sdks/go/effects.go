@@ -88,7 +88,7 @@ func (t *turn) startCall(to ActorID, action string, in any, opts []Option) (<-ch
 		TimeoutMs: millis32(out.timeout), Metadata: out.metadata, RequestId: out.requestID,
 	}
 	// A saga retries a crashed step with a new request id but the same key. All SDKs derive the same ids from that key.
-	if key, self := t.frame.Metadata["callboard-key"], t.Self(); key != "" && call.RequestId == "" {
+	if key, self := t.frame.Metadata[sagaKeyEntry], t.Self(); key != "" && call.RequestId == "" {
 		digest := sha256.Sum256([]byte(self.System + "/" + self.String()))
 		call.RequestId = fmt.Sprintf("%s/%d-%x", key, call.CallIndex, digest[:4])
 	}

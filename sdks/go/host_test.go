@@ -109,6 +109,17 @@ func TestNestedCallsOfARetriedTurnAreAppliedOnce(t *testing.T) {
 	equal(t, call(t, node.Client, probe, ""), "piped 1 1")
 }
 
+func TestARetriedSagaStepKeepsItsKeyAndItsNestedCalls(t *testing.T) {
+	node := callboardtest.Start(t, journalType(func(ctx *journalContext, _ string) (string, error) {
+		count, err := record.Ask(ctx, "other", 1)
+		return fmt.Sprint(ctx.IdempotencyKey(), " ", count), err
+	}))
+	equal(t, call(t, node.Client, probe, "", callboard.IdempotencyKey("own")), "own 1")
+	for range 2 {
+		equal(t, call(t, node.Client, probe, "", callboard.Metadata("callboard-key", "step")), "step 2")
+	}
+}
+
 func TestDrainFinishesRunningTurnsAndFailsTheProbe(t *testing.T) {
 	node := callboardtest.Start(t)
 	started, release := make(chan none), make(chan none)
