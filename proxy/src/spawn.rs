@@ -11,10 +11,14 @@ mod relay;
 mod value;
 mod wire;
 
-use std::{path::PathBuf, sync::Arc};
+use std::{io::Write as _, path::PathBuf, sync::Arc};
 
 use callboard_proto::types::v1::CallError;
-use http::{Method, StatusCode};
+use flate2::{Compression, write::GzEncoder};
+use http::{
+    HeaderValue, Method, StatusCode,
+    header::{ACCEPT_ENCODING, CONTENT_ENCODING},
+};
 use percent_encoding::percent_decode_str;
 use prost::Message;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +36,9 @@ use directory::Directory;
 pub use directory::{DIRECTORY_TYPE, directory_entry};
 use registrar::Registrar;
 pub use value::to_payload;
+
+/// The path of the registration, and the prefix of the other routes.
+const API_PATH: &str = "/api/v1/system";
 
 /// The settings that only Spawn's dialect has.
 #[derive(Clone, Debug)]
@@ -65,7 +72,7 @@ impl SpawnProxy {
     /// actor, and the names in the path are ignored. SDKs do not escape them.
     async fn route(&self, request: Request) -> Result<Option<Vec<u8>>, CallError> {
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        let Some(path) = uri.path().strip_prefix("/api/v1/system") else { return Ok(None) };
+        let Some(path) = uri.path().strip_prefix(API_PATH) else { return Ok(None) };
         let application = self.registrar.application();
         let calls =
             Calls { client: &self.client, directory: &self.directory, application: &application };
@@ -108,7 +115,11 @@ impl SpawnProxy {
 
 impl Routes for SpawnProxy {
     async fn handle(&self, request: Request) -> Response {
+        let encodings = request.headers().get(ACCEPT_ENCODING).and_then(|it| it.to_str().ok());
+        let compresses =
+            request.uri().path() == API_PATH && encodings.is_some_and(|it| it.contains("gzip"));
         let (status, body) = match Box::pin(self.route(request)).await {
+            Ok(Some(body)) if compresses => return compressed(&body),
             Ok(Some(body)) => (StatusCode::OK, body),
             Ok(None) => {
                 (StatusCode::NOT_FOUND, failure(&invalid_request("the proxy has no such route")))
@@ -135,6 +146,16 @@ impl Monitored for SpawnProxy {
     async fn check(&self) -> Result<(), CheckError> {
         self.registrar.check().await
     }
+}
+
+/// Responds with gzip, as Spawn does. Spawn's Java SDK reads the response to its registration twice, and its HTTP
+/// client throws on the second read unless the body was compressed.
+fn compressed(body: &[u8]) -> Response {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let body = encoder.write_all(body).and_then(|()| encoder.finish()).expect("memory is writable");
+    let mut response = listener::respond(StatusCode::OK, wire::CONTENT_TYPE, body);
+    response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    response
 }
 
 async fn decode<M: Message + Default>(request: Request, name: &str) -> Result<M, CallError> {

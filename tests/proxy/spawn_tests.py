@@ -1,6 +1,7 @@
 """Spawn's dialect."""
 
 import contextlib
+import gzip
 import json
 import threading
 import time
@@ -190,6 +191,12 @@ def test_a_refused_registration_names_the_actor_and_can_be_corrected(app):
         assert json.loads(request(f"http://{app.proxy.address}/health/{path}")[1]) == {
             "status": "up"
         }
+
+
+def test_the_registration_is_answered_with_gzip_which_the_java_sdk_needs(app):
+    url, headers = f"http://{app.proxy.address}/api/v1/system", {"Accept-Encoding": "gzip"}
+    _, body = request(url, encode(app.registration()), headers)
+    assert Message(gzip.decompress(body)).get(1, 2) == b"Accepted"
 
 
 def test_register_only_runs_no_action(node, app):

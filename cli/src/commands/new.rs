@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::{Args, ValueEnum};
+use heck::ToUpperCamelCase as _;
 use include_dir::{Dir, DirEntry, include_dir};
 
 use crate::{
@@ -36,6 +37,14 @@ enum Language {
     #[value(alias = "py")]
     Python,
     Java,
+    #[value(alias = "golang")]
+    Go,
+    #[value(alias = "rs")]
+    Rust,
+    #[value(alias = "ex")]
+    Elixir,
+    #[value(aliases = ["csharp", "c#", "cs"])]
+    Dotnet,
 }
 
 // === impl NewArgs ===
@@ -55,7 +64,8 @@ impl NewArgs {
         let fill = |text: &str| {
             let text =
                 text.replace("{{name}}", &name).replace("{{snake}}", &name.replace('-', "_"));
-            text.replace("{{version}}", env!("CARGO_PKG_VERSION"))
+            text.replace("{{pascal}}", &name.to_upper_camel_case())
+                .replace("{{version}}", env!("CARGO_PKG_VERSION"))
         };
         let language = self.language.to_possible_value().expect("none is hidden");
         let templates =
@@ -75,7 +85,7 @@ impl NewArgs {
     }
 }
 
-/// Derives a project name that npm, pip, Maven and Compose all accept from a directory name.
+/// Derives a project name that Compose and every package manager accept from a directory name.
 fn name_of(folder: &str) -> Result<String, Failure> {
     let words = folder.split(|letter: char| !letter.is_ascii_alphanumeric());
     let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").to_lowercase();
@@ -92,9 +102,9 @@ fn name_of(folder: &str) -> Result<String, Failure> {
 fn copy(from: &Dir<'_>, to: &Path, fill: &dyn Fn(&str) -> String) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in from.entries() {
-        let name = entry.path().file_name().unwrap_or_default().to_string_lossy();
+        let name = fill(&entry.path().file_name().unwrap_or_default().to_string_lossy());
         match (entry, name.strip_suffix(".tmpl")) {
-            (DirEntry::Dir(folder), _) => copy(folder, &to.join(&*name), fill)?,
+            (DirEntry::Dir(folder), _) => copy(folder, &to.join(&name), fill)?,
             (DirEntry::File(file), Some(name)) => {
                 let name = if name == "gitignore" { ".gitignore" } else { name };
                 fs::write(to.join(name), fill(file.contents_utf8().unwrap_or_default()))?;

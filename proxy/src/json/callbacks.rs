@@ -126,7 +126,7 @@ impl RunningTurn {
             let _ = self.pending.subscribe().wait_for(|pending| !pending.contains(&index)).await;
         }
         self.exchange.suspend();
-        let reply = self.exchange.handle.call(call.into()).await;
+        let reply = self.exchange.handle.call_at(call.into()).await;
         self.pending.send_if_modified(|pending| pending.remove(&index));
         if self.pending.borrow().is_empty() {
             self.exchange.resume().await;
