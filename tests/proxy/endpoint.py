@@ -12,7 +12,7 @@ from processes import request
 
 
 def add(turn):
-    total = (turn["state"] or 0) + turn["argument"]
+    total = turn.get("state", 0) + turn["argument"]
     return {"state": total, "reply": total}
 
 

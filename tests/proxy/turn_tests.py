@@ -74,6 +74,18 @@ def test_a_repeated_turn_applies_its_nested_calls_once_in_any_order(node, endpoi
     assert [node.state(f"T/{key}") for key in ("k", "n0", "n1")] == ["paid", 5, 5]
 
 
+def test_concurrent_nested_calls_run_in_the_order_of_their_index(node, endpoint, start_proxy, threads):
+    def fan_out(turn):
+        def call(index):
+            return callback(turn, "call", index=index, type="T", key="b", action="add", argument=1)
+
+        return {"reply": [result["reply"] for _, result in threads.map(call, [2, 1, 0])]}
+
+    endpoint.actions["fan_out"] = fan_out
+    start_proxy().ready()
+    assert node.call("T/a/fan_out") == [3, 2, 1]
+
+
 def test_an_error_of_a_nested_call_can_be_propagated(node, endpoint, start_proxy):
     error = {"error": {"reason": "NO_FUNDS", "message": "too poor"}, "state": 1}
     call = {"index": 0, "type": "T", "key": "b", "action": "result", "argument": error}

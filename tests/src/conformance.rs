@@ -62,8 +62,8 @@ pub struct Scenario {
     pub run_scenario: fn(Fixture) -> ScenarioFuture,
     /// True if the scenario measures timing, and must therefore run alone.
     pub alone: bool,
-    /// True if the scenario needs an actor with protobuf state.
-    pub needs_protobuf: bool,
+    /// True if the scenario does not apply to a host behind `callboard proxy`.
+    pub is_grpc_only: bool,
 }
 
 impl Scenario {
@@ -76,11 +76,11 @@ impl Scenario {
 /// Lists a group's name, role and level, and then its scenarios as `"sentence" => function`.
 ///
 /// The sentence may be followed by `[Level]` if the scenario has another level than its group. After that comes `alone`
-/// if the scenario measures time, or `protobuf` if it needs protobuf state.
+/// if the scenario measures time, or `grpc` if it applies only to gRPC hosts.
 macro_rules! scenarios {
     (@flags) => { (false, false) };
     (@flags alone) => { (true, false) };
-    (@flags protobuf) => { (false, true) };
+    (@flags grpc) => { (false, true) };
     (@level $level:ident $($overridden:ident)?) => { $crate::conformance::selection::Level::$level };
     ($group:literal, $role:ident, $level:ident:
         $($name:literal $([$own:ident])? $($flag:ident)? => $function:path,)+) => {
@@ -91,7 +91,7 @@ macro_rules! scenarios {
             level: $crate::conformance::scenarios!(@level $($own)? $level),
             run_scenario: |fixture| Box::pin($function(fixture)),
             alone: $crate::conformance::scenarios!(@flags $($flag)?).0,
-            needs_protobuf: $crate::conformance::scenarios!(@flags $($flag)?).1,
+            is_grpc_only: $crate::conformance::scenarios!(@flags $($flag)?).1,
         },)+]
     };
 }
@@ -139,7 +139,7 @@ pub async fn run(
 ) -> Result<Summary, check::Failure> {
     let (chosen, omitted) = selection.scenarios();
     for scenario in &omitted {
-        print(&format!("omitted {} (--json-only)", scenario.title()));
+        print(&format!("omitted {} (--http-host)", scenario.title()));
     }
     check::ensure(!chosen.is_empty(), "no scenario matches the options")?;
     if chosen.iter().any(|scenario| scenario.role == Role::Host) {

@@ -6,13 +6,14 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use callboard_proto::{host::v1::TurnCall, types::v1::CallError};
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
 use super::{failure::Failure, result::target, value::Value};
 use crate::{
@@ -20,6 +21,9 @@ use crate::{
     exchange::Exchange,
     listener::{self, Request, Response},
 };
+
+/// How long a call waits for the call before it. Concurrent calls use separate connections, and can arrive in any order.
+const REORDER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The body of a POST to `CALLBACK_URL/call`.
 #[derive(Deserialize)]
@@ -40,13 +44,14 @@ pub(super) struct Call {
     request_id: Option<String>,
 }
 
-/// The response of `CALLBACK_URL/call`.
+/// The response of `CALLBACK_URL/call`. It is empty if the call succeeded without a value.
 #[derive(Serialize)]
-#[serde(rename_all = "lowercase")]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) enum CallResult {
-    Reply(Option<Value>),
-    Error(Failure),
+pub(super) struct CallResult {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reply: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<Failure>,
 }
 
 /// The running turns, by token. The host's credits bound their number.
@@ -59,6 +64,8 @@ pub(super) struct RunningTurn {
     pub(super) exchange: Exchange,
     /// The indexes of the calls that are waiting for their reply.
     pending: watch::Sender<HashSet<u32>>,
+    /// One more than the highest index that was sent to the node.
+    next_index: watch::Sender<u32>,
 }
 
 /// Keeps a turn's token valid until it is dropped.
@@ -75,8 +82,9 @@ impl Callbacks {
     }
 
     pub(super) fn grant(&self, exchange: Exchange) -> Grant<'_> {
-        let pending = watch::Sender::default();
-        let (turn, token) = (Arc::new(RunningTurn { exchange, pending }), rand::random());
+        let (pending, next_index) = Default::default();
+        let (turn, token) =
+            (Arc::new(RunningTurn { exchange, pending, next_index }), rand::random());
         self.turns.lock().insert(token, Arc::clone(&turn));
         Grant { turn, url: format!("{}/turns/{token:032x}", self.base_url), token, callbacks: self }
     }
@@ -110,8 +118,8 @@ impl Callbacks {
         };
         // The task completes the call even if the endpoint disconnects, so that the turn's bookkeeping stays correct.
         let result = match tokio::spawn(turn.call(call)).await {
-            Ok(Ok(reply)) => CallResult::Reply(reply),
-            Ok(Err(error)) => CallResult::Error(error.into()),
+            Ok(Ok(reply)) => CallResult { reply, error: None },
+            Ok(Err(error)) => CallResult { reply: None, error: Some(error.into()) },
             Err(_) => return refuse(StatusCode::GONE, "the proxy is stopping"),
         };
         listener::json(StatusCode::OK, &result)
@@ -126,7 +134,13 @@ impl RunningTurn {
             let _ = self.pending.subscribe().wait_for(|pending| !pending.contains(&index)).await;
         }
         self.exchange.suspend();
-        let reply = self.exchange.handle.call_at(call.into()).await;
+        let _ =
+            timeout(REORDER_TIMEOUT, self.next_index.subscribe().wait_for(|next| *next >= index))
+                .await;
+        // The first poll sends the call.
+        let (reply, ()) = tokio::join!(biased; self.exchange.handle.call_at(call.into()), async {
+            self.next_index.send_modify(|next| *next = index.saturating_add(1).max(*next));
+        });
         self.pending.send_if_modified(|pending| pending.remove(&index));
         if self.pending.borrow().is_empty() {
             self.exchange.resume().await;
@@ -168,5 +182,8 @@ impl From<Call> for TurnCall {
 }
 
 fn refuse(status: StatusCode, message: &str) -> Response {
-    listener::json(status, &CallResult::Error(invalid_request(message).into()))
+    listener::json(
+        status,
+        &CallResult { reply: None, error: Some(invalid_request(message).into()) },
+    )
 }

@@ -2,7 +2,9 @@
 
 use std::collections::HashMap;
 
+use base64::{Engine as _, prelude::BASE64_STANDARD};
 use callboard_proto::types::v1::{CallError, Retry};
+use prost_types::Any;
 use serde::{Deserialize, Serialize};
 
 use crate::errors::{FAILED_PRECONDITION, INTERNAL, INVALID_ARGUMENT, NOT_FOUND};
@@ -19,12 +21,23 @@ pub(super) struct Failure {
     code: Option<i32>,
     message: Option<String>,
     metadata: Option<HashMap<String, String>>,
+    details: Option<Vec<Detail>>,
     /// True if the call should be retried.
     retry: Option<bool>,
     retry_after_ms: Option<u32>,
     /// Shown to operators, but never to callers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) stack_trace: Option<String>,
+}
+
+/// A protobuf message that describes an error.
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Detail {
+    type_url: String,
+    /// The encoded message, in base64.
+    value: String,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Deserialize, Serialize)]
@@ -54,7 +67,14 @@ impl TryFrom<Failure> for CallError {
                 "`error.code` must be a gRPC status code from 1 to 16, not {code}"
             ));
         }
+        let details = from.details.into_iter().flatten().map(|Detail { type_url, value }| {
+            let value = BASE64_STANDARD
+                .decode(value)
+                .map_err(|_| "a `value` in `error.details` is not base64")?;
+            Ok(Any { type_url, value })
+        });
         Ok(Self {
+            details: details.collect::<Result<_, String>>()?,
             code,
             reason,
             message: from.message.unwrap_or_default(),
@@ -75,10 +95,13 @@ impl From<CallError> for Failure {
             (true, false) => FailureKind::Declared,
             (true, true) => FailureKind::Exception,
         };
+        let detail =
+            |Any { type_url, value }| Detail { type_url, value: BASE64_STANDARD.encode(value) };
         Self {
             kind: Some(kind),
             // A repeated turn makes its nested calls with the same request ids, so both kinds of retry are safe.
             retry: Some(matches!(from.retry(), Retry::Safe | Retry::SameId)),
+            details: Some(from.details.into_iter().map(detail).collect()),
             retry_after_ms: Some(from.retry_after_ms),
             reason: Some(from.reason),
             code: Some(from.code),

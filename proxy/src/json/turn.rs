@@ -13,8 +13,11 @@ use super::value::Value;
 pub(super) struct Turn<'a> {
     pub(super) actor: Actor<'a>,
     pub(super) action: &'a str,
+    /// Omitted if the call has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) argument: Option<&'a Value>,
-    /// Null for a new actor.
+    /// Omitted for a new actor.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) state: Option<&'a Value>,
     /// The version of the stored state; 0 if it has none.
     pub(super) state_version: u32,

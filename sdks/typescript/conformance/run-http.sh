@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Starts the JSON conformance types as an HTTP host behind `callboard proxy`.
-# Use it with `callboard-conformance --role host --json-only --level core,cluster,typed-state`.
+# Use it with `callboard-conformance --role host --http-host --level core,cluster,typed-state`.
 set -euo pipefail
 sdk=$(cd "$(dirname "$0")/.." && pwd)
 callboard=${CALLBOARD:-${CARGO_TARGET_DIR:-$sdk/../../target}/debug/callboard}

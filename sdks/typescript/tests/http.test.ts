@@ -82,7 +82,7 @@ function signed(body: string, key = SECRET, timestamp = Math.floor(Date.now() / 
 
 function turn(action: string, fields: object = {}): string {
   const actor = { system: "default", type: "Box", key: "k" };
-  return JSON.stringify({ actor, action, argument: null, state: null, tags: {}, metadata: {}, epoch: 1, revision: 1, timeout_ms: 0, ...fields });
+  return JSON.stringify({ actor, action, tags: {}, metadata: {}, epoch: 1, revision: 1, timeout_ms: 0, ...fields });
 }
 
 for (const [name, adapter] of [["requestListener", requestListener], ["fetchHandler", viaFetch]] as const) {
@@ -90,8 +90,9 @@ for (const [name, adapter] of [["requestListener", requestListener], ["fetchHand
     const node = await proxiedNode(await listen(adapter(options)));
     const ref = node.client.ref(box, '"state":{a/🙂');
     const value = { state: [2n ** 70n, new ExactNumber("0.12345678901234567890123")], argument: '\\"},"state":\\' };
+    await ref.put({ value: null });
+    assert.equal((await ref.get()).value, null);
     await ref.put({ value });
-    await assert.rejects(ref.put({ value: null }), /cannot store null as the whole state/);
     await assert.rejects(ref.crash(), { reason: "ACTION_ERROR", message: /cut/ });
     assert.deepEqual((await ref.get()).value, value);
     assert.equal(await ref.relay(2), 2);

@@ -19,7 +19,7 @@ const TURNS_OF_ACTOR: u64 = 10;
 const MESSAGES_MAX: usize = (ACTORS * TURNS_OF_ACTOR / 5) as usize;
 
 pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["batches", Host, Core:
-    "results of 1,000 turns of 100 actors are batched and ordered per actor" => thousand,
+    "results of 1,000 turns of 100 actors are batched and ordered per actor" grpc => thousand,
     "many single-turn messages are all answered" => single,
     "runs of the maximum size are accepted" => largest,
 ];

@@ -31,17 +31,17 @@ pub struct Selection {
     /// Test only this program
     #[arg(long)]
     role: Option<Role>,
-    /// Omit the scenarios that need protobuf state
+    /// Omit the scenarios that do not apply behind `callboard proxy`: protobuf state, and batching of results
     #[arg(long)]
-    json_only: bool,
+    http_host: bool,
 }
 
 impl Selection {
-    /// Returns the scenarios to run, and the scenarios that only `--json-only` excludes.
+    /// Returns the scenarios to run, and the scenarios that only `--http-host` excludes.
     #[must_use]
     pub fn scenarios(&self) -> (Vec<Scenario>, Vec<Scenario>) {
         let matching = super::all().into_iter().filter(|scenario| self.matches(scenario));
-        matching.partition(|scenario| !(self.json_only && scenario.needs_protobuf))
+        matching.partition(|scenario| !(self.http_host && scenario.is_grpc_only))
     }
 
     fn matches(&self, scenario: &Scenario) -> bool {
@@ -56,9 +56,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_options_combine_and_json_only_reports_what_it_omits() {
+    fn the_options_combine_and_http_host_reports_what_it_omits() {
         let levels = vec![Level::Cluster, Level::TypedState];
-        let selection = Selection { levels, role: Some(Role::Host), json_only: true, only: None };
+        let selection = Selection { levels, role: Some(Role::Host), http_host: true, only: None };
         let (chosen, omitted) = selection.scenarios();
         let has = |group| chosen.iter().any(|scenario| scenario.group == group);
         assert!(has("cluster") && has("versions") && !has("client failover") && !has("handshake"));

@@ -39,7 +39,7 @@ impl fmt::Display for Outcome {
 #[derive(Debug, Default)]
 pub struct Summary {
     pub(super) outcomes: Vec<Outcome>,
-    /// The scenarios that `--json-only` excluded.
+    /// The scenarios that `--http-host` excluded.
     pub(super) omitted: Vec<Scenario>,
 }
 

@@ -1,7 +1,6 @@
 /** Converts between the documents of the HTTP host protocol (docs/http-hosts.md) and the SDK's turn types. */
 import { create } from "@bufbuild/protobuf";
 
-import type { Binding } from "../binding.js";
 import { JSON_TYPE, payload } from "../codec.js";
 import type { CallError, Payload } from "../gen/callboard/type/v1/type_pb.js";
 import { CallErrorSchema, Retry } from "../gen/callboard/type/v1/type_pb.js";
@@ -16,8 +15,8 @@ import { objectText, rawField, valueText } from "./raw-json.js";
 interface TurnDocument {
   readonly actor: ActorAddress;
   readonly action: string;
-  readonly argument: unknown;
-  readonly state: unknown;
+  readonly argument?: unknown;
+  readonly state?: unknown;
   readonly state_version: number;
   readonly tags: Record<string, string>;
   readonly metadata: Record<string, string>;
@@ -37,6 +36,7 @@ interface ErrorDocument extends Pick<CallError, "code" | "reason" | "message" | 
   readonly kind: "declared" | "exception" | "platform";
   readonly retry: boolean;
   readonly retry_after_ms: number;
+  readonly details: readonly { type_url: string; value: string }[];
 }
 
 /** A turn that the proxy has sent. */
@@ -77,7 +77,7 @@ export function parseTurn(text: string): TurnRequest {
 }
 
 function fieldPayload<T>(text: string, parsed: T, name: keyof T & string, version = 0): Payload | undefined {
-  return parsed[name] === null ? undefined : payload(withVersion(JSON_TYPE, version), "", Buffer.from(rawField(text, name)));
+  return parsed[name] === undefined ? undefined : payload(withVersion(JSON_TYPE, version), "", Buffer.from(rawField(text, name)));
 }
 
 /**
@@ -88,16 +88,8 @@ function fieldPayload<T>(text: string, parsed: T, name: keyof T & string, versio
 export function resultText({ binding, replyMetadata }: Execution, reply: Payload | undefined, end: TurnCompletion): string {
   const { state, tags, workflow } = end;
   const plain = { reply_metadata: replyMetadata, tags, state_version: state && (binding.def.settings?.stateVersion ?? 0) };
-  const values = { reply: valueText(reply), state: state && stateText(binding, state) };
+  const values = { reply: valueText(reply), state: valueText(state) };
   return objectText(plain, workflow === undefined ? values : { ...values, ...workflowFields(workflow) });
-}
-
-function stateText(binding: Binding, state: Payload): string {
-  const text = valueText(state);
-  if (text === "null" && binding.state.show(binding.initial()) !== null) {
-    throw new TypeError("An HTTP host cannot store null as the whole state, because the next turn would get the initial state. Use a field.");
-  }
-  return text ?? "null";
 }
 
 function workflowFields({ effects, broadcasts, timers, next, ...flags }: TurnWorkflow): Record<string, string> {
@@ -126,7 +118,9 @@ function targetFields({ system, type, key }: ActorAddress): object {
 export function errorText(error: CallError, stackTrace?: string, replyMetadata?: Record<string, string>): string {
   const { code, reason, message, metadata } = error;
   const kind = error.crashed ? "exception" : error.fromActor ? "declared" : "platform";
-  const fields: ErrorDocument = { kind, code, reason, message, metadata, retry: error.retry === Retry.SAFE, retry_after_ms: error.retryAfterMs };
+  const details = error.details.map(({ typeUrl, value }) => ({ type_url: typeUrl, value: Buffer.from(value).toString("base64") }));
+  const retry = error.retry === Retry.SAFE;
+  const fields: ErrorDocument = { kind, code, reason, message, metadata, details, retry, retry_after_ms: error.retryAfterMs };
   return objectText({ error: { ...fields, stack_trace: stackTrace }, reply_metadata: replyMetadata });
 }
 
@@ -140,15 +134,19 @@ export function callText({ index, target, action, timeoutMs, metadata, requestId
   return objectText(plain, { argument: valueText(argument) });
 }
 
-/** Parses the response to a nested call. Throws if it has neither a reply nor an error. */
+/** Parses the response to a nested call. Throws if the text is another document, such as the error of a load balancer. */
 export function parseCallResult(text: string): CallOutcome {
   const result = JSON.parse(text) as { reply?: unknown; error?: ErrorDocument };
   if (result.error?.kind === undefined) {
+    if (!("reply" in result) && Object.keys(result).length > 0) {
+      throw new TypeError("it has neither a reply nor an error");
+    }
     return { case: "reply", value: fieldPayload(text, result, "reply") };
   }
   const { kind, retry, retry_after_ms: retryAfterMs, ...fields } = result.error;
+  const details = fields.details.map(({ type_url: typeUrl, value }) => ({ typeUrl, value: Buffer.from(value, "base64") }));
   const origin = { fromActor: kind !== "platform", crashed: kind === "exception" };
   // The protocol has one retry flag. After a platform error, the call may have been applied.
   const advice = origin.fromActor ? Retry.SAFE : Retry.SAME_ID;
-  return { case: "error", value: create(CallErrorSchema, { ...fields, ...origin, retry: retry ? advice : Retry.NEVER, retryAfterMs }) };
+  return { case: "error", value: create(CallErrorSchema, { ...fields, ...origin, details, retry: retry ? advice : Retry.NEVER, retryAfterMs }) };
 }
