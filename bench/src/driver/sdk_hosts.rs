@@ -25,7 +25,7 @@ struct List {
 pub(crate) struct SdkHost {
     /// The language's display name.
     pub(crate) name: String,
-    /// The program and its arguments. It runs in the driver's working directory, with `CALLBOARD_SERVER` and `CALLBOARD` set.
+    /// The program and its arguments. It runs in the driver's directory, with `CALLBOARD_SERVER` and `CALLBOARD` set.
     command: Vec<String>,
     /// The actor type to call.
     #[serde(rename = "type")]
