@@ -16,7 +16,7 @@ down: ## Stop the cluster of `make up` and delete its data, certificates and key
 	@docker/compose.sh down --volumes --remove-orphans
 	@rm -rf docker/access docker/env.sh
 
-packages: ## Build release packages in target/packages; PARTS="npm pypi maven deb image" selects them, BINARY=FILE uses a prebuilt binary
+packages: ## Build release packages in target/packages; PARTS="npm pypi maven go rust elixir dotnet deb image" selects them, BINARY=FILE uses a prebuilt binary
 	@packaging/build.sh $(if $(BINARY),--binary "$(BINARY)") $(if $(OUT),--out "$(OUT)") $(if $(FAST),--fast) $(PARTS)
 
 test: ## Run the core test suites, or the suites in TIER="NAME ..."; the core needs no root, Docker or database server

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Builds the release packages for this machine's platform. docs/install.md lists the files.
 #
-#   packaging/build.sh [--binary FILE] [--out FOLDER] [--fast] [npm] [pypi] [maven] [deb] [image]
+#   packaging/build.sh [--binary FILE] [--out FOLDER] [--fast] [npm] [pypi] [maven] [go] [rust] [elixir] [dotnet] [deb] [image]
 #
 # Without --binary, compiles the `dist` profile. --fast uses light compression. If no package is named, builds all of
-# them, but skips the .deb without dpkg and the image without a running Docker engine. The build runs in a copy of the
+# them, but skips those whose tool is missing: dpkg, dotnet or a running Docker engine. The build runs in a copy of the
 # repository, so the SDK directories are not modified.
 set -euo pipefail
 umask 022
@@ -86,7 +86,16 @@ part_maven() {
   cp "$java/sdk/target/callboard-sdk-$version"{,-sources,-javadoc}.jar "$group/callboard-sdk/$version/"
   local file
   for file in "$group"/*/"$version"/*; do sha1sum <"$file" | cut -d' ' -f1 >"$file.sha1"; done
+  "$java/spring-boot-starter/package.sh" "$made/maven"
 }
+
+part_go() { "$source/sdks/go/package.sh" "$made"; }
+
+part_rust() { "$source/sdks/rust/package.sh" "$made"; }
+
+part_elixir() { "$source/sdks/elixir/package.sh" "$made"; }
+
+part_dotnet() { CARGO_TARGET_DIR=$target "$source/sdks/dotnet/package.sh" "$made"; }
 
 part_deb() {
   local tree=$work/deb share=$work/deb/usr/share own=$root/packaging/deb architecture
@@ -137,23 +146,25 @@ while [ $# -gt 0 ]; do
     --binary) binary=$(realpath -e "${2:?--binary needs a file}") && shift || fail "the file given with --binary does not exist" ;;
     --out) out=${2:?--out needs a folder} && shift ;;
     --fast) level=1 deb_compression=gzip ;;
-    npm | pypi | maven | deb | image) parts+=("$1") ;;
-    *) fail "unknown argument $1; expected --binary FILE, --out FOLDER, --fast, npm, pypi, maven, deb or image" ;;
+    npm | pypi | maven | go | rust | elixir | dotnet | deb | image) parts+=("$1") ;;
+    *) fail "unknown argument $1; expected --binary FILE, --out FOLDER, --fast, npm, pypi, maven, go, rust, elixir, dotnet, deb or image" ;;
   esac
   shift
 done
 if [ ${#parts[@]} -eq 0 ]; then
-  parts=(npm pypi maven)
+  parts=(npm pypi maven go rust elixir)
+  if command -v dotnet micromamba >/dev/null; then parts+=(dotnet); else echo "dotnet: NOT BUILT: the .NET SDK is not installed" >&2; fi
   if command -v dpkg-deb >/dev/null; then parts+=(deb); else echo "deb: NOT BUILT: dpkg-deb is not installed" >&2; fi
   if docker info >/dev/null 2>&1; then parts+=(image); else echo "image: NOT BUILT: no Docker engine is reachable" >&2; fi
 fi
-[ "${parts[*]}" = maven ] || find_binary
+needs_binary() { [[ ${parts[*]} =~ npm|pypi|deb|image ]]; }
+! needs_binary || find_binary
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 source=$work/source
 "$root/packaging/copy.sh" "$source"
-[ "${parts[*]}" = maven ] || write_notices
+! needs_binary || write_notices
 mkdir -p "$out"
 for part in "${parts[@]}"; do
   began=$SECONDS

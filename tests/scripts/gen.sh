@@ -20,13 +20,18 @@ generate_python() { sdks/python/gen.sh "$@"; }
 
 generate_java() { sdks/java/gen.sh "$@"; }
 
+generate_rust() { sdks/rust/gen.sh "$@"; }
+
+# Needs Go, so the suite `sdk_go` checks these files.
+generate_go() { sdks/go/gen.sh; }
+
 generate_reference() { python3 -B tests/scripts/reference.py "$@"; }
 
 # The suite `console` compares these files with their source.
 generate_console() { tests/scripts/console.sh build; }
 
-steps=(typescript python java reference)
-[ "${1:-}" = --check ] || steps+=(console)
+steps=(typescript python java rust reference)
+[ "${1:-}" = --check ] || steps+=(go console)
 
 failed=0
 for step in "${steps[@]}"; do

@@ -120,7 +120,7 @@ use_program() {
 check_build() {
   (cd "$root" && cargo build --quiet --locked --bin callboard)
   strip -o callboard "$target/debug/callboard"
-  make --no-print-directory -C "$root" packages BINARY="$PWD/callboard" OUT="$PACKAGES" FAST=1 PARTS="npm pypi maven deb"
+  make --no-print-directory -C "$root" packages BINARY="$PWD/callboard" OUT="$PACKAGES" FAST=1 PARTS="npm pypi maven go rust elixir deb"
   rm callboard
 }
 
