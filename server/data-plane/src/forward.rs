@@ -125,9 +125,11 @@ impl PendingForward {
             CallError::new(ErrorKind::OutcomeUnknown, text).retry_after(100)
         })?);
         let to = std::mem::replace(&mut self.routed.call.reply_to, ReplyTo::Discard);
-        let call = outcome_call(to, self.routed.call.deadline, request_id);
-        let (key_hash, shard) = (key_hash(&actor.key), actor_type.view.shard_of(&actor.key));
-        let key = actor.key.to_string();
+        let pool_permit = actor_type.chain_step_permit(&request_id);
+        let key = pool_permit.as_ref().map_or_else(|| actor.key.to_string(), |permit| permit.key());
+        let mut call = outcome_call(to, self.routed.call.deadline, request_id);
+        call.pool_permit = pool_permit;
+        let (key_hash, shard) = (key_hash(&key), actor_type.view.shard_of(&key));
         self.routed = RoutedCall { actor_type, key, key_hash, shard, call };
         (self.returns, self.not_before) = (0, Tick(0));
         (self.sent, self.refreshed) = (true, false);

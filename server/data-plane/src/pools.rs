@@ -30,8 +30,8 @@ pub struct Pool {
 pub struct PoolPermit {
     pool: Arc<Pool>,
     number: u32,
-    /// True if another instance has already rejected the call.
-    pub(crate) moved: bool,
+    /// True if the call cannot move to another instance, because it has moved once or is a step of a pipe or forward.
+    pub(crate) pinned: bool,
 }
 
 /// The criteria for choosing an instance.
@@ -56,7 +56,7 @@ impl Pool {
         if let Some(calls) = self.calls.get(number as usize) {
             calls.fetch_add(1, Ordering::Relaxed);
         }
-        PoolPermit { pool: Arc::clone(self), number, moved: false }
+        PoolPermit { pool: Arc::clone(self), number, pinned: false }
     }
 
     /// Chooses an instance, skipping those for which `barred` returns true. The criteria, most important first, are:

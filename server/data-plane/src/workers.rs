@@ -23,6 +23,7 @@ use crate::{
     call::{Call, Payload, StreamedMessage},
     catalog::{Catalog, CatalogReader, TypeRuntime, TypeShard},
     channels::Publication,
+    deliveries::OUTCOME_ACTION,
     deliveries::machine::Page,
     insight::{LiveTrace, Sampler},
     pools::PoolPermit,
@@ -101,6 +102,9 @@ impl RoutedCall {
             return Err(Box::new((call, error)));
         }
         match actor_type.acquire_pool_permit(key, call.pool_request(node)) {
+            Ok(Some(_)) if call.hops.is_some() || call.action == OUTCOME_ACTION => {
+                call.pool_permit = actor_type.chain_step_permit(&call.request_id);
+            }
             Ok(Some(permit)) => call.pool_permit = Some(permit),
             Ok(None) => {}
             Err(error) => return Err(Box::new((call, error))),

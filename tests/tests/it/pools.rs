@@ -19,6 +19,7 @@ use callboard_tests::{
     local::{
         ScriptedHost,
         caller::{Caller, actor, call, json, text},
+        flow::{serve_workflows, workflow_type},
         host::{Definition, definition, result, state_of},
     },
     mesh::Mesh,
@@ -100,6 +101,20 @@ async fn sequential_calls_use_one_instance_on_one_node() {
         answered.await.expect("no panic").expect("answered");
     }
     assert!(!caller.state(actor("Pool", "")).await.expect("read").exists);
+}
+
+#[tokio::test]
+async fn a_pipe_to_a_pool_returns_the_pools_reply_on_every_node() {
+    let mesh = Mesh::start(2).await;
+    for node in [1, 2] {
+        serve_workflows(mesh.host(node, pool(0, 4)).await);
+        serve_workflows(mesh.host(node, workflow_type("Flow", Durability::Durable)).await);
+    }
+    let caller = mesh.caller(1).await;
+    for key in 0..24 {
+        let piped = call("Flow", &key.to_string(), "pipe", &format!("Pool//work {key}"));
+        assert_eq!(text(&caller.invoke(piped).await.expect("answered")), format!("{key},"));
+    }
 }
 
 #[tokio::test]

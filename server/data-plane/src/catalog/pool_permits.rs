@@ -1,6 +1,6 @@
 //! Assigns calls to the instances of a pooled type.
 
-use callboard_types::{ActorId, CallError, ErrorKind, Kind, NodeId, ShardOwner};
+use callboard_types::{ActorId, CallError, ErrorKind, Kind, NodeId, ShardOwner, shard::shard_of};
 
 use super::TypeRuntime;
 use crate::pools::{PoolPermit, PoolRequest};
@@ -48,6 +48,16 @@ impl TypeRuntime {
         }
     }
 
+    /// Returns a permit for the instance that runs the step of a pipe or forward with this request id, or `None` if the
+    /// type is not a pool. The step and the `$outcome` call that fetches its reply are routed separately, possibly by
+    /// different nodes, so the choice depends only on the id.
+    pub(crate) fn chain_step_permit(&self, request_id: &str) -> Option<PoolPermit> {
+        let (pool, count) = (self.pool()?, u32::try_from(self.instances().len()).ok()?);
+        let mut permit = pool.acquire(shard_of(request_id, count.max(1)));
+        permit.pinned = true;
+        Some(permit)
+    }
+
     /// Returns the owners of the instances that the pool may use. The pool may have shrunk since it was first
     /// registered.
     fn instances(&self) -> &[ShardOwner] {
@@ -65,18 +75,17 @@ impl TypeRuntime {
     }
 
     /// Returns a permit for a different instance of the pool, after the first choice turned out to have a full mailbox.
-    /// Returns `None` if the call has already been moved once, or if there is no other instance.
+    /// Returns `None` if the call is pinned to its instance, or if there is no other instance.
     pub(crate) fn other_pool_permit(
         &self,
         node: NodeId,
-        acquire_pool_permit: &PoolPermit,
+        permit: &PoolPermit,
     ) -> Option<PoolPermit> {
-        let pool = self.pool().filter(|_| !acquire_pool_permit.moved)?;
+        let pool = self.pool().filter(|_| !permit.pinned)?;
         let request = PoolRequest { node, asynchronous: false, chain: &[] };
-        let number = pool
-            .choose(self.instances(), request, |number| number == acquire_pool_permit.number())?;
+        let number = pool.choose(self.instances(), request, |number| number == permit.number())?;
         let mut other = pool.acquire(number);
-        other.moved = true;
+        other.pinned = true;
         Some(other)
     }
 }
