@@ -42,7 +42,9 @@ func (c *Client) newRetrier(ctx context.Context, timeout time.Duration, requestI
 
 // times returns the values of created_at_ms, age_ms and timeout_ms for the next attempt.
 func (r *retrier) times() (int64, *uint64, uint32) {
-	return r.started.UnixMilli(), new(uint64(time.Since(r.started).Milliseconds())), max(1, millis32(time.Until(r.deadline)))
+	// The monotonic clock stops while the machine sleeps, and the node must reject a retry that is too old.
+	age := max(time.Since(r.started), time.Since(r.started.Round(0)))
+	return r.started.UnixMilli(), new(uint64(age.Milliseconds())), max(1, millis32(time.Until(r.deadline)))
 }
 
 // next returns the delay before the next attempt, or the request's final error.

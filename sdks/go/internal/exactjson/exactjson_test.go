@@ -112,6 +112,9 @@ func TestUnknownFieldsStayWithTheirElement(t *testing.T) {
 		{"renamed or replaced", stored, base, `[{"id":3,"n":1},{"id":2,"n":1}]`, rejected},
 		{"one of two twins removed", `[{"a":1,"x":7},{"a":1,"x":8}]`, `[{"a":1},{"a":1}]`, `[{"a":1}]`, rejected},
 		{"replaced without unknown fields", `[ {"a": 1, "b": null} ]`, `[{"a":1}]`, `[{"a":2}]`, `[{"a":2}]`},
+		{"entity replaced", `{"p":{"id":1,"refunded":true}}`, `{"p":{"id":1}}`, `{"p":{"id":2}}`, `{"p":{"id":2}}`},
+		{"id is not first", `[{"n":1,"id":1,"x":1}]`, `[{"n":1,"id":1}]`, `[{"n":1,"id":2},{"n":2,"id":1}]`, `[{"n":1,"id":2},{"n":2,"id":1,"x":1}]`},
+		{"other letter case", `{"amount":1,"x":1}`, `{"Amount":1}`, `{"Amount":2}`, `{"amount":2,"x":1}`},
 		{"entry deleted", `{"a":{"x":1},"b":{"x":2}}`, `{"a":{},"b":{}}`, `{"b":{}}`, `{"b":{"x":2}}`},
 		{"untouched digits", `{"a":0.10000000000000000001}`, `{"a":0.1}`, `{"a":0.1,"b":1}`, `{"a":0.10000000000000000001,"b":1}`},
 	} {

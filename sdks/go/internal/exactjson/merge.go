@@ -2,7 +2,9 @@ package exactjson
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -24,7 +26,11 @@ func merge(stored, base, changed jsontext.Value) (jsontext.Value, *pathError) {
 	case bytes.Equal(base, changed) && kind != '{' && kind != '[':
 		return stored, nil
 	case kind == '{':
-		return mergeObjects(parseObject(stored), parseObject(base), parseObject(changed))
+		before, after := parseObject(base), parseObject(changed)
+		if id := before.id(); id != "" && id != after.id() { // another entity has taken the object's place
+			return changed, nil
+		}
+		return mergeObjects(parseObject(stored), before, after)
 	case kind == '[':
 		return mergeLists(children(stored), children(base), children(changed))
 	}
@@ -63,12 +69,41 @@ func parseObject(value jsontext.Value) object {
 	return o
 }
 
+// id returns the value of the field "id", or "" if it is missing or unset.
+func (o object) id() string {
+	for _, name := range o.names {
+		if strings.EqualFold(name, "id") && !slices.Contains([]string{"null", "0", `""`}, string(o.values[name])) {
+			return string(o.values[name])
+		}
+	}
+	return ""
+}
+
+// respell renames the fields that the decoder matched to a field of base in another letter case. It returns their
+// original names.
+func (o object) respell(base object) map[string]string {
+	missing, original := map[string]string{}, map[string]string{}
+	for _, name := range base.names {
+		if o.values[name] == nil {
+			missing[strings.ToLower(name)] = name
+		}
+	}
+	for i, name := range o.names {
+		if declared, found := missing[strings.ToLower(name)]; found && base.values[name] == nil {
+			o.names[i], o.values[declared], original[declared] = declared, o.values[name], name
+		}
+	}
+	return original
+}
+
 func enclose(open byte, parts [][]byte, end byte) jsontext.Value {
 	return slices.Concat([]byte{open}, bytes.Join(parts, []byte{','}), []byte{end})
 }
 
 func mergeObjects(stored, base, changed object) (jsontext.Value, *pathError) {
 	var fields [][]byte
+	// The stored spelling is kept, because a host in another language may depend on it.
+	original := stored.respell(base)
 	add := func(name string, value []byte) {
 		quoted, _ := jsontext.AppendQuote(nil, name) // the decoder has validated it
 		fields = append(fields, append(append(quoted, ':'), value...))
@@ -78,7 +113,7 @@ func mergeObjects(stored, base, changed object) (jsontext.Value, *pathError) {
 		if err != nil {
 			return nil, err.under(".%s", name)
 		}
-		add(name, value)
+		add(cmp.Or(original[name], name), value)
 	}
 	for _, name := range stored.names {
 		if base.values[name] == nil && changed.values[name] == nil {
@@ -96,6 +131,7 @@ func hasUnknown(stored, base jsontext.Value) bool {
 	case bytes.Equal(stored, base) || stored.Kind() != base.Kind():
 	case stored.Kind() == '{':
 		all, known := parseObject(stored), parseObject(base)
+		all.respell(known)
 		return slices.ContainsFunc(all.names, func(name string) bool { return hasUnknown(all.values[name], known.values[name]) })
 	case stored.Kind() == '[':
 		all, known := children(stored), children(base)
@@ -109,14 +145,14 @@ func hasUnknown(stored, base jsontext.Value) bool {
 }
 
 // mergeLists finds the origin of each element. Go values have no identity, so an element is recognised by its whole
-// content, or else by its first field. If unknown fields could end up on the wrong element, the change is rejected.
+// content, its id or its first field. If unknown fields could end up on the wrong element, the change is rejected.
 func mergeLists(stored, base, changed [][]byte) (jsontext.Value, *pathError) {
 	if len(stored) != len(base) { // a set type has removed duplicates
 		return enclose('[', changed, ']'), nil
 	}
 	m := matching{base: base, changed: changed, origin: map[int]int{}, used: map[int]bool{}}
 	m.pair(func(element []byte) string { return string(element) }, len(base))
-	m.pair(firstField, 1)
+	m.pair(identity, 1)
 	for i := range stored {
 		// An old element without a match was removed, unless a new element has no match either.
 		if !m.used[i] && len(m.origin) < len(changed) && hasUnknown(stored[i], base[i]) {
@@ -136,9 +172,9 @@ func mergeLists(stored, base, changed [][]byte) (jsontext.Value, *pathError) {
 	return enclose('[', changed, ']'), nil
 }
 
-func firstField(element []byte) string {
+func identity(element []byte) string {
 	if parts := children(element); element[0] == '{' && len(parts) > 0 {
-		return string(parts[0]) + string(parts[1])
+		return cmp.Or(parseObject(element).id(), string(parts[0])+string(parts[1]))
 	}
 	return ""
 }
