@@ -1,6 +1,6 @@
 //! Keeps a set of types registered with the nodes. New types get a new host, and the old host is then drained.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use callboard::raw::{self, BoxFuture, Handler, Host, HostOptions, Mode, TurnInput, TurnOutput};
 use callboard_proto::types::v1::{ActorTypeDefinition, CallError};
@@ -13,6 +13,8 @@ use crate::{Error, Settings};
 const CREDITS_PER_TURN: u32 = 4;
 const CREDITS_MIN: u32 = 1_024;
 const CREDITS_MAX: u32 = 65_536;
+/// How long running turns may take at shutdown. It is the time limit of a Spawn action.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A [`Handler`] that can fail with `?`.
 pub(crate) trait RunTurn: Send + Sync + 'static {
@@ -63,6 +65,7 @@ impl Hosting {
             connection: settings.connection.clone(),
             mode: if settings.sidecar { Mode::Sidecar } else { Mode::Cluster },
             credits: credits.clamp(CREDITS_MIN, CREDITS_MAX),
+            drain_timeout: DRAIN_TIMEOUT,
             sdk_name: "callboard-proxy".to_owned(),
             runtime: format!("{:.100}", settings.endpoint.to_string()),
             ..HostOptions::default()

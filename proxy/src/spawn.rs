@@ -49,6 +49,8 @@ pub struct Options {
     pub registration_file: Option<PathBuf>,
     /// True to end after the registration, without running a turn or accepting a call.
     pub register_only: bool,
+    /// True to lift the size limit for Spawn's Node SDK, which does not need it on Bun.
+    pub large_requests: bool,
 }
 
 pub(crate) struct SpawnProxy {

@@ -111,6 +111,14 @@ def test_a_row_that_cannot_be_imported_is_named_and_stops_everything(node, app, 
     assert node.state("Till", SYSTEM) == 7
 
 
+def test_two_rows_for_one_actor_are_refused(node, app, database):
+    database.fill([("a", JSON_TYPE, encode({1: total})) for total in "12"])
+    app.register()
+    result = run_import(node, database, "--parent", "Cart", "--on-conflict", "replace")
+    assert "several rows" in result.stderr
+    assert node.state("Cart/a", SYSTEM) is None
+
+
 def test_the_guide_migrates_a_node_application(node, database):
     database.fill([("cart-1", JSON_TYPE, ENCRYPTED)], "spawn-system")
     page = (ROOT / "docs/migrating-from-spawn.md").read_text().replace("Cart", "RelaySpawn")

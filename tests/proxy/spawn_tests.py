@@ -16,6 +16,7 @@ from spawn import (
     POOLED,
     PROJECTION,
     SYSTEM,
+    UNNAMED,
     Message,
     SpawnError,
     encode,
@@ -68,12 +69,40 @@ def test_spawned_actors_are_found_by_name_after_the_proxy_restarts(node, app):
         assert failure(app.invoke, "d", "add")[0] == ACTOR_NOT_FOUND
 
 
-def test_an_actor_can_be_spawned_from_a_revision(app):
+def deactivate(node, actor):
+    actors = ["-o", "json", "--system", SYSTEM, "actors"]
+    node.run(*actors, "deactivate", actor)
+    eventually(lambda: not json.loads(node.run(*actors, "get", actor))["active"])
+
+
+def test_a_revision_applies_only_to_an_actor_that_is_not_in_memory(node, app):
     app.register()
     for amount in (1, 10, 100):
         app.invoke("a", "add", amount, ref="Cart")
-    app.spawn("a", "Cart", "?revision=2")
-    assert app.invoke("a", "get") == 11
+    deactivate(node, "Cart/a")
+    for expected in (1011, 2011):
+        app.spawn("a", "Cart", "?revision=2")
+        assert app.invoke("a", "add", 1000) == expected
+
+
+def test_idle_spawned_actors_keep_their_timers_and_subscriptions(node, app):
+    meter = app.actor("Meter", UNNAMED, timers={1: 300, 2: {1: "add"}})
+    meter[3][4] = {1: {1: 10}}  # deactivate after 10 ms
+    app.register(meter, app.actor("Cart", UNNAMED, channels={1: "news", 2: "add"}))
+    app.spawn("m", "Meter")
+    app.invoke("a", "add", 1, ref="Cart")
+    deactivate(node, "Cart/a")
+    request(f"http://{node.address}/v1/channels/news?system={SYSTEM}", b"10")
+    eventually(lambda: node.state("Cart/a", SYSTEM) == 11)
+    eventually(lambda: (node.state("Meter/m", SYSTEM) or 0) >= 5)
+
+
+def test_an_effect_can_use_the_name_that_an_earlier_effect_spawned(node, app):
+    effects = [{1: invocation("a", "add", 1, ref="Cart")}, {1: invocation("a", "add", 10)}]
+    app.actions["both"] = lambda _: result(workflow={1: effects})
+    app.register()
+    app.invoke("Till", "both")
+    eventually(lambda: node.state("Cart/a", SYSTEM) == 11)
 
 
 def test_a_call_with_an_idempotency_key_is_applied_once(app):
@@ -177,9 +206,12 @@ def test_truncated_requests_are_errors_that_the_sdks_can_read(app):
 
 
 def test_the_node_sdk_is_not_sent_more_than_it_can_read(app):
+    app.actions["grow"] = lambda _: result("x" * 70_000)
     app.register(sdk="nodejs_sdk")
     assert "Node SDK" in failure(app.invoke, "Till", "add", "x" * 70_000)[1]
     assert app.turns == []
+    assert "new state" in failure(app.invoke, "Till", "grow")[1]
+    assert app.invoke("Till", "add", 1) == 1
 
 
 def test_a_refused_registration_names_the_actor_and_can_be_corrected(app):

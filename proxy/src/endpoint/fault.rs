@@ -99,7 +99,7 @@ impl Fault {
         CallError {
             code,
             reason: reason.to_owned(),
-            message: format!("{}. The turn changed nothing", self.describe(url)),
+            message: format!("{}. The actor's state is unchanged", self.describe(url)),
             retry: if retry_after_s.is_some() { Retry::Safe } else { Retry::Never }.into(),
             retry_after_ms: retry_after_s.unwrap_or_default() * 1_000,
             from_actor: true,

@@ -10,15 +10,16 @@ use prost::Message as _;
 use prost_types::Any;
 
 use super::{
-    DIRECTORY_TYPE,
+    DIRECTORY_TYPE, Options,
     value::JSON_TYPES,
     wire::{self, ActorState, Channel, RegistrationRequest},
 };
 
 /// Spawn's time limit for an action and for a call, in milliseconds.
 pub(super) const TIMEOUT_MS: u32 = 60_000;
-/// The idle timeout of a stateless named subscriber, which receives messages only while it is in memory: ten years.
-const SUBSCRIBER_IDLE_MS: u64 = 10 * 365 * 86_400_000;
+/// The idle timeout of an actor whose timers or subscriptions work only while it is in memory: ten years. In Spawn,
+/// they continue after a deactivation.
+const RESIDENT_IDLE_MS: u64 = 10 * 365 * 86_400_000;
 
 /// The registered application.
 #[derive(Clone, Default)]
@@ -51,19 +52,19 @@ impl Application {
     pub(super) fn read(
         request: RegistrationRequest,
         default_system: &str,
-        history_revisions: u32,
+        options: &Options,
     ) -> Result<Self, String> {
         let registered = request.actor_system.ok_or("the registration has no actor system")?;
         let mut types = BTreeMap::new();
         for actor in registered.registry.unwrap_or_default().actors.into_values() {
-            let definition = definition(&actor, history_revisions)?;
+            let definition = definition(&actor, options.history_revisions)?;
             let initial = actor.state.unwrap_or_default();
             types.insert(definition.name.clone(), ActorType { definition, initial });
         }
         let info = request.service_info.unwrap_or_default();
         let text = [info.service_name, info.service_runtime, info.support_library_name].join(" ");
         let sdk = match text.to_lowercase() {
-            text if text.contains("nodejs") => Sdk::Node,
+            text if text.contains("nodejs") && !options.large_requests => Sdk::Node,
             text if ["java", "jvm", "jdk"].iter().any(|word| text.contains(word)) => Sdk::Java,
             _ => Sdk::Other,
         };
@@ -91,6 +92,11 @@ impl ActorType {
     /// Returns the state of a new actor. Spawn's Java SDK registers an empty `Any`, but cannot read one.
     pub(super) fn initial_state(&self) -> Option<Any> {
         self.initial.state.clone().filter(|state| *state != Any::default())
+    }
+
+    /// Returns true if the actors are never deactivated for being idle.
+    pub(super) fn is_resident(&self) -> bool {
+        self.definition.idle_timeout_ms == RESIDENT_IDLE_MS
     }
 
     pub(super) fn has_action(&self, name: &str) -> bool {
@@ -122,10 +128,10 @@ fn definition(actor: &wire::Actor, history_revisions: u32) -> Result<ActorTypeDe
     let timers: Vec<_> = actor.timer_actions.iter().map(timer).collect();
     let actions = actor.actions.iter().map(|action| action.name.clone());
     let actions: BTreeSet<_> = actions.chain(timers.iter().map(|it| it.action.clone())).collect();
-    let deliver = if is_durable && kind == Kind::Named { Deliver::Every } else { Deliver::Active };
+    let deliver = if is_durable { Deliver::Every } else { Deliver::Active };
     let subscriptions = subscriptions(&name, actor, &actions, deliver);
-    let idle_timeout_ms = if kind == Kind::Named && !is_durable && !subscriptions.is_empty() {
-        SUBSCRIBER_IDLE_MS
+    let idle_timeout_ms = if !timers.is_empty() || (!is_durable && !subscriptions.is_empty()) {
+        RESIDENT_IDLE_MS
     } else {
         let timeout = settings.deactivation.and_then(|strategy| strategy.timeout);
         timeout.and_then(|timeout| timeout.ms.try_into().ok()).unwrap_or_default()

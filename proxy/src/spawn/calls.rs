@@ -3,7 +3,8 @@
 use callboard::raw;
 use callboard_proto::{
     control::v1::{
-        RestoreActorRequest, actors_service_client::ActorsServiceClient, restore_actor_request::At,
+        GetActorRequest, RestoreActorRequest, actors_service_client::ActorsServiceClient,
+        restore_actor_request::At,
     },
     gateway::v1::{
         GetStateRequest, InvokeMode, InvokeRequest, SpawnRequest,
@@ -47,10 +48,7 @@ impl Calls<'_> {
         let (system, name, parent) = request.target().map_err(invalid_request)?;
         let actor = self.directory.resolve(self.application, system, name, parent).await?;
         let own = self.application.find(&actor.system, &actor.r#type);
-        if own.is_some_and(|own| own.is_keyed()) {
-            // The next call may omit the parent, even if this one has not run yet.
-            self.directory.bind(&actor).await?;
-        }
+        self.directory.record(self.application, &actor).await?;
         let call = to_call(&mut request, actor.clone(), own.is_some())?;
         let is_sync = call.mode() == InvokeMode::Sync;
         let result =
@@ -92,9 +90,18 @@ impl Calls<'_> {
         }
         for wire::ActorId { name, system, parent } in actors {
             let actor = self.directory.resolve(self.application, &system, &name, &parent).await?;
-            // Check the parent first, because a misspelt one would stay in the directory.
-            if !self.application.find(&actor.system, &actor.r#type).is_some_and(|it| it.is_keyed())
-            {
+            if revision > 0 {
+                self.restore(&actor, revision).await?;
+            }
+            let activates = match self.application.find(&actor.system, &actor.r#type) {
+                // Timers start with the activation. A cached actor may be the one whose turn makes this request.
+                Some(own) if own.is_keyed() => {
+                    own.is_resident() && !self.directory.is_cached(&actor)
+                }
+                // Check the parent, because a misspelt one would stay in the directory.
+                _ => true,
+            };
+            if activates {
                 self.activate(&actor).await?;
             }
             let bound = self.directory.bind(&actor).await?;
@@ -103,14 +110,6 @@ impl Calls<'_> {
                     "the actor {name:?} was already spawned from {bound:?}; choose another name"
                 );
                 return Err(rejection(FAILED_PRECONDITION, "NAME_TAKEN", message));
-            }
-            if revision > 0 {
-                let request =
-                    RestoreActorRequest { actor: Some(actor), at: Some(At::Revision(revision)) };
-                let restore = |channel, request| async {
-                    ActorsServiceClient::new(channel).restore_actor(request).await
-                };
-                self.client.rpc(request, restore).await?;
             }
         }
         Ok(())
@@ -134,6 +133,24 @@ impl Calls<'_> {
         Ok(wire::ActorState { tags: stored.tags, state })
     }
 
+    /// Restores an actor unless it is in memory. Spawn applies a revision only at activation, and its SDKs repeat the
+    /// request for every reference to the actor.
+    async fn restore(&self, actor: &ActorId, revision: u64) -> Result<(), CallError> {
+        let request = GetActorRequest { actor: Some(actor.clone()), ..GetActorRequest::default() };
+        let get =
+            |channel, request| async { ActorsServiceClient::new(channel).get_actor(request).await };
+        if self.client.rpc(request, get).await?.actor.is_some_and(|actor| actor.active) {
+            return Ok(());
+        }
+        let request =
+            RestoreActorRequest { actor: Some(actor.clone()), at: Some(At::Revision(revision)) };
+        let restore = |channel, request| async {
+            ActorsServiceClient::new(channel).restore_actor(request).await
+        };
+        let options = raw::RpcOptions { at_most_once: true, timeout: None };
+        Ok(self.client.rpc_with(options, request, restore).await.map(drop)?)
+    }
+
     async fn activate(&self, actor: &ActorId) -> Result<(), CallError> {
         let request = SpawnRequest { actors: vec![actor.clone()] };
         let spawn =
@@ -151,7 +168,9 @@ impl InvocationRequest {
         let id = id.ok_or("the InvocationRequest must name an actor and an action")?;
         let system =
             self.system.as_ref().map(|system| &system.name).filter(|name| !name.is_empty());
-        let parent = if self.register_ref.is_empty() { &id.parent } else { &self.register_ref };
+        // Spawn's Go SDK puts the actor's own name in `register_ref`.
+        let has_no_ref = self.register_ref.is_empty() || self.register_ref == id.name;
+        let parent = if has_no_ref { &id.parent } else { &self.register_ref };
         Ok((system.unwrap_or(&id.system), &id.name, parent))
     }
 

@@ -82,6 +82,22 @@ impl Directory {
         })
     }
 
+    /// Binds an actor of one of the application's unnamed types, so that later calls can omit the parent.
+    pub(super) async fn record(
+        &self,
+        application: &Application,
+        actor: &ActorId,
+    ) -> Result<(), CallError> {
+        if application.find(&actor.system, &actor.r#type).is_some_and(|own| own.is_keyed()) {
+            self.bind(actor).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_cached(&self, actor: &ActorId) -> bool {
+        self.cache.lock().contains_key(&(actor.system.clone(), actor.key.clone()))
+    }
+
     /// Records an actor under its key, unless that name is taken. Returns the type that has the name.
     pub(super) async fn bind(&self, actor: &ActorId) -> Result<String, CallError> {
         Ok(self.ask(&actor.system, &actor.key, Some(&actor.r#type)).await?.unwrap_or_default())

@@ -120,14 +120,15 @@ impl Registrar {
 
     async fn apply(&self, request: RegistrationRequest) -> Result<(), Error> {
         let previous = self.application();
-        let application =
-            Application::read(request, &previous.system, self.options.history_revisions);
+        let application = Application::read(request, &previous.system, &self.options);
         let application = Arc::new(application.map_err(Error::Settings)?);
         let system = application.system.clone();
         if system != previous.system || !self.directory_hosting.is_serving() {
             self.directory_hosting.register(directory::registration(&system)).await?;
         }
         let types: Vec<_> = application.types.values().map(|it| it.definition.clone()).collect();
+        // Turns start as soon as a node accepts the types, and their calls need the application.
+        self.application.send_replace(Arc::clone(&application));
         if types.is_empty() {
             self.hosting.withdraw("the application has no actors".to_owned());
         } else {
@@ -142,7 +143,6 @@ impl Registrar {
                 if self.options.register_only { NeverRun.into_handler() } else { handler };
             self.hosting.register(Registration { system, version: None, types, handler }).await?;
         }
-        self.application.send_replace(application);
         Ok(())
     }
 }

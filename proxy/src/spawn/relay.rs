@@ -31,6 +31,8 @@ const INIT_ACTIONS: [&str; 4] = ["init", "Init", "setup", "Setup"];
 const CALL_ID: &str = "callboard-call-id";
 /// The largest request for Spawn's Node SDK, in bytes. Node reads 64 KiB at a time, including the headers.
 const NODE_REQUEST_BYTES_MAX: usize = 63 << 10;
+/// The largest state for that SDK. It leaves space for a later call that shrinks the state.
+const NODE_STATE_BYTES_MAX: usize = 61 << 10;
 /// How long a killed process may keep its port open after its connections have closed.
 const EXIT_DELAY: Duration = Duration::from_millis(100);
 
@@ -48,10 +50,8 @@ impl RunTurn for Relay {
         let own =
             self.application.find(&actor.system, &actor.r#type).filter(|it| it.has_action(action));
         let own = own.ok_or_else(|| unknown_action(&actor.r#type, action))?;
-        if own.is_keyed() {
-            // A native caller can create the actor, and Spawn's SDKs must then find it by name.
-            self.directory.bind(actor).await.map_err(directory_failed)?;
-        }
+        // A native caller can create the actor, and Spawn's SDKs must then find it by name.
+        self.directory.record(&self.application, actor).await.map_err(directory_failed)?;
         let body = self.invocation(own, input)?;
         let response = self.send(input, body).await.and_then(|body| read_response(&body));
         let (context, response) = response.map_err(|fault| fault.into_error(&self.endpoint.url))?;
@@ -59,6 +59,8 @@ impl RunTurn for Relay {
         let is_new = input.state.is_none();
         let state = context.state.and_then(value::to_payload);
         let state = state.or_else(|| value::to_payload(own.initial_state().filter(|_| is_new)?));
+        let bytes = state.as_ref().map_or(0, |state| state.data.len());
+        self.check_size("the new state", bytes, NODE_STATE_BYTES_MAX)?;
         // Several SDKs never return the tags, so no tags means no change.
         let tags = if context.tags.is_empty() { tags(own, input) } else { context.tags };
         let workflow = response.workflow.filter(|_| !INIT_ACTIONS.contains(&action.as_str()));
@@ -114,16 +116,20 @@ impl Relay {
             caller,
         };
         let body = invocation.encode_to_vec();
-        if self.application.sdk == Sdk::Node && body.len() > NODE_REQUEST_BYTES_MAX {
-            let message = format!(
-                "the state and the argument have {} bytes together, but the endpoint {} uses Spawn's Node SDK, which \
-                 crashes above {NODE_REQUEST_BYTES_MAX} bytes; the call was not run",
-                body.len(),
-                self.endpoint.url
-            );
-            return Err(rejection(INVALID_ARGUMENT, "PAYLOAD_TOO_LARGE", message));
-        }
+        self.check_size("the state with the argument", body.len(), NODE_REQUEST_BYTES_MAX)?;
         Ok(body.into())
+    }
+
+    fn check_size(&self, what: &str, bytes: usize, limit: usize) -> Result<(), CallError> {
+        if self.application.sdk != Sdk::Node || bytes <= limit {
+            return Ok(());
+        }
+        let message = format!(
+            "{what} has {bytes} bytes, but the endpoint {} uses Spawn's Node SDK, which can read only {limit}. If the \
+             application runs on Bun, start the proxy with --large-requests",
+            self.endpoint.url
+        );
+        Err(rejection(INVALID_ARGUMENT, "PAYLOAD_TOO_LARGE", message))
     }
 
     fn spawn_id(&self, ActorId { system, r#type, key }: &ActorId) -> wire::ActorId {
@@ -203,10 +209,10 @@ impl Relay {
         let is_itself =
             parent.is_empty() && name == own.name && (system.is_empty() || system == own.system);
         let parent = if is_itself { &own.parent } else { parent };
-        self.directory
-            .resolve(&self.application, system, name, parent)
-            .await
-            .map_err(directory_failed)
+        let target = self.directory.resolve(&self.application, system, name, parent).await;
+        let target = target.map_err(directory_failed)?;
+        self.directory.record(&self.application, &target).await.map_err(directory_failed)?;
+        Ok(target)
     }
 }
 

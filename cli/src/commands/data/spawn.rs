@@ -59,6 +59,8 @@ pub(super) struct SpawnReader<'a> {
     cipher: Cipher,
     /// The kinds of the registered types, by system and name.
     kinds: HashMap<String, BTreeMap<String, Kind>>,
+    /// The types under which each name has occurred, by system and name.
+    seen: HashMap<(String, String), Vec<String>>,
     page: std::vec::IntoIter<Snapshot>,
     batch: Batch,
     rows: u64,
@@ -89,6 +91,7 @@ impl<'a> SpawnReader<'a> {
             snapshots,
             cipher,
             kinds,
+            seen: HashMap::new(),
             page,
             batch,
             rows: 0,
@@ -157,9 +160,18 @@ impl<'a> SpawnReader<'a> {
         if !self.selection.has(&id, &tags) {
             return Ok(Vec::new());
         }
+        let types = self.seen.entry((id.system.clone(), id.key.clone())).or_default();
+        if types.contains(&id.r#type) {
+            let message = "the table has several rows for this actor, from different parents";
+            return Err(Failure::new(Exit::Conflict, "DUPLICATE_ACTOR", message).advice(
+                "separate them by their state's message with --parent, or delete the outdated row in a copy of the table",
+            ));
+        }
+        types.push(id.r#type.clone());
+        let has_entry = types.len() == 1 && kinds.contains_key(DIRECTORY_TYPE);
         let value = self.cipher.decrypt(row.data).map_err(Failure::usage)?;
         let state = to_payload(Any { type_url: row.data_type, value });
-        let entry = parent.filter(|_| kinds.contains_key(DIRECTORY_TYPE)).map(|parent| ActorData {
+        let entry = parent.filter(|_| has_entry).map(|parent| ActorData {
             actor: Some(ActorId { r#type: DIRECTORY_TYPE.to_owned(), ..id.clone() }),
             state: Some(directory_entry(parent)),
             tags: HashMap::new(),

@@ -61,6 +61,10 @@ pub(crate) struct ProxyOptions {
     /// Register the Spawn application's types and exit, without running any action. Do this before `callboard import`
     #[arg(long, requires = "spawn")]
     register_only: bool,
+
+    /// Send requests above 63 KiB to Spawn's Node SDK. It can read them on Bun, but crashes on Node
+    #[arg(long, requires = "spawn")]
+    large_requests: bool,
 }
 
 // === impl ProxyOptions ===
@@ -122,6 +126,7 @@ impl ProxyOptions {
             variable("PROXY_ACTOR_SYSTEM_NAME").unwrap_or_else(|| SPAWN_SYSTEM.to_owned());
         settings.concurrency = self.concurrency.unwrap_or(SPAWN_CONCURRENCY_DEFAULT);
         settings.dialect = Dialect::Spawn(spawn::Options {
+            large_requests: self.large_requests,
             register_only: self.register_only,
             history_revisions: self.revisions,
             registration_file: self.registration_file.clone(),
