@@ -1,0 +1,123 @@
+defmodule Callboard.Context do
+  @moduledoc """
+  Describes the running turn.
+
+    * `:system`, `:type`, `:key`, `:tags` - the actor and its tags.
+    * `:caller` - the calling actor as `%{system: _, type: _, key: _}`, or `nil` for a client.
+    * `:principal`, `:metadata` - the original caller's identity, and the call's metadata.
+    * `:request_id`, `:attempt`, `:created_at` - the call, which may be attempted several times.
+    * `:idempotency_key` - the key to pass to external services.
+    * `:epoch`, `:revision` - together, a fencing token for writes to external systems.
+  """
+
+  alias Callboard.{Error, HTTP, JSON, Request}
+
+  @copied ~w(tags metadata request_id attempt idempotency_key epoch revision)a
+  @heartbeat_timeout 5_000
+  @concurrent_calls 32
+
+  # The callback URL in :private is a credential.
+  @derive {Inspect, except: [:private]}
+  defstruct @copied ++ [:system, :type, :key, :caller, :principal, :created_at, :private]
+
+  @type t :: %__MODULE__{}
+
+  @doc "Returns the current time, which `Callboard.Test.advance/2` can move."
+  @spec now(t()) :: DateTime.t()
+  def now(ctx), do: DateTime.add(DateTime.utc_now(), ctx.private.clock_offset, :millisecond)
+
+  @doc "Restarts the turn's timeout. Call it regularly during a long job."
+  @spec heartbeat(t()) :: :ok | {:error, Error.t()}
+  def heartbeat(ctx) do
+    with {:ok, _body} <- post(ctx, "/heartbeat", "", HTTP.deadline(@heartbeat_timeout)), do: :ok
+  end
+
+  @doc """
+  Makes nested calls, #{@concurrent_calls} at a time, and returns their results in order.
+  The options are those of `Callboard.call/3`, and apply to every call.
+  """
+  @spec call_many(t(), [{Callboard.actor(), Callboard.request()}], keyword()) :: [
+          Callboard.result()
+        ]
+  def call_many(ctx, calls, opts \\ []) do
+    calls
+    |> Enum.map(fn {actor, request} -> number(ctx, Request.new(actor, request), opts) end)
+    |> Task.async_stream(&send_call(ctx, &1, opts),
+      max_concurrency: @concurrent_calls,
+      timeout: :infinity
+    )
+    |> Enum.map(fn {:ok, result} -> result end)
+  end
+
+  @doc false
+  @spec call(t(), map(), keyword()) :: Callboard.result()
+  def call(ctx, call, opts), do: send_call(ctx, number(ctx, call, opts), opts)
+
+  @doc false
+  @spec new(map()) :: t()
+  def new(turn) do
+    %__MODULE__{
+      caller: turn["caller"] && actor(turn["caller"]),
+      principal: turn["metadata"]["callboard-principal"],
+      created_at: DateTime.from_unix!(turn["created_at_ms"] || 0, :millisecond),
+      private: %{
+        pid: self(),
+        url: turn["callback_url"],
+        clock_offset: turn["clock_offset_ms"] || 0
+      }
+    }
+    |> struct!(actor(turn["actor"]))
+    |> struct!(for field <- @copied, do: {field, turn[Atom.to_string(field)]})
+  end
+
+  defp actor(json), do: %{system: json["system"], type: json["type"], key: json["key"]}
+
+  # A repeated turn must give each call the same index. Tasks would race for the indexes.
+  defp number(ctx, call, opts) do
+    if ctx.private.pid != self(),
+      do:
+        raise(ArgumentError, "a task cannot make nested calls; use Callboard.Context.call_many/3")
+
+    opts = Keyword.validate!(opts, [:timeout, :idempotency_key, :metadata, :system, :as])
+    metadata = Request.strings(opts[:metadata], "metadata")
+    index = Process.get({__MODULE__, :index}, 0)
+    Process.put({__MODULE__, :index}, index + 1)
+
+    Map.merge(call, %{
+      index: index,
+      system: opts[:system],
+      timeout_ms: opts[:timeout],
+      request_id: opts[:idempotency_key],
+      metadata: metadata
+    })
+  end
+
+  # The proxy enforces the timeouts of the call and of the turn.
+  defp send_call(ctx, call, opts) do
+    with {:ok, body} <- post(ctx, "/call", JSON.encode(call), :infinity) do
+      case JSON.parse(body) do
+        {:ok, %{"error" => %{} = error}} -> {:error, Error.from_proxy(error)}
+        {:ok, %{} = result} -> Request.reply(result["reply"], opts[:as])
+        _other -> failed("the response is not a JSON object")
+      end
+    end
+  end
+
+  defp post(ctx, path, body, deadline) do
+    uri = URI.parse(ctx.private.url)
+
+    case HTTP.request(HTTP.origin(uri), {"POST", uri.path <> path, [], body}, deadline) do
+      {:ok, status, _headers, body} when status in 200..299 -> {:ok, body}
+      {:ok, status, _headers, body} -> rejected(status, JSON.parse(body))
+      {:error, reason} -> failed("#{uri.host}:#{uri.port}: #{HTTP.describe(reason)}")
+    end
+  end
+
+  defp rejected(_status, {:ok, %{"error" => %{} = error}}), do: {:error, Error.from_proxy(error)}
+  defp rejected(status, _body), do: failed("HTTP status #{status}")
+
+  defp failed(cause) do
+    message = "a request to the proxy failed (#{cause}); check its --callback-url"
+    {:error, Error.platform(:unavailable, "CONNECTION_LOST", message, retry: true)}
+  end
+end

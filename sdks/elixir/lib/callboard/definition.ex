@@ -1,0 +1,103 @@
+defmodule Callboard.Definition do
+  @moduledoc false
+  # The validated options of an actor module, and its entry in the manifest.
+
+  alias Callboard.JSON
+
+  @times ~w(idle_timeout turn_timeout snapshot_interval outcomes history_age pause pause_max)a
+  @type_settings ~w(name kind durability state_version timers subscriptions idle_timeout
+                    turn_timeout snapshot_interval outcomes history_age history_revisions
+                    mailbox_limit shards pool_min pool_max speculation_off)a
+  @action_settings ~w(name read_only internal turn_timeout speculation_off retry)a
+
+  defstruct [:module, :name, :initial, :state_type, :version, :pooled?, :actions, :manifest]
+
+  @type t :: %__MODULE__{}
+
+  @spec new(module()) :: t()
+  def new(module) do
+    {own, settings} = Keyword.split(options(module), [:state, :calls, :casts])
+
+    actions =
+      actions(module, :handle_call, own[:calls]) ++ actions(module, :handle_cast, own[:casts])
+
+    entries = Enum.map(actions, & &1.manifest)
+
+    validate(%__MODULE__{
+      module: module,
+      name: name(module),
+      initial: own[:state],
+      state_type: state_type(own[:state]),
+      version: settings[:state_version] || 0,
+      pooled?: settings[:kind] == :pooled,
+      actions: index(actions, "action"),
+      manifest: settings |> manifest(@type_settings) |> Map.put(:actions, entries)
+    })
+  rescue
+    error in [ArgumentError, Callboard.ValueError] ->
+      reraise ArgumentError, "invalid actor #{inspect(module)}: #{error.message}", __STACKTRACE__
+  end
+
+  @spec name(module() | String.t()) :: String.t()
+  def name(name) when is_binary(name) and name != "", do: name
+
+  def name(module),
+    do: options(module)[:name] || raise(ArgumentError, "the option :name is required")
+
+  @doc "Builds a map by name, and rejects duplicates."
+  @spec index([map()], String.t()) :: %{optional(String.t()) => map()}
+  def index(items, noun) do
+    Map.new(Enum.group_by(items, &to_string(&1.name)), fn
+      {name, [item]} -> {name, item}
+      {name, _several} -> raise ArgumentError, "the #{noun} #{name} is declared twice"
+    end)
+  end
+
+  defp options(module) do
+    if exports?(module, :__callboard_actor__, 0),
+      do: module.__callboard_actor__(),
+      else: raise(ArgumentError, "#{inspect(module)} is not a module that uses Callboard.Actor")
+  end
+
+  defp validate(type) do
+    JSON.dump!(type.initial, "state", type.state_type)
+    type
+  end
+
+  defp state_type(%module{__unknown__: _}), do: module
+  defp state_type(_json), do: :any
+
+  defp actions(module, callback, declared) do
+    for {name, opts} <- with_options(declared) do
+      exports?(module, callback, 3) or raise ArgumentError, "#{name} needs #{callback}/3"
+      {argument, opts} = Keyword.pop(opts, :argument, :any)
+      manifest = manifest([name: name] ++ opts, @action_settings)
+      %{name: name, callback: callback, argument: argument, manifest: manifest}
+    end
+  end
+
+  defp manifest(opts, allowed), do: opts |> Keyword.validate!(allowed) |> Map.new(&setting/1)
+
+  defp setting({name, ms}) when name in @times, do: {"#{name}_ms", to_timeout(ms)}
+
+  defp setting({:retry, opts}),
+    do: {:retry, manifest(opts, ~w(attempts_max pause pause_max reasons)a)}
+
+  defp setting({:timers, timers}),
+    do:
+      {:timers,
+       Enum.map(timers, fn {name, ms} -> %{action: name, interval_ms: to_timeout(ms)} end)}
+
+  defp setting({:subscriptions, channels}) do
+    entries = for {name, opts} <- with_options(channels), do: [channel: name] ++ opts
+    {:subscriptions, Enum.map(entries, &manifest(&1, [:channel, :action, :deliver]))}
+  end
+
+  defp setting(other), do: other
+
+  defp with_options(items), do: Enum.map(items || [], &if(is_tuple(&1), do: &1, else: {&1, []}))
+
+  defp exports?(module, name, arity),
+    do:
+      is_atom(module) and Code.ensure_loaded?(module) and function_exported?(module, name, arity)
+end

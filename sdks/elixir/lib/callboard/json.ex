@@ -1,0 +1,37 @@
+defmodule Callboard.JSON do
+  @moduledoc false
+  # Converts between text, JSON trees and users' values. A parsed tree holds every non-integer as
+  # a Callboard.Number, because only the declared type decides whether it becomes a float.
+
+  alias Callboard.JSON.{Dump, Load}
+  alias Callboard.Number
+
+  @spec parse(binary()) :: {:ok, term()} | :error
+  def parse(text) do
+    # The last of two equal keys wins, as in the node.
+    object = fn pairs, acc -> {Map.new(Enum.reverse(pairs)), acc} end
+
+    case :json.decode(text, nil, %{null: nil, float: &%Number{text: &1}, object_finish: object}) do
+      {tree, nil, ""} -> {:ok, tree}
+      _trailing_text -> :error
+    end
+  catch
+    :error, _reason -> :error
+  end
+
+  @spec encode(term()) :: binary()
+  def encode(tree), do: tree |> :json.encode(&encode/2) |> IO.iodata_to_binary()
+
+  defp encode(nil, _encoder), do: "null"
+  defp encode(%Number{text: text}, _encoder), do: text
+  defp encode(value, encoder), do: :json.encode_value(value, encoder)
+
+  @doc "Converts a value to a tree. `name` starts the path in an error."
+  @spec dump!(term(), String.t(), Callboard.Struct.type()) :: term()
+  def dump!(value, name, type \\ :message), do: Dump.dump(type, value, [name])
+
+  @doc "Converts a tree to a value. `unknown` says what to do with undeclared fields."
+  @spec load!(term(), String.t(), Callboard.Struct.type(), :keep | :reject) :: term()
+  def load!(tree, name, type \\ :any, unknown \\ :keep),
+    do: Load.load(type, tree, [name], unknown)
+end

@@ -1,0 +1,82 @@
+defmodule Callboard.JSON.Load do
+  @moduledoc false
+  # Converts a JSON tree to a value of a declared type. It never creates an atom.
+
+  import Callboard.JSON.Scalar, only: [is_scalar: 1]
+  import Callboard.ValueError, only: [raise_at: 2]
+  alias Callboard.{JSON.Scalar, Number, Struct}
+
+  @spec load(Struct.type(), term(), list(), :keep | :reject) :: term()
+  def load(:any, json, _path, _unknown), do: untyped(json)
+  def load({:optional, _type}, nil, _path, _unknown), do: nil
+  def load({:optional, type}, json, path, unknown), do: load(type, json, path, unknown)
+  def load(_type, nil, path, _unknown), do: raise_at(path, "is required")
+
+  def load(type, json, path, _unknown) when is_scalar(type) do
+    case Scalar.load(type, json) do
+      {:ok, value} -> value
+      :error -> raise_at(path, "must be #{Scalar.describe(type)}")
+    end
+  end
+
+  def load({:list, type}, json, path, unknown) when is_list(json),
+    do: Enum.with_index(json, &load(type, &1, [&2 | path], unknown))
+
+  def load({:set, type}, json, path, unknown),
+    do: MapSet.new(load({:list, type}, json, path, unknown))
+
+  def load({:map, keys, values}, json, path, unknown) when is_non_struct_map(json) do
+    map =
+      Map.new(json, fn {name, value} ->
+        path = [name | path]
+        {load(keys, key(keys, name), path, unknown), load(values, value, path, unknown)}
+      end)
+
+    if map_size(map) == map_size(json), do: map, else: raise_at(path, "has a key twice")
+  end
+
+  def load(module, json, path, unknown) do
+    cond do
+      match?({:list, _type}, module) -> raise_at(path, "must be an array")
+      not is_non_struct_map(json) -> raise_at(path, "must be an object (#{inspect(module)})")
+      Struct.typed?(module) -> load_struct(module, json, path, unknown)
+      true -> raise_at(path, "has the unknown type #{inspect(module)}")
+    end
+  end
+
+  defp load_struct(module, json, path, unknown) do
+    {fields, rest} =
+      Enum.map_reduce(module.__callboard_fields__(), json, fn {field, type, default}, json ->
+        name = Atom.to_string(field)
+
+        if default != nil and not is_map_key(json, name),
+          do: {{field, default}, json},
+          else: {{field, load(type, json[name], [name | path], unknown)}, Map.delete(json, name)}
+      end)
+
+    if unknown == :reject and rest != %{},
+      do: raise_at([hd(Map.keys(rest)) | path], "is not a field of #{inspect(module)}")
+
+    struct!(module, [{:__unknown__, rest} | fields])
+  end
+
+  defp key(type, name) when type in [:integer, :float, :boolean] do
+    case Callboard.JSON.parse(name) do
+      {:ok, json} -> json
+      :error -> name
+    end
+  end
+
+  defp key(_type, name), do: name
+
+  defp untyped(%Number{} = number) do
+    case Number.to_float(number) do
+      {:ok, float} -> float
+      :error -> number
+    end
+  end
+
+  defp untyped(json) when is_list(json), do: Enum.map(json, &untyped/1)
+  defp untyped(json) when is_map(json), do: Map.new(json, fn {k, v} -> {k, untyped(v)} end)
+  defp untyped(json), do: json
+end

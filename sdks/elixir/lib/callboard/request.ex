@@ -1,0 +1,35 @@
+defmodule Callboard.Request do
+  @moduledoc false
+  # Converts the parts of a call to the protocol's fields, for clients, turns and side effects.
+
+  alias Callboard.{Definition, Error, JSON}
+
+  @spec new(Callboard.actor(), Callboard.request()) :: map()
+  def new(actor, request), do: Map.merge(target(actor), action(request))
+
+  @spec action(Callboard.request()) :: map()
+  def action({name, argument}),
+    do: Map.put(action(name), :argument, JSON.dump!(argument, "argument"))
+
+  def action(name) when is_atom(name) or is_binary(name), do: %{action: to_string(name)}
+  def action(_other), do: raise(ArgumentError, "a request must be action or {action, argument}")
+
+  @spec strings(Enumerable.t() | nil, String.t()) :: %{optional(String.t()) => String.t()}
+  def strings(pairs, name), do: JSON.dump!(Map.new(pairs || []), name, {:map, :message, :string})
+
+  @spec reply(term(), Callboard.Struct.type() | nil) :: Callboard.result()
+  def reply(json, type) do
+    {:ok, JSON.load!(json, "reply", type || :any)}
+  rescue
+    error in Callboard.ValueError ->
+      {:error, Error.platform(:internal, "BAD_RESPONSE", "the call ran, but #{error.message}")}
+  end
+
+  defp target({type, key}) when is_binary(key) and key != "",
+    do: %{type: Definition.name(type), key: JSON.dump!(key, "key", :string)}
+
+  defp target({_type, key}),
+    do: raise(ArgumentError, "an actor's key must be a non-empty string, got: #{inspect(key)}")
+
+  defp target(type), do: %{type: Definition.name(type)}
+end

@@ -1,0 +1,50 @@
+defmodule Callboard.Retry do
+  @moduledoc false
+  # Repeats a client's request until its deadline, and moves to the next node when one fails.
+
+  alias Callboard.{Client, Error, HTTP}
+
+  @first_pause 20
+  @max_pause 2_000
+  # A node deduplicates for 10 minutes, so a later retry could apply a call twice.
+  @retry_window :timer.minutes(9)
+  @node_failures ~w(CONNECTION_LOST TLS_FAILED SHUTTING_DOWN LEASE_LOST NOT_OWNER STORE_UNAVAILABLE)
+
+  @doc "Calls `attempt` with a node until it succeeds. Only a request without effects may omit the deadline."
+  @spec run(Client.t(), HTTP.deadline(), (HTTP.origin() -> Callboard.result())) ::
+          Callboard.result()
+  def run(client, :infinity, attempt), do: run(client, :infinity, attempt, @first_pause)
+
+  def run(client, deadline, attempt),
+    do: run(client, min(deadline, HTTP.deadline(@retry_window)), attempt, @first_pause)
+
+  defp run(client, deadline, attempt, backoff) do
+    index = :atomics.get(client.current, 1)
+
+    with {:error, error} <- attempt.(Enum.at(client.origins, index)) do
+      # Concurrent calls that fail on the same node move on by only one node.
+      if error.kind == :platform and error.reason in @node_failures,
+        do:
+          :atomics.compare_exchange(
+            client.current,
+            1,
+            index,
+            rem(index + 1, length(client.origins))
+          )
+
+      pause = max(error.retry_after, Enum.random(div(backoff, 2)..backoff))
+
+      if error.retry and pause < HTTP.remaining(deadline) do
+        Process.sleep(pause)
+        run(client, deadline, attempt, min(backoff * 2, @max_pause))
+      else
+        {:error, final(error)}
+      end
+    end
+  end
+
+  defp final(%Error{kind: :platform, reason: "CONNECTION_LOST"} = error),
+    do: %{error | code: :deadline_exceeded, reason: "DEADLINE_EXCEEDED"}
+
+  defp final(error), do: error
+end

@@ -1,0 +1,156 @@
+defmodule Callboard.Turn do
+  @moduledoc false
+  # Runs one turn in its own process, and converts every outcome to the protocol's result.
+
+  require Logger
+  alias Callboard.{Context, Definition, Effects, Error, JSON, Scope, State}
+
+  @text_limit 8_000
+
+  # The worker's function ends with an exit, which also stops the tasks that are linked to it.
+  @dialyzer {:no_return, run: 3}
+
+  @doc "Returns the encoded result. Kills the turn if the caller receives the message `cancel`."
+  @spec run(Definition.t() | nil, map(), term()) :: {:ok, binary()} | :cancelled
+  def run(type, turn, cancel) do
+    tag = make_ref()
+    {pid, monitor} = Scope.spawn_owned(fn -> exit({:shutdown, {tag, contain(type, turn)}}) end)
+
+    receive do
+      {:DOWN, ^monitor, :process, _pid, {:shutdown, {^tag, result}}} ->
+        {:ok, result}
+
+      {:DOWN, ^monitor, :process, _pid, reason} ->
+        {:ok, crashed(turn, :exit, reason, [])}
+
+      ^cancel ->
+        Process.demonitor(monitor, [:flush])
+        Process.exit(pid, :kill)
+        :cancelled
+    end
+  end
+
+  defp contain(type, turn) do
+    JSON.encode(execute(type, turn))
+  catch
+    kind, reason -> crashed(turn, kind, reason, __STACKTRACE__)
+  end
+
+  defp execute(type, %{"action" => "$check"} = turn) when type != nil do
+    with {:ok, _state} <- read_state(type, turn, :reject), do: %{}
+  end
+
+  defp execute(%{actions: actions} = type, %{"action" => name} = turn)
+       when is_map_key(actions, name) do
+    action = actions[name]
+    ctx = Context.new(turn)
+    Scope.put(ctx)
+
+    with {:ok, old} <- read_state(type, turn, :keep),
+         {:ok, argument} <- read_argument(action, turn),
+         {:ok, reply, new, effects} <-
+           invoke(type.module, action.callback, [{action.name, argument}, ctx, old]) do
+      result = Effects.put(reply, effects)
+
+      if turn["read_only"],
+        do: read_only(result, turn, old, new),
+        else: Map.merge(result, State.write!(type, turn, old, new))
+    end
+  end
+
+  defp execute(_type, turn) do
+    message = "this host has no action #{turn["action"]} of the type #{turn["actor"]["type"]}"
+    failure(Error.platform(:not_found, "UNKNOWN_ACTION", message))
+  end
+
+  defp read_state(type, turn, unknown) do
+    {:ok, State.read!(type, turn, unknown)}
+  catch
+    kind, reason ->
+      message = "cannot read the state: #{summary(kind, reason, __STACKTRACE__)}"
+      trace = Exception.format(kind, reason, __STACKTRACE__)
+      failure(Error.platform(:internal, "STATE_UNREADABLE", message), trace)
+  end
+
+  defp read_argument(action, turn) do
+    {:ok, JSON.load!(turn["argument"], "argument", action.argument)}
+  rescue
+    error in Callboard.ValueError -> invalid_argument(error.message)
+  end
+
+  defp invoke(module, callback, arguments) do
+    returned(apply(module, callback, arguments))
+  rescue
+    error in Error ->
+      failure(error)
+
+    error in FunctionClauseError ->
+      if match?([{^module, ^callback, ^arguments, _location} | _], __STACKTRACE__),
+        do: invalid_argument("no clause of #{inspect(module)}.#{callback}/3 matches the call"),
+        else: reraise(error, __STACKTRACE__)
+  end
+
+  defp returned({:reply, reply, state}), do: returned({:reply, reply, state, []})
+  defp returned({:noreply, state}), do: {:ok, %{}, state, []}
+  defp returned({:noreply, state, effects}) when is_list(effects), do: {:ok, %{}, state, effects}
+  defp returned({:error, %Error{} = error}), do: failure(error)
+
+  defp returned({:reply, reply, state, effects}) when is_list(effects),
+    do: {:ok, %{reply: JSON.dump!(reply, "reply")}, state, effects}
+
+  defp returned(_other) do
+    raise "an action must return {:reply, reply, state} or {:noreply, state}, " <>
+            "each with an optional list of effects, or {:error, %Callboard.Error{}}"
+  end
+
+  defp read_only(result, turn, old, new) do
+    {kept, effects} = Map.split(result, [:reply, :reply_metadata])
+    if effects[:pipe] || effects[:forward], do: raise("a read-only action cannot pipe or forward")
+    changes = if old === new, do: [], else: [State.changed_path(old, new)]
+
+    for change <- changes ++ Map.keys(effects),
+        do: Logger.warning("#{label(turn)} is read-only; discarded #{inspect(change)}")
+
+    kept
+  end
+
+  defp invalid_argument(message),
+    do: failure(Error.platform(:invalid_argument, "INVALID_ARGUMENT_PAYLOAD", message))
+
+  defp crashed(turn, kind, reason, stack) do
+    trace = printable(Exception.format(kind, reason, stack))
+    # The prefix keeps a caller's text from forging a log line.
+    Logger.error(String.replace("#{label(turn)} failed\n#{trace}", "\n", "\n  | "))
+    error = %Error{kind: :exception, code: :internal, message: summary(kind, reason, stack)}
+    JSON.encode(failure(error, trace))
+  end
+
+  defp failure(error, trace \\ nil),
+    do: %{error: Map.put(Error.to_proxy(error), "stack_trace", trace && printable(trace))}
+
+  # Callers receive this line. Exceptions such as MatchError would print the state, so only a
+  # literal message is passed on.
+  defp summary(:error, reason, stack) do
+    case Exception.normalize(:error, reason, stack) do
+      %{message: text} = error when is_binary(text) and not is_map_key(error, :term) ->
+        text |> printable() |> String.split("\n") |> hd()
+
+      %module{} ->
+        "uncaught #{inspect(module)}; see `callboard failures`"
+    end
+  end
+
+  defp summary(kind, _reason, _stack), do: "uncaught #{kind}; see `callboard failures`"
+
+  defp printable(text) do
+    text
+    |> binary_slice(0, @text_limit)
+    |> String.replace_invalid()
+    |> String.replace(~r/[^\P{Cc}\n]|[\p{Zl}\p{Zp}]/u, &URI.encode/1)
+    |> String.trim_trailing()
+  end
+
+  defp label(%{"actor" => actor} = turn) do
+    "#{actor["type"]}/#{inspect(actor["key"])} #{turn["action"]} (attempt #{turn["attempt"]})"
+  end
+end
