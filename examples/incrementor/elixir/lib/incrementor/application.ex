@@ -1,0 +1,10 @@
+defmodule Incrementor.Application do
+  @moduledoc false
+  use Application
+
+  @impl true
+  def start(_type, _args) do
+    children = [{Callboard.Endpoint, actors: [Incrementor.Counter]}]
+    Supervisor.start_link(children, strategy: :one_for_one)
+  end
+end
