@@ -12,6 +12,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use callboard_proto::types::v1::ActorTypeDefinition;
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use tokio::{sync::Semaphore, time::timeout};
 
 use crate::{
@@ -73,7 +74,7 @@ impl JsonProxy {
         let body = crate::without_bom(&body);
         let invalid =
             |cause: &dyn std::fmt::Display| Fault::of_body(body, "a valid manifest", cause);
-        let manifest: Manifest = serde_json::from_slice(body).map_err(|error| invalid(&error))?;
+        let manifest: Manifest = parse(body).map_err(|error| invalid(&error))?;
         if manifest.types.is_empty() {
             return Err(invalid(&"`types` is empty"));
         }
@@ -124,6 +125,20 @@ impl Routes for JsonProxy {
     fn readiness(&self) -> Result<(), String> {
         self.hosting.readiness()
     }
+}
+
+/// Parses one of the protocol's documents. An error names the field.
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
+    // serde would read an array as the fields in their order.
+    if body.trim_ascii_start().starts_with(b"[") {
+        return Err("expected a JSON object".to_owned());
+    }
+    serde_json::from_slice(body).map_err(|error| {
+        // Tracking the path is slower, so it is done only after a failure.
+        let reader = &mut serde_json::Deserializer::from_slice(body);
+        let located = serde_path_to_error::deserialize::<_, T>(reader).err();
+        located.map_or_else(|| error.to_string(), |error| error.to_string())
+    })
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ FAULTS = {
     "EOF": ("ENDPOINT_BAD_RESPONSE", response(CHANGE[:-1])),
     "`tell`": ("ENDPOINT_BAD_RESPONSE", {"state": 99, "tell": []}),
     "JSON object": ("ENDPOINT_BAD_RESPONSE", response(b"[]")),
+    "timers[0].delay_ms": ("ENDPOINT_BAD_RESPONSE", {"timers": [{"name": "t", "delay_ms": 0.5}]}),
     "error.code": ("ENDPOINT_BAD_RESPONSE", {"error": {"code": 404}}),
 }
 
@@ -82,6 +83,14 @@ def test_calls_wait_while_the_endpoint_is_down(node, endpoint, start_proxy):
     node.call("T/k/add", 10, headers={"Prefer": "respond-async"})
     endpoint.start()
     assert node.call("T/k/add", 0) == 11
+
+
+def test_a_one_way_call_waits_until_the_state_is_readable(node, endpoint, start_proxy):
+    errors = [{"error": {"reason": "STATE_UNREADABLE"}}]
+    endpoint.actions["add"] = lambda turn: errors.pop() if errors else add(turn)
+    start_proxy().ready()
+    node.call("T/k/add", 1, headers={"Prefer": "respond-async"})
+    eventually(lambda: node.state("T/k") == 1)
 
 
 def test_a_wrong_signature_is_named(node, endpoint, start_proxy):

@@ -8,14 +8,13 @@ import contextlib
 import http.client
 import os
 import random
-import signal
 import socket
 import subprocess
 import threading
 from collections import Counter
 from itertools import pairwise
 
-from processes import CALLBOARD, ROOT, Node, eventually, run
+from processes import CALLBOARD, ROOT, Node, eventually, kill_tree, run
 
 LANGUAGES = ["typescript", "python", "java", "go", "rust", "elixir", "dotnet", "spawn"]
 PROXIES = {"elixir": ["0"], "dotnet": ["0"], "spawn": ["0", "--spawn", "--listen", "0"]}
@@ -36,11 +35,7 @@ def hosts(node):
         for language in LANGUAGES:
             proxy = [CALLBOARD, "proxy", *PROXIES[language], "--"] if language in PROXIES else []
             command = [*proxy, script(language)]
-            host = subprocess.Popen(
-                command, env=env, stdin=subprocess.DEVNULL, start_new_session=True
-            )
-            stack.callback(host.wait)
-            stack.callback(os.killpg, host.pid, signal.SIGKILL)
+            stack.callback(kill_tree, subprocess.Popen(command, env=env, stdin=subprocess.DEVNULL))
         yield
 
 

@@ -49,6 +49,30 @@ def run(*arguments, env=None):
     )
 
 
+def descendants(pid):
+    """Returns the ids of a running process's children, and of their children."""
+    found = []
+    for path in Path("/proc").glob("[0-9]*/stat"):
+        with contextlib.suppress(OSError):
+            if int(path.read_text().rsplit(")", 1)[1].split()[1]) == pid:
+                found += [int(path.parent.name), *descendants(int(path.parent.name))]
+    return found
+
+
+def is_running(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0] != "Z"
+    except OSError:
+        return False
+
+
+def kill_tree(process):
+    for pid in [process.pid, *descendants(process.pid)] if process.poll() is None else []:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    process.wait()
+
+
 class Server:
     """A `callboard` command that prints its address when it has started."""
 
@@ -72,9 +96,7 @@ class Server:
         return os.pread(self._log.fileno(), 1 << 24, 0).decode(errors="replace")
 
     def kill(self):
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait()
+        kill_tree(self.process)
 
     def __enter__(self):
         return self

@@ -1,11 +1,13 @@
 """Turns, side effects and callbacks of the JSON dialect."""
 
+import os
 import re
 import shlex
+import signal
 import threading
 
 from endpoint import add, callback, response
-from processes import ROOT, TIMEOUT, Node, Proxy, eventually, request, run
+from processes import ROOT, TIMEOUT, Node, Proxy, descendants, eventually, is_running, request, run
 
 
 def test_the_manuals_counter_runs_under_dev_and_under_proxy(tmp_path):
@@ -74,7 +76,9 @@ def test_a_repeated_turn_applies_its_nested_calls_once_in_any_order(node, endpoi
     assert [node.state(f"T/{key}") for key in ("k", "n0", "n1")] == ["paid", 5, 5]
 
 
-def test_concurrent_nested_calls_run_in_the_order_of_their_index(node, endpoint, start_proxy, threads):
+def test_concurrent_nested_calls_run_in_the_order_of_their_index(
+    node, endpoint, start_proxy, threads
+):
     def fan_out(turn):
         def call(index):
             return callback(turn, "call", index=index, type="T", key="b", action="add", argument=1)
@@ -154,6 +158,27 @@ def test_sigterm_finishes_the_running_turn(node, endpoint, start_proxy):
     proxy = start_proxy().ready()
     assert node.call("T/k/last") == 200
     assert proxy.process.wait(TIMEOUT) == 0
+
+
+def test_ctrl_c_stops_the_whole_command_after_the_last_turn(node, endpoint, start_proxy):
+    def last(_):
+        os.killpg(proxy.process.pid, signal.SIGINT)
+        eventually(proxy.problem)
+        return {"reply": all(map(is_running, command))}
+
+    endpoint.actions["last"] = last
+    proxy = start_proxy("--", "sh", "-c", "sleep 600; true").ready()
+    eventually(lambda: len(descendants(proxy.process.pid)) == 2)
+    command = descendants(proxy.process.pid)
+    assert node.call("T/k/last") is True
+    eventually(lambda: not any(map(is_running, command)))
+
+
+def test_the_command_ends_when_the_proxy_is_killed(start_proxy):
+    proxy = start_proxy("--", "sleep", "600")
+    [command] = descendants(proxy.process.pid)
+    proxy.process.kill()
+    eventually(lambda: not is_running(command))
 
 
 def test_the_proxy_exits_with_its_command(node):

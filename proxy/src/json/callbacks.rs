@@ -109,7 +109,7 @@ impl Callbacks {
             return listener::json(StatusCode::OK, &serde_json::json!({}));
         }
         let call = listener::read_body(request).await.and_then(|body| {
-            let call = serde_json::from_slice(crate::without_bom(&body));
+            let call = super::parse(crate::without_bom(&body));
             call.map_err(|error| format!("the nested call is not valid: {error}"))
         });
         let call = match call {

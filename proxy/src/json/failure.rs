@@ -54,14 +54,17 @@ impl TryFrom<Failure> for CallError {
     type Error = String;
 
     fn try_from(from: Failure) -> Result<Self, String> {
-        let kind = from.kind.unwrap_or_default();
         let reason = from.reason.unwrap_or_else(|| "ACTION_ERROR".to_owned());
-        let code = from.code.unwrap_or(match (kind, reason.as_str()) {
-            (FailureKind::Declared, _) => FAILED_PRECONDITION,
-            (FailureKind::Platform, "UNKNOWN_ACTION") => NOT_FOUND,
-            (FailureKind::Platform, "INVALID_ARGUMENT_PAYLOAD") => INVALID_ARGUMENT,
-            _ => INTERNAL,
-        });
+        let not_run = match reason.as_str() {
+            "UNKNOWN_ACTION" => Some(NOT_FOUND),
+            "INVALID_ARGUMENT_PAYLOAD" => Some(INVALID_ARGUMENT),
+            "STATE_UNREADABLE" => Some(INTERNAL),
+            _ => None,
+        };
+        // A declared error completes a one-way call, which would lose a call that was not run.
+        let kind = from.kind.or(not_run.map(|_| FailureKind::Platform)).unwrap_or_default();
+        let usual_code = if kind == FailureKind::Declared { FAILED_PRECONDITION } else { INTERNAL };
+        let code = from.code.or(not_run).unwrap_or(usual_code);
         if !(1..=16).contains(&code) {
             return Err(format!(
                 "`error.code` must be a gRPC status code from 1 to 16, not {code}"

@@ -83,11 +83,6 @@ impl RunTurn for Relay {
 
 fn read_result(body: &[u8], before: &Before<'_>) -> Result<raw::TurnOutput, Fault> {
     let body = crate::without_bom(body);
-    // serde would read an array as the fields in their order.
-    if body.trim_ascii_start().starts_with(b"[") {
-        return Err(Fault::of_body(body, "a valid result", &"expected a JSON object"));
-    }
-    let result = serde_json::from_slice::<TurnResult>(body).map_err(|error| error.to_string());
-    let result = result.and_then(|result| result.into_output(before));
+    let result = super::parse::<TurnResult>(body).and_then(|result| result.into_output(before));
     result.map_err(|cause| Fault::of_body(body, "a valid result", &cause))
 }

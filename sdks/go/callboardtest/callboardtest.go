@@ -147,7 +147,8 @@ func (n *Node) Settle() {
 	n.Advance(0)
 }
 
-// State returns the committed state of an actor, or nil if it has none.
+// State returns the committed state of an actor, or nil if it has none. It fails the test if the state has another
+// version than actorType, because only a turn migrates a state.
 func State[S any](n *Node, actorType *callboard.Type[S], key string) *S {
 	n.t.Helper()
 	request := &gatewayv1.GetStateRequest{Actor: &typev1.ActorId{Type: actorType.Name, Key: key}}
@@ -155,6 +156,10 @@ func State[S any](n *Node, actorType *callboard.Type[S], key string) *S {
 	n.must("read the state", err)
 	if response.GetState().GetContentType() == "" {
 		return nil
+	}
+	_, version, _ := strings.Cut(response.State.ContentType, "version=")
+	if version = cmp.Or(version, "0"); version != fmt.Sprint(actorType.StateVersion) {
+		n.t.Fatalf("the stored state has version %s, not %d; read it through an action", version, actorType.StateVersion)
 	}
 	state, err := callboard.Decode[*S](response.State)
 	n.must("decode the state", err)

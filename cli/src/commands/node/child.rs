@@ -4,7 +4,7 @@ use std::{
     ffi::OsString,
     io,
     net::SocketAddr,
-    process::{ExitCode, ExitStatus, Stdio},
+    process::{ExitCode, ExitStatus},
 };
 
 use tokio::process::Command;
@@ -27,6 +27,8 @@ pub(super) fn node_variables(server: SocketAddr, has_tls: bool) -> Variables {
 /// An optional child process, which is killed when this value is dropped.
 pub(in crate::commands) struct Child {
     process: Option<tokio::process::Child>,
+    /// True if the child leads a process group of its own, all of which receives the signals.
+    is_detached: bool,
 }
 
 // === impl Child ===
@@ -37,7 +39,17 @@ impl Child {
         command: &[OsString],
         variables: Variables,
     ) -> Result<Self, Failure> {
-        Self::with_output(command, variables, Stdio::inherit())
+        Self::spawn(command, variables, |_| {})
+    }
+
+    /// Starts the command where Ctrl-C does not reach it. An endpoint must stay up until the proxy has drained.
+    pub(in crate::commands) fn start_detached(
+        command: &[OsString],
+        variables: Variables,
+    ) -> Result<Self, Failure> {
+        let mut child = Self::spawn(command, variables, detach)?;
+        child.is_detached = true;
+        Ok(child)
     }
 
     /// Starts the command with its stdout redirected to stderr, so that it does not mix with the CLI's data.
@@ -45,16 +57,18 @@ impl Child {
         command: &[OsString],
         server: SocketAddr,
     ) -> Result<Self, Failure> {
-        Self::with_output(command, node_variables(server, false), io::stderr().into())
+        Self::spawn(command, node_variables(server, false), |process| {
+            _ = process.stdout(io::stderr())
+        })
     }
 
-    fn with_output(
+    fn spawn(
         command: &[OsString],
         variables: Variables,
-        output: Stdio,
+        configure: fn(&mut Command),
     ) -> Result<Self, Failure> {
         let Some((program, arguments)) = command.split_first() else {
-            return Ok(Self { process: None });
+            return Ok(Self { process: None, is_detached: false });
         };
         let mut process = Command::new(program);
         for (name, value) in variables {
@@ -63,12 +77,12 @@ impl Child {
                 None => process.env_remove(name),
             };
         }
-        let process =
-            process.args(arguments).stdout(output).kill_on_drop(true).spawn().map_err(|error| {
-                let message = format!("cannot run {}: {error}", program.display());
-                Failure::new(Exit::Other, "COMMAND", message)
-            })?;
-        Ok(Self { process: Some(process) })
+        configure(&mut process);
+        let process = process.args(arguments).spawn().map_err(|error| {
+            let message = format!("cannot run {}: {error}", program.display());
+            Failure::new(Exit::Other, "COMMAND", message)
+        })?;
+        Ok(Self { process: Some(process), is_detached: false })
     }
 
     /// Waits for the child to exit and returns its exit code. Never completes if there is no child.
@@ -81,14 +95,28 @@ impl Child {
 
     /// Sends SIGTERM to the child and waits for it to exit.
     pub(in crate::commands) async fn stop(&mut self) {
-        let Some(process) = &mut self.process else {
-            return;
-        };
-        if let Some(pid) = process.id().and_then(|pid| i32::try_from(pid).ok()) {
-            terminate(pid);
+        self.signal(libc::SIGTERM);
+        if let Some(process) = &mut self.process {
+            // The process is our own child, so a wait error can be ignored.
+            let _ = process.wait().await;
         }
-        // The process is our own child, so a wait error can be ignored.
-        let _ = process.wait().await;
+    }
+
+    fn signal(&self, signal: i32) {
+        // A child has an id only until it is reaped, so the id cannot have been reused.
+        let pid = self.process.as_ref().and_then(|process| i32::try_from(process.id()?).ok());
+        let Some(pid) = pid else { return };
+        #[expect(unsafe_code, reason = "std offers no way to send a signal other than SIGKILL")]
+        // SAFETY: kill touches no memory.
+        unsafe {
+            libc::kill(if self.is_detached { -pid } else { pid }, signal);
+        }
+    }
+}
+
+impl Drop for Child {
+    fn drop(&mut self) {
+        self.signal(libc::SIGKILL);
     }
 }
 
@@ -99,11 +127,17 @@ fn code_of(status: ExitStatus) -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-/// Sends SIGTERM. The child has not been reaped yet, so its process id cannot have been reused.
-fn terminate(pid: i32) {
-    #[expect(unsafe_code, reason = "std offers no way to send a signal other than SIGKILL")]
-    // SAFETY: kill touches no memory; the id is that of a child that has not been waited for.
+/// Gives the command its own session, and has the kernel send it SIGTERM if this process is killed.
+fn detach(command: &mut Command) {
+    #[expect(unsafe_code, reason = "std has no stable way to start a session")]
+    // SAFETY: the closure makes only two system calls, which are safe between fork and exec.
     unsafe {
-        libc::kill(pid, libc::SIGTERM);
+        command.pre_exec(|| {
+            nix::unistd::setsid()?;
+            match libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM as libc::c_ulong) {
+                0 => Ok(()),
+                _ => Err(io::Error::last_os_error()),
+            }
+        });
     }
 }

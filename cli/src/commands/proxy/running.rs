@@ -40,7 +40,8 @@ impl LocalHost {
             });
             proxy = Some(started);
         }
-        Ok(Self { proxy, child: Child::start(command, variables)? })
+        let start = if proxy.is_some() { Child::start_detached } else { Child::start };
+        Ok(Self { proxy, child: start(command, variables)? })
     }
 
     pub(in crate::commands) fn proxy_address(&self) -> Option<SocketAddr> {

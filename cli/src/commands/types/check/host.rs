@@ -175,9 +175,11 @@ impl Session {
             let at = usize::try_from(result.turn_id).unwrap_or(0).wrapping_sub(1);
             return match result.outcome {
                 Some(Outcome::Reply(_)) => Ok((at, None)),
-                Some(Outcome::Error(error)) if error.reason == "UNKNOWN_ACTION" => Err(
-                    invalid_host_error("does not support state checks; build it with a newer SDK"),
-                ),
+                Some(Outcome::Error(error)) if error.reason == "UNKNOWN_ACTION" => {
+                    Err(invalid_host_error(
+                        "does not support state checks; build it with a newer SDK, or implement the action $check",
+                    ))
+                }
                 Some(Outcome::Error(error)) => Ok((at, Some(error))),
                 Some(Outcome::Cancelled(_)) | None => Err(invalid_host_error("cancelled a turn")),
             };
