@@ -1,0 +1,4 @@
+using Callboard;
+using Examples;
+
+await new ActorHost().Add<Incrementor>().RunAsync();

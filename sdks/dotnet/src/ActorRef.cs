@@ -1,0 +1,53 @@
+using System.Linq.Expressions;
+
+namespace Callboard;
+
+/// <summary>The options of one call.</summary>
+public sealed record CallOptions
+{
+    /// <summary>An actor applies a call once per key. By default, each call gets a key of its own.</summary>
+    public string? IdempotencyKey { get; init; }
+
+    /// <summary>The time limit, including retries.</summary>
+    public TimeSpan? Timeout { get; init; }
+
+    /// <summary>Entries that the action receives in <see cref="TurnContext.Metadata"/>.</summary>
+    public Metadata? Metadata { get; init; }
+}
+
+/// <summary>A typed reference to an actor. <typeparamref name="T"/> is its class, or an interface with its actions.</summary>
+public abstract class ActorRef<T>
+{
+    private protected ActorRef(ActorId id) => Id = id with { Key = JsonCodec.ValidText(id.Key, "The actor's key") };
+
+    /// <summary>The actor's address.</summary>
+    public ActorId Id { get; }
+
+    /// <summary>Calls an action, as in <c>CallAsync(cart => cart.Add(item))</c>, and returns its reply.</summary>
+    public Task<TReply> CallAsync<TReply>(
+        Expression<Func<T, TReply>> call, CallOptions? options = null, CancellationToken cancellationToken = default) =>
+        ReadAsync<TReply>(InvokeAsync(Invocation.Of(call), options, cancellationToken));
+
+    /// <summary>Calls an asynchronous action and returns its reply.</summary>
+    public Task<TReply> CallAsync<TReply>(
+        Expression<Func<T, Task<TReply>>> call, CallOptions? options = null, CancellationToken cancellationToken = default) =>
+        ReadAsync<TReply>(InvokeAsync(Invocation.Of(call), options, cancellationToken));
+
+    /// <summary>Calls an action that has no reply, and waits for it.</summary>
+    public Task CallAsync(Expression<Action<T>> call, CallOptions? options = null, CancellationToken cancellationToken = default) =>
+        InvokeAsync(Invocation.Of(call), options, cancellationToken);
+
+    /// <summary>Calls an asynchronous action that has no reply, and waits for it.</summary>
+    public Task CallAsync(Expression<Func<T, Task>> call, CallOptions? options = null, CancellationToken cancellationToken = default) =>
+        InvokeAsync(Invocation.Of(call), options, cancellationToken);
+
+    /// <summary>Calls an action by its name and returns its reply.</summary>
+    public Task<TReply> CallAsync<TReply>(
+        string action, object? argument = null, CallOptions? options = null, CancellationToken cancellationToken = default) =>
+        ReadAsync<TReply>(InvokeAsync(Invocation.Of(action, argument), options, cancellationToken));
+
+    private protected abstract Task<JsonElement> InvokeAsync(Invocation call, CallOptions? options, CancellationToken cancellationToken);
+
+    private static async Task<TReply> ReadAsync<TReply>(Task<JsonElement> reply) =>
+        JsonCodec.Read<TReply>(await reply.ConfigureAwait(false), "the reply of the completed call");
+}

@@ -1,0 +1,125 @@
+using System.Diagnostics;
+using System.Net;
+using System.Security.Authentication;
+
+namespace Callboard;
+
+/// <summary>Sends requests to the nodes, with retries and failover.</summary>
+internal sealed class Gateway(ClientOptions options) : IDisposable
+{
+    private const int PauseMsMin = 20;
+    private const int PauseMsMax = 1000;
+
+    /// <summary>How long to wait after the deadline for the node's error, which names the cause.</summary>
+    private static readonly TimeSpan DeadlineGrace = TimeSpan.FromMilliseconds(500);
+
+    /// <summary>A node remembers an idempotency key for 10 minutes. A later retry could apply the call twice.</summary>
+    private static readonly TimeSpan RetryWindow = TimeSpan.FromMinutes(9);
+
+    private readonly string[] _origins = Connections.Origins(options);
+    private readonly HttpClient _http = new(Connections.Handler(options))
+    {
+        Timeout = Timeout.InfiniteTimeSpan,
+        MaxResponseContentBufferSize = Protocol.BodyBytesMax,
+    };
+    private int _current;
+
+    /// <summary>Sends a POST with the body, or opens a stream with a GET if there is none.</summary>
+    public async Task<HttpResponseMessage> SendAsync(string path, byte[]? body, Metadata headers, TimeSpan? timeout, CancellationToken cancellationToken)
+    {
+        var (limit, clock) = (timeout ?? options.Timeout, Stopwatch.StartNew());
+        ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(limit, TimeSpan.Zero, nameof(timeout));
+        using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        deadline.CancelAfter(limit + DeadlineGrace);
+        for (var pauseMs = PauseMsMin; ; pauseMs = Math.Min(2 * pauseMs, PauseMsMax))
+        {
+            var node = Volatile.Read(ref _current);
+            try
+            {
+                using var request = Request(_origins[node] + path, body, headers, limit - clock.Elapsed);
+                return await AttemptAsync(request, deadline.Token).ConfigureAwait(false);
+            }
+            catch (CallboardException error)
+            {
+                cancellationToken.ThrowIfCancellationRequested();
+                error.IdempotencyKey = headers.GetValueOrDefault("idempotency-key");
+                FailOver(_origins[node], error);
+                var pause = error.RetryAfter + TimeSpan.FromMilliseconds(Random.Shared.Next(pauseMs / 2, pauseMs));
+                if (!error.Retryable || clock.Elapsed + pause >= limit || clock.Elapsed + pause >= RetryWindow)
+                {
+                    throw;
+                }
+                await Task.Delay(pause, cancellationToken).ConfigureAwait(false);
+            }
+        }
+    }
+
+    /// <summary>Moves to the next node if the error is the current node's fault. Concurrent failures move only once.</summary>
+    public void FailOver(string origin, CallboardException error)
+    {
+        var node = Volatile.Read(ref _current);
+        if (_origins[node] == origin && error is not ActorException && (error.Code == ErrorCode.Unavailable || error.InnerException is not null))
+        {
+            Interlocked.CompareExchange(ref _current, (node + 1) % _origins.Length, node);
+        }
+    }
+
+    public void Dispose() => _http.Dispose();
+
+    private static HttpRequestMessage Request(string url, byte[]? body, Metadata headers, TimeSpan remaining)
+    {
+        // The segments are already escaped. Canonicalization would treat the key ".." as a parent directory.
+        var uri = new Uri(url, new UriCreationOptions { DangerousDisablePathAndQueryCanonicalization = true });
+        var request = new HttpRequestMessage(body is null ? HttpMethod.Get : HttpMethod.Post, uri)
+        {
+            Version = HttpVersion.Version20,
+            VersionPolicy = uri.Scheme == "https" ? HttpVersionPolicy.RequestVersionOrLower : HttpVersionPolicy.RequestVersionExact,
+            Content = body is null ? null : new ByteArrayContent(body) { Headers = { ContentType = new("application/json") } },
+            Headers = { { "callboard-timeout", $"{Protocol.Milliseconds(remaining)}ms" } },
+        };
+        foreach (var (name, value) in headers)
+        {
+            if (value.Any(char.IsControl) || value != value.Trim() || !request.Headers.TryAddWithoutValidation(name, JsonCodec.ValidText(value, name)))
+            {
+                throw new ArgumentException($"\"{name}\" needs a valid HTTP header name, and a value without control characters or outer spaces.");
+            }
+        }
+        return request;
+    }
+
+    private async Task<HttpResponseMessage> AttemptAsync(HttpRequestMessage request, CancellationToken deadline)
+    {
+        var node = request.RequestUri!.Authority;
+        try
+        {
+            var token = options.TokenProvider is null ? options.Token : await options.TokenProvider(deadline).ConfigureAwait(false);
+            if (Settings.Clean(token)?.Replace("Bearer ", "", StringComparison.OrdinalIgnoreCase) is { } bearer)
+            {
+                request.Headers.Authorization = bearer.Any(char.IsControl)
+                    ? throw new ArgumentException("The token contains a line break or another control character.")
+                    : new("Bearer", bearer);
+            }
+            var completion = request.Content is null ? HttpCompletionOption.ResponseHeadersRead : HttpCompletionOption.ResponseContentRead;
+            var response = await _http.SendAsync(request, completion, deadline).ConfigureAwait(false);
+            if (response.IsSuccessStatusCode)
+            {
+                return response;
+            }
+            using (response)
+            {
+                await response.Content.LoadIntoBufferAsync(Protocol.BodyBytesMax, deadline).ConfigureAwait(false);
+                throw RpcStatus.Read(await response.Content.ReadAsStringAsync(deadline).ConfigureAwait(false), (int)response.StatusCode, node);
+            }
+        }
+        catch (Exception error) when (error is HttpRequestException or IOException or OperationCanceledException)
+        {
+            var message = $"The connection to {node} failed: {error.GetBaseException().Message}";
+            throw deadline.IsCancellationRequested
+                ? new CallboardException("DEADLINE_EXCEEDED", $"{node} did not respond in time.", ErrorCode.DeadlineExceeded, error) { Retryable = true }
+                : new("CONNECTION_LOST", message, ErrorCode.Unavailable, error)
+                {
+                    Retryable = error.InnerException is not AuthenticationException || _origins.Length > 1,
+                };
+        }
+    }
+}

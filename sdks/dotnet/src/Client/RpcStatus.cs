@@ -1,0 +1,44 @@
+using System.Globalization;
+
+namespace Callboard;
+
+/// <summary>The body of a node's error response.</summary>
+internal sealed record RpcStatus(int Code, string? Message, JsonElement[]? Details)
+{
+    public static CallboardException Read(string body, int httpStatus, string node)
+    {
+        try
+        {
+            if (JsonSerializer.Deserialize<RpcStatus>(body, JsonSerializerOptions.Web) is { Code: >= 1 and <= 16 } status)
+            {
+                return status.ToFailure().ToException();
+            }
+        }
+        catch (Exception error) when (error is JsonException or InvalidOperationException)
+        {
+            // The response comes from something else, such as a load balancer.
+        }
+        var temporary = httpStatus is 408 or 429 or 502 or 503 or 504;
+        var message = $"{node} responded with HTTP status {httpStatus} and no Callboard error. Check that it is a node's gateway address.";
+        return new("BAD_RESPONSE", message, temporary ? ErrorCode.Unavailable : ErrorCode.Unknown) { Retryable = temporary };
+    }
+
+    private Failure ToFailure()
+    {
+        var info = Find("ErrorInfo");
+        var metadata = info?.Metadata ?? [];
+        metadata.Remove("from_actor", out var fromActor);
+        metadata.Remove("retry", out var retry);
+        _ = decimal.TryParse(Find("RetryInfo")?.RetryDelay?.TrimEnd('s'), CultureInfo.InvariantCulture, out var seconds);
+        // Only an action's own error can lack an ErrorInfo.
+        var kind = info is not null && fromActor != "true" ? FailureKind.Platform
+            : info?.Reason == "ACTION_ERROR" ? FailureKind.Exception : FailureKind.Declared;
+        return new(kind, info?.Reason ?? "", Message ?? "", Code, metadata, retry is "RETRY_SAFE" or "RETRY_SAME_ID", (long)(seconds * 1000));
+    }
+
+    private Detail? Find(string name) => Details?
+        .Where(it => it.TryGetProperty("@type", out var type) && type.ValueEquals($"type.googleapis.com/google.rpc.{name}"))
+        .Select(it => it.Deserialize<Detail>(JsonSerializerOptions.Web)).FirstOrDefault();
+
+    private sealed record Detail(string? Reason, Dictionary<string, string>? Metadata, string? RetryDelay);
+}

@@ -1,0 +1,52 @@
+using System.Runtime.InteropServices;
+
+namespace Callboard;
+
+/// <summary>A set of actor classes, which <c>callboard proxy</c> reaches over HTTP.</summary>
+public sealed class ActorHost
+{
+    /// <summary>Provides the arguments of the actors' constructors.</summary>
+    public IServiceProvider? Services { get; init; }
+
+    /// <summary>The secrets that sign requests, separated by commas. The default is CALLBOARD_ENDPOINT_SECRET.</summary>
+    public string? Secret { get; init; } = Settings.FromEnvironment("CALLBOARD_ENDPOINT_SECRET");
+
+    /// <summary>The address to listen on. The default is CALLBOARD_ENDPOINT_ADDRESS, or else 127.0.0.1:8080.</summary>
+    public string Address { get; init; } = Settings.FromEnvironment("CALLBOARD_ENDPOINT_ADDRESS") ?? "127.0.0.1:8080";
+
+    /// <summary>The version of the code, for rollouts. The default is CALLBOARD_HOST_VERSION.</summary>
+    public string? Version { get; init; } = Settings.FromEnvironment("CALLBOARD_HOST_VERSION");
+
+    /// <summary>How long a stopping server waits for running turns before it cancels them.</summary>
+    public TimeSpan ShutdownTimeout { get; init; } = TimeSpan.FromSeconds(30);
+
+    /// <summary>Receives one line per warning. The default writes to standard error.</summary>
+    public Action<string> Log { get; init; } = Console.Error.WriteLine;
+
+    internal Dictionary<string, ActorType> Types { get; } = [];
+
+    /// <summary>Adds an actor class. Without a factory, its constructor's arguments come from <see cref="Services"/>.</summary>
+    public ActorHost Add<T>(Func<T>? factory = null) where T : Actor
+    {
+        var type = new ActorType(typeof(T), factory is null ? ActorType.Injector(typeof(T)) : _ => factory());
+        return Types.TryAdd(type.Name, type) ? this : throw new ArgumentException($"The host already has a type named {type.Name}.");
+    }
+
+    /// <summary>Returns a handler for a web framework or a function runtime. It requires a <see cref="Secret"/>.</summary>
+    public ActorEndpoint CreateEndpoint() => new ActorEndpoint(this, Secret) is { IsSigned: true } endpoint
+        ? endpoint
+        : throw new InvalidOperationException("An endpoint in another web server needs a secret. Set CALLBOARD_ENDPOINT_SECRET.");
+
+    /// <summary>Starts the built-in server. Dispose of the server to stop it gracefully.</summary>
+    public EndpointServer Start() => new(new ActorEndpoint(this, Secret), Address, this);
+
+    /// <summary>Serves until SIGTERM, SIGINT or cancellation, and then finishes the running turns. A second signal ends the process.</summary>
+    public async Task RunAsync(CancellationToken cancellationToken = default)
+    {
+        var stop = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        using var terminate = PosixSignalRegistration.Create(PosixSignal.SIGTERM, signal => signal.Cancel = stop.TrySetResult());
+        using var interrupt = PosixSignalRegistration.Create(PosixSignal.SIGINT, signal => signal.Cancel = stop.TrySetResult());
+        await using var server = Start().ConfigureAwait(false);
+        await stop.Task.WaitAsync(cancellationToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+    }
+}

@@ -1,0 +1,80 @@
+using System.Reflection;
+using System.Text.Json.Nodes;
+
+namespace Callboard;
+
+/// <summary>A registered actor class.</summary>
+internal sealed class ActorType
+{
+    private const string DefaultReceiver = "receive";
+    private const BindingFlags AllMethods = BindingFlags.Instance | BindingFlags.Static | BindingFlags.Public | BindingFlags.NonPublic;
+
+    public ActorType(Type type, Func<IServiceProvider?, Actor> create)
+    {
+        (Name, Create) = (NameOf(type), create);
+        Settings = type.GetCustomAttribute<ActorAttribute>() ?? new();
+        var methods = type.GetMethods(AllMethods).Where(method =>
+            method.GetCustomAttributes().Any(it => it is ActionAttribute or IntervalAttribute or SubscribeAttribute or RetryAttribute));
+        foreach (var action in methods.Select(ActionMethod.Of))
+        {
+            if (!Actions.TryAdd(action.Name, action))
+            {
+                throw new ArgumentException($"{Name} has two actions named {action.Name}. Rename one with [Action(Name = ...)].");
+            }
+        }
+        if (Actions.Count == 0)
+        {
+            throw new ArgumentException($"{Name} has no actions. Mark its methods with [Action].");
+        }
+    }
+
+    public string Name { get; }
+    public Func<IServiceProvider?, Actor> Create { get; }
+    public ActorAttribute Settings { get; }
+    public SortedDictionary<string, ActionMethod> Actions { get; } = new(StringComparer.Ordinal);
+
+    public static string NameOf(Type type) => type.GetCustomAttribute<ActorAttribute>()?.Name ?? type.Name;
+
+    /// <summary>Returns a factory that takes the constructor's arguments from a service provider.</summary>
+    public static Func<IServiceProvider?, Actor> Injector(Type type)
+    {
+        var constructor = type.GetConstructors() is [var only]
+            ? only
+            : throw new ArgumentException($"{type.Name} needs exactly one public constructor, or a factory.");
+        var parameters = constructor.GetParameters();
+        object? Resolve(IServiceProvider? services, ParameterInfo it) => services?.GetService(it.ParameterType) ?? (it.HasDefaultValue
+            ? it.DefaultValue
+            : throw new InvalidOperationException($"{type.Name} needs a {it.ParameterType.Name}. Provide it in Services, or use a factory."));
+        return services =>
+            (Actor)constructor.Invoke(BindingFlags.DoNotWrapExceptions, null, Array.ConvertAll(parameters, it => Resolve(services, it)), null);
+    }
+
+    /// <summary>Returns the type's entry in the manifest.</summary>
+    public JsonObject Describe() => Merge(Settings, new
+    {
+        Name,
+        Actions = Actions.Values.Select(action => Merge(action.Settings, new
+        {
+            action.Name,
+            Retry = action.Method.GetCustomAttribute<RetryAttribute>() is { } retry ? Merge(retry, new { }) : null,
+        })),
+        Timers = Each<IntervalAttribute>((action, it) => new { action, IntervalMs = it.Milliseconds }),
+        Subscriptions = Each<SubscribeAttribute>((action, it) =>
+            new { Action = action == DefaultReceiver ? null : action, it.Channel, Deliver = it.EveryActor ? "every" : null }),
+    });
+
+    private IEnumerable<object> Each<T>(Func<string, T, object> describe) where T : Attribute =>
+        Actions.Values.SelectMany(action => action.Method.GetCustomAttributes<T>().Select(it => describe(action.Name, it)));
+
+    /// <summary>Adds the specified properties of an attribute. They are named like the manifest's fields.</summary>
+    private static JsonObject Merge<T>(T settings, object fields) where T : Attribute, new()
+    {
+        var json = JsonSerializer.SerializeToNode(fields, Protocol.Options)!.AsObject();
+        foreach (var property in typeof(T).GetProperties().Where(it => !Equals(it.GetValue(settings), it.GetValue(new T()))))
+        {
+            json[JsonNamingPolicy.SnakeCaseLower.ConvertName(property.Name)] =
+                JsonSerializer.SerializeToNode(property.GetValue(settings), Protocol.Options);
+        }
+        return json;
+    }
+}

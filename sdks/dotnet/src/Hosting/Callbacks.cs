@@ -1,0 +1,76 @@
+namespace Callboard;
+
+/// <summary>Sends a turn's nested calls and heartbeats to the proxy, and tracks its timeout.</summary>
+internal sealed class Callbacks : IDisposable
+{
+    /// <summary>Lets the proxy's timeout expire first, so that the proxy reports it.</summary>
+    private const long TimeoutGraceMs = 100;
+
+    private static readonly HttpClient Http = new(new SocketsHttpHandler
+    {
+        AllowAutoRedirect = false,
+        UseProxy = false,
+        // A trace would record the secret token in the URL.
+        ActivityHeadersPropagator = null,
+        PooledConnectionIdleTimeout = TimeSpan.FromSeconds(5),
+    })
+    { Timeout = Timeout.InfiniteTimeSpan, MaxResponseContentBufferSize = Protocol.BodyBytesMax };
+
+    private readonly Turn _turn;
+    private readonly CancellationTokenSource _timeout;
+    private int _calls;
+
+    public Callbacks(Turn turn, CancellationToken disconnected)
+    {
+        (_turn, _timeout) = (turn, CancellationTokenSource.CreateLinkedTokenSource(disconnected));
+        Token = _timeout.Token;
+        RestartTimeout();
+    }
+
+    public CancellationToken Token { get; }
+
+    public Task<JsonElement> CallAsync(ActorId target, Invocation call, CallOptions options) => PostAsync("call", new
+    {
+        // A nullable 0 is not omitted.
+        Index = (int?)Interlocked.Increment(ref _calls) - 1,
+        target.System,
+        target.Type,
+        target.Key,
+        call.Action,
+        call.Argument,
+        TimeoutMs = Protocol.Milliseconds(options.Timeout),
+        options.Metadata,
+        RequestId = options.IdempotencyKey,
+    });
+
+    public async Task HeartbeatAsync()
+    {
+        await PostAsync("heartbeat", new { }).ConfigureAwait(false);
+        RestartTimeout();
+    }
+
+    public void Dispose() => _timeout.Dispose();
+
+    private void RestartTimeout() => _timeout.CancelAfter(int.CreateSaturating(_turn.TimeoutMs + TimeoutGraceMs));
+
+    private async Task<JsonElement> PostAsync(string path, object request)
+    {
+        try
+        {
+            using var content = new ByteArrayContent(Protocol.Encode(request)) { Headers = { ContentType = new("application/json") } };
+            using var response = await Http.PostAsync($"{_turn.CallbackUrl}/{path}", content, Token).ConfigureAwait(false);
+            var result = JsonSerializer.Deserialize<TurnResult>(response.Content.ReadAsStream(), Protocol.Options) ?? throw new JsonException();
+            if (result.Error is not null)
+            {
+                throw result.Error.ToException();
+            }
+            response.EnsureSuccessStatusCode();
+            return result.Reply;
+        }
+        catch (Exception error) when (error is HttpRequestException or JsonException)
+        {
+            var message = $"The {path} request to the proxy failed: {error.Message} Check the proxy's --callback-url.";
+            throw new CallboardException("CONNECTION_LOST", message, ErrorCode.Unavailable, error) { Retryable = true };
+        }
+    }
+}

@@ -1,0 +1,71 @@
+using System.Text.Json.Serialization;
+
+namespace Callboard;
+
+/// <summary>The encoding of the proxy's messages. An undefined JsonElement is an omitted value.</summary>
+internal static class Protocol
+{
+    public const int BodyBytesMax = 16 << 20;
+
+    public static readonly JsonSerializerOptions Options = new()
+    {
+        PropertyNamingPolicy = JsonNamingPolicy.SnakeCaseLower,
+        DefaultIgnoreCondition = JsonIgnoreCondition.WhenWritingDefault,
+        RespectNullableAnnotations = true,
+        Encoder = JsonCodec.Options.Encoder,
+        // A value that is too deep must fail when it is decoded, where the error can name it.
+        MaxDepth = 1024,
+        Converters = { new JsonStringEnumConverter(JsonNamingPolicy.SnakeCaseLower) },
+    };
+
+    public static byte[] Encode(object message) => JsonSerializer.SerializeToUtf8Bytes(message, Options);
+
+    /// <summary>Rounds up, so that nothing runs early.</summary>
+    public static long Milliseconds(TimeSpan? time) => Math.Max(0, (long)Math.Ceiling(time?.TotalMilliseconds ?? 0));
+}
+
+internal sealed record Turn(
+    [property: JsonRequired] ActorId Actor, [property: JsonRequired] string Action, [property: JsonRequired] Metadata Tags,
+    JsonElement Argument, JsonElement State, int StateVersion, Metadata Metadata, ActorId? Caller, bool ReadOnly, string RequestId,
+    string IdempotencyKey, int Attempt, long CreatedAtMs, uint TimeoutMs, long ClockOffsetMs, ulong Epoch, ulong Revision, string CallbackUrl);
+
+internal sealed class TurnResult
+{
+    public JsonElement Reply { get; set; }
+    public Metadata? ReplyMetadata { get; set; }
+    public Failure? Error { get; set; }
+    public JsonElement State { get; set; }
+    public int StateVersion { get; set; }
+    public IDictionary<string, string>? Tags { get; set; }
+    public List<object>? Tells { get; set; }
+    public List<object>? Broadcasts { get; set; }
+    public List<object>? Timers { get; set; }
+    public object? Pipe { get; set; }
+    public object? Forward { get; set; }
+    public bool Checkpoint { get; set; }
+    public bool Deactivate { get; set; }
+    public bool Delete { get; set; }
+}
+
+internal enum FailureKind { Declared, Exception, Platform }
+
+internal sealed record Failure(
+    FailureKind Kind, string Reason, string Message, int Code = 0, Metadata? Metadata = null, bool Retry = false, long RetryAfterMs = 0,
+    JsonElement Details = default, string? StackTrace = null)
+{
+    public static Failure Of(Exception error) => error is CallboardException known
+        ? new(known.Origin?.Kind ?? (known is ActorException ? FailureKind.Declared : FailureKind.Platform), known.Reason, known.Message,
+            (int)known.Code, known.Metadata, known.Retryable, Protocol.Milliseconds(known.RetryAfter), known.Origin?.Details ?? default)
+        : new(FailureKind.Exception, "ACTION_ERROR", $"{error.GetType().Name}: {error.Message.ReplaceLineEndings(" ")}", StackTrace: error.ToString());
+
+    public CallboardException ToException()
+    {
+        var code = (ErrorCode)Code;
+        var error = Kind == FailureKind.Platform ? new CallboardException(Reason, Message, code) : new ActorException(Reason, Message, code);
+        error.Metadata = Metadata ?? error.Metadata;
+        error.Retryable = Retry;
+        error.RetryAfter = TimeSpan.FromMilliseconds(RetryAfterMs);
+        error.Origin = this;
+        return error;
+    }
+}

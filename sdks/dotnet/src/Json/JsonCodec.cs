@@ -1,0 +1,114 @@
+using System.Reflection;
+using System.Text;
+using System.Text.Encodings.Web;
+using System.Text.Json.Serialization;
+using System.Text.Json.Serialization.Metadata;
+
+namespace Callboard;
+
+/// <summary>Converts users' values to and from the JSON that all SDKs share.</summary>
+internal static class JsonCodec
+{
+    public const int DepthMax = 64;
+
+    private static readonly JsonElement Null = JsonElement.Parse("null");
+
+    public static readonly JsonSerializerOptions Options = Freeze(new()
+    {
+        PropertyNamingPolicy = JsonNamingPolicy.CamelCase,
+        IncludeFields = true,
+        MaxDepth = DepthMax,
+        RespectNullableAnnotations = true,
+        AllowOutOfOrderMetadataProperties = true,
+        AllowDuplicateProperties = false,
+        Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping,
+        TypeInfoResolver = new DefaultJsonTypeInfoResolver { Modifiers = { RestoreAllProperties } },
+        Converters =
+        {
+            new JsonStringEnumConverter(), new DecimalConverter(), new BigIntegerConverter(), new FloatConverter<double>(),
+            new FloatConverter<float>(), new DurationConverter(), new TimestampConverter(),
+        },
+    });
+
+    public static JsonSerializerOptions Freeze(JsonSerializerOptions options)
+    {
+        options.MakeReadOnly();
+        return options;
+    }
+
+    public static T Read<T>(JsonElement json, string name) => (T)Read(json, typeof(T), name)!;
+
+    public static object? Read(JsonElement json, Type type, string name, JsonSerializerOptions? options = null)
+    {
+        try
+        {
+            return (json.ValueKind == JsonValueKind.Undefined ? Null : json).Deserialize(type, options ?? Options);
+        }
+        catch (Exception error)
+        {
+            // Constructors and converters can throw any exception.
+            throw new JsonException($"Cannot read {name}{(error as JsonException)?.Path?.TrimStart('$')}: {error.Message}", error);
+        }
+    }
+
+    /// <summary>Encodes a value, and rejects it unless it can be read back unchanged.</summary>
+    public static JsonElement Write(object? value, Type type, string name, bool isState = false)
+    {
+        type = type == typeof(object) && value is not null && !isState ? ContractOf(value.GetType()) : type;
+        JsonElement json;
+        try
+        {
+            json = JsonSerializer.SerializeToElement(value, type, Options);
+        }
+        catch (Exception error)
+        {
+            throw new JsonException($"Cannot write {name}{(error as JsonException)?.Path?.TrimStart('$')}: {error.Message}", error);
+        }
+        new RoundTrip(isState).Compare(name, value, Read(json, type, name));
+        return json;
+    }
+
+    /// <summary>Rejects unpaired surrogates. UTF-8 would replace them, and so make different names equal.</summary>
+    public static string? ValidText(string? text, string name) =>
+        text is null || Ascii.IsValid(text) || Encoding.UTF8.GetString(Encoding.UTF8.GetBytes(text)) == text
+            ? text
+            : throw new ArgumentException($"{name} contains an unpaired surrogate.");
+
+    /// <summary>Chooses a readable type for a value without a declared type, such as a LINQ query or a case of a union.</summary>
+    private static Type ContractOf(Type type)
+    {
+        for (var parent = type; parent is not null; parent = parent.BaseType)
+        {
+            if (parent.IsDefined(typeof(JsonDerivedTypeAttribute), inherit: false))
+            {
+                return parent;
+            }
+        }
+        return Options.GetTypeInfo(type) is { Kind: JsonTypeInfoKind.Enumerable, ElementType: { } element }
+            ? typeof(IEnumerable<>).MakeGenericType(element)
+            : type;
+    }
+
+    /// <summary>By default, System.Text.Json writes get-only and private-set properties, but does not read them.</summary>
+    private static void RestoreAllProperties(JsonTypeInfo type)
+    {
+        foreach (var property in type.Properties.Where(it => it.Get is not null))
+        {
+            property.Set ??= property.AttributeProvider switch
+            {
+                PropertyInfo { CanWrite: true } member => member.SetValue,
+                PropertyInfo member when BackingField(member) is { } field => field.SetValue,
+                FieldInfo field => field.SetValue,
+                _ => null,
+            };
+            property.IsRequired |= property is
+            {
+                Set: not null, ShouldSerialize: null,
+                AssociatedParameter: { HasDefaultValue: false, IsNullable: false },
+            };
+        }
+    }
+
+    private static FieldInfo? BackingField(PropertyInfo property) =>
+        property.DeclaringType!.GetField($"<{property.Name}>k__BackingField", BindingFlags.Instance | BindingFlags.NonPublic);
+}
