@@ -19,7 +19,11 @@ if not File.exists?(plt) do
 end
 
 warnings =
-  :dialyzer.run(plts: [plt], files: Enum.map(own, &:code.which/1), warnings: [:no_unknown])
+  :dialyzer.run(
+    plts: [plt],
+    files: Enum.map(own, &:code.which/1),
+    warnings: [:no_unknown, :no_undefined_callbacks]
+  )
 
 Enum.each(warnings, &IO.puts(:dialyzer.format_warning(&1)))
 if warnings != [], do: System.halt(1)

@@ -46,6 +46,7 @@ defmodule Callboard.ClientTest do
         ],
         do: assert_raise(ArgumentError, fn -> call(a, {:add, 1}, opts) end)
 
+    assert_raise ArgumentError, ~r/needs a key/, fn -> call(Probe, :get) end
     assert_raise ArgumentError, ~r/key/, fn -> call({Probe, nil}, :get) end
 
     assert {:error, %{reason: "PAYLOAD_TOO_LARGE"}} =

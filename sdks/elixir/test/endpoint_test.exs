@@ -20,6 +20,10 @@ defmodule Callboard.EndpointTest do
     def handle_cast({:bump, _}, _ctx, state), do: {:noreply, %__MODULE__{count: state.count + 1}}
   end
 
+  defmodule WrongKind do
+    use Callboard.Actor, name: "WrongKind", kind: :pool
+  end
+
   defmodule Misspelt do
     use Callboard.Actor, name: "Misspelt", durabilty: :volatile
   end
@@ -127,6 +131,7 @@ defmodule Callboard.EndpointTest do
           {"16 bytes", secret: "short"},
           {"HOST:PORT", address: "8080"},
           {"declared twice", actors: [Probe, Probe]},
+          {":pooled", actors: [WrongKind]},
           {"durabilty", actors: [Misspelt]},
           {"uses Callboard.Actor", actors: [String]}
         ] do

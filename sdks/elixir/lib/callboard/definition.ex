@@ -9,6 +9,11 @@ defmodule Callboard.Definition do
                     turn_timeout snapshot_interval outcomes history_age history_revisions
                     mailbox_limit shards pool_min pool_max speculation_off)a
   @action_settings ~w(name read_only internal turn_timeout speculation_off retry)a
+  @choices %{
+    kind: [:keyed, :named, :pooled],
+    durability: [:durable, :snapshot, :volatile],
+    deliver: [:active, :every]
+  }
 
   defstruct [:module, :name, :initial, :state_type, :version, :pooled?, :actions, :manifest]
 
@@ -44,6 +49,9 @@ defmodule Callboard.Definition do
   def name(module),
     do: options(module)[:name] || raise(ArgumentError, "the option :name is required")
 
+  @spec keyed?(module()) :: boolean()
+  def keyed?(module), do: options(module)[:kind] in [nil, :keyed]
+
   @doc "Builds a map by name, and rejects duplicates."
   @spec index([map()], String.t()) :: %{optional(String.t()) => map()}
   def index(items, noun) do
@@ -78,7 +86,7 @@ defmodule Callboard.Definition do
 
   defp manifest(opts, allowed), do: opts |> Keyword.validate!(allowed) |> Map.new(&setting/1)
 
-  defp setting({name, ms}) when name in @times, do: {"#{name}_ms", to_timeout(ms)}
+  defp setting({name, ms}) when name in @times, do: {"#{name}_ms", milliseconds(name, ms)}
 
   defp setting({:retry, opts}),
     do: {:retry, manifest(opts, ~w(attempts_max pause pause_max reasons)a)}
@@ -86,14 +94,24 @@ defmodule Callboard.Definition do
   defp setting({:timers, timers}),
     do:
       {:timers,
-       Enum.map(timers, fn {name, ms} -> %{action: name, interval_ms: to_timeout(ms)} end)}
+       Enum.map(timers, fn {name, ms} -> %{action: name, interval_ms: milliseconds(name, ms)} end)}
 
   defp setting({:subscriptions, channels}) do
     entries = for {name, opts} <- with_options(channels), do: [channel: name] ++ opts
     {:subscriptions, Enum.map(entries, &manifest(&1, [:channel, :action, :deliver]))}
   end
 
+  defp setting({name, value}) when is_map_key(@choices, name) do
+    value in @choices[name] or
+      raise ArgumentError, ":#{name} must be in #{inspect(@choices[name])}"
+
+    {name, value}
+  end
+
   defp setting(other), do: other
+
+  defp milliseconds(_name, ms) when is_integer(ms) and ms >= 0, do: ms
+  defp milliseconds(name, _other), do: raise(ArgumentError, ":#{name} must be in milliseconds")
 
   defp with_options(items), do: Enum.map(items || [], &if(is_tuple(&1), do: &1, else: {&1, []}))
 

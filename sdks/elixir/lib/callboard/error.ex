@@ -4,7 +4,7 @@ defmodule Callboard.Error do
 
   Match on `:reason`, a stable identifier such as `"OUT_OF_STOCK"`. `:code` is the gRPC status.
   `:kind` is `:declared` for an action's own error, `:exception` for its crash, and `:platform`
-  for an error of Callboard. A client receives crashes as the reason `"ACTION_ERROR"`.
+  for an error of Callboard.
   `:details` is opaque, and lets an action pass on the error of a nested call unchanged.
   """
 

@@ -31,5 +31,10 @@ defmodule Callboard.Request do
   defp target({_type, key}),
     do: raise(ArgumentError, "an actor's key must be a non-empty string, got: #{inspect(key)}")
 
-  defp target(type), do: %{type: Definition.name(type)}
+  defp target(type) do
+    if is_atom(type) and Definition.keyed?(type),
+      do: raise(ArgumentError, "the actor needs a key, as in {#{inspect(type)}, key}")
+
+    %{type: Definition.name(type)}
+  end
 end

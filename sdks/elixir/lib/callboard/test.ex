@@ -111,7 +111,7 @@ defmodule Callboard.Test do
     with {:error, %{reason: reason}} when reason in ~w(UNKNOWN_TYPE CONNECTION_LOST) <-
            Gateway.result(response, origin) do
       if HTTP.remaining(deadline) == 0,
-        do: raise("#{name} was not registered; see the node's log")
+        do: raise("#{name} was not registered; run it with `callboard dev` to see why")
 
       receive do
         {^port, {:exit_status, status}} -> raise exited(status)

@@ -36,8 +36,8 @@ defmodule Callboard.JSON.Dump do
   end
 
   def dump(module, %module{__unknown__: unknown} = struct, path) do
-    for extra <- Map.keys(struct) -- Map.keys(module.__struct__()),
-        do: raise_at(path, "has the key #{inspect(extra)}, which its struct does not declare")
+    with [extra | _] <- Map.keys(struct) -- Map.keys(module.__struct__()),
+         do: raise_at(path, "has the key #{inspect(extra)}, which its struct does not declare")
 
     for {field, type, _default} <- module.__callboard_fields__(), into: unknown do
       name = Atom.to_string(field)
