@@ -74,7 +74,8 @@ internal static class ActorTests
     public static async Task FailedTurnsChangeNothing(TestNode node)
     {
         var account = node.Client.Actor<Account>("failing");
-        await Throws<ActorException>("ACTION_ERROR", () => account.CallAsync(a => a.Fail(false)));
+        var crash = await Throws<ActorException>("ACTION_ERROR", () => account.CallAsync(a => a.Fail(false)));
+        Equal(false, crash.Metadata.ContainsKey("crashed"));
         var error = await Throws<ActorException>("NO ", () => node.Client.Actor<Account>("outer").CallAsync(a => a.PropagateAsync()));
         Equal("b", error.Metadata["a"]);
         await Throws<CallboardException>("INVALID_ARGUMENT_PAYLOAD", () => account.CallAsync<int>("add", 1.5));

@@ -28,11 +28,12 @@ internal sealed record RpcStatus(int Code, string? Message, JsonElement[]? Detai
         var info = Find("ErrorInfo");
         var metadata = info?.Metadata ?? [];
         metadata.Remove("from_actor", out var fromActor);
+        metadata.Remove("crashed", out var crashed);
         metadata.Remove("retry", out var retry);
         _ = decimal.TryParse(Find("RetryInfo")?.RetryDelay?.TrimEnd('s'), CultureInfo.InvariantCulture, out var seconds);
         // Only an action's own error can lack an ErrorInfo.
         var kind = info is not null && fromActor != "true" ? FailureKind.Platform
-            : info?.Reason == "ACTION_ERROR" ? FailureKind.Exception : FailureKind.Declared;
+            : crashed == "true" ? FailureKind.Exception : FailureKind.Declared;
         return new(kind, info?.Reason ?? "", Message ?? "", Code, metadata, retry is "RETRY_SAFE" or "RETRY_SAME_ID", (long)(seconds * 1000));
     }
 
