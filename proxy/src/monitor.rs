@@ -87,7 +87,7 @@ impl Outage {
         let cause = fault.describe(&endpoint.url);
         let may_be_starting = !is_down && matches!(fault, Fault::Unreachable(_));
         if !may_be_starting && cause != self.logged {
-            tracing::warn!("{cause}");
+            tracing::error!("{cause}");
             self.logged.clone_from(&cause);
         }
         if is_down || !hosting.is_serving() {
