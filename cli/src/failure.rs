@@ -184,7 +184,7 @@ impl Failure {
         match self.retry {
             Retry::Never => {}
             Retry::Safe if self.exit == Exit::Actor => {
-                text.push_str("\n  retry: safe, the turn was not committed")
+                text.push_str("\n  retry: safe, the turn was not committed");
             }
             Retry::Safe => text.push_str("\n  retry: safe, the call was not run"),
             Retry::SameId => {

@@ -7,4 +7,4 @@ source "$here/../../../sdks/elixir/toolchain.sh"
 cd "$here"
 export MIX_ENV=prod
 [ "${1:-}" != build ] || exec mix compile --warnings-as-errors
-exec elixir --erl +Bi -S mix run --no-compile --no-deps-check --no-halt
+exec mix run --no-compile --no-deps-check --no-halt

@@ -58,7 +58,7 @@ impl Child {
         server: SocketAddr,
     ) -> Result<Self, Failure> {
         Self::spawn(command, node_variables(server, false), |process| {
-            _ = process.stdout(io::stderr())
+            process.stdout(io::stderr());
         })
     }
 
