@@ -74,6 +74,63 @@ defmodule Callboard.EndpointTest do
     [{"webhook-id", "id"}, {"webhook-timestamp", time}, {"webhook-signature", "v1,x v1,#{mac}"}]
   end
 
+  # Returns a callback URL that answers one request.
+  defp callback(status, body) do
+    {:ok, listener} = :gen_tcp.listen(0, [ip: {127, 0, 0, 1}] ++ Socket.options())
+    {:ok, port} = :inet.port(listener)
+    head = "HTTP/1.1 #{status} X\r\nConnection: close\r\nContent-Length: #{byte_size(body)}"
+
+    spawn_link(fn ->
+      {:ok, raw} = :gen_tcp.accept(listener)
+      {:ok, {_, headers}, socket} = Socket.read_head(%Socket{raw: raw, deadline: :infinity})
+      {:ok, _, _} = Socket.read_body(socket, headers, 100_000)
+      if status != :close, do: :gen_tcp.send(raw, [head, "\r\n\r\n", body])
+      :gen_tcp.close(raw)
+    end)
+
+    "http://127.0.0.1:#{port}/hidden"
+  end
+
+  @tag :capture_log
+  test "an action cannot commit after a nested call got no result" do
+    handler = Handler.new(actors: [Probe], secret: :none)
+    error = ~s({"error":{"reason":"NO","message":"no"}})
+    one = fn _ctx -> Callboard.call({Probe, "b"}, :get) end
+    many = &Callboard.Context.call_many(&1, [{{Probe, "b"}, :get}])
+
+    for call <- [one, many],
+        {status, body, expected} <- [
+          {:close, "", 503},
+          {200, "<html>", 503},
+          {400, "{}", 503},
+          {202, "{}", 503},
+          {410, error, 503},
+          {400, error, 200},
+          {200, error, 200}
+        ] do
+      {action, id} =
+        Probe.run(fn ctx, state ->
+          try do
+            call.(ctx)
+          catch
+            _kind, _reason -> :handled
+          end
+
+          {:noreply, state + 1}
+        end)
+
+      turn = %{
+        actor: %{type: "Probe"},
+        action: action,
+        argument: id,
+        callback_url: callback(status, body)
+      }
+
+      assert {^expected, response} = Handler.handle(handler, "POST", [], JSON.encode!(turn))
+      refute response =~ "hidden"
+    end
+  end
+
   test "one connection serves several requests, also chunked ones" do
     body = turn({:add, 2})
     chunks = for <<byte <- body>>, do: ["1\r\n", byte, "\r\n"]

@@ -29,7 +29,12 @@ defmodule Callboard.Context do
   @doc "Restarts the turn's timeout. Call it regularly during a long job."
   @spec heartbeat(t()) :: :ok | {:error, Error.t()}
   def heartbeat(ctx) do
-    with {:ok, _body} <- post(ctx, "/heartbeat", "", HTTP.deadline(@heartbeat_timeout)), do: :ok
+    case post(ctx, "/heartbeat", "", HTTP.deadline(@heartbeat_timeout)) do
+      {status, _body} when status in 200..299 -> :ok
+      {:lost, cause} -> failed(cause)
+      {_status, {:ok, %{"error" => %{} = error}}} -> {:error, Error.from_proxy(error)}
+      {status, _body} -> failed("HTTP status #{status}")
+    end
   end
 
   @doc """
@@ -42,26 +47,27 @@ defmodule Callboard.Context do
   def call_many(ctx, calls, opts \\ []) do
     calls
     |> Enum.map(fn {actor, request} -> number(ctx, Request.new(actor, request), opts) end)
-    |> Task.async_stream(&send_call(ctx, &1, opts),
+    |> Task.async_stream(&send_call(ctx, &1),
       max_concurrency: @concurrent_calls,
       timeout: :infinity
     )
-    |> Enum.map(fn {:ok, result} -> result end)
+    |> Enum.map(fn {:ok, response} -> result(response, ctx, opts) end)
   end
 
   @doc false
   @spec call(t(), map(), keyword()) :: Callboard.result()
-  def call(ctx, call, opts), do: send_call(ctx, number(ctx, call, opts), opts)
+  def call(ctx, call, opts), do: ctx |> send_call(number(ctx, call, opts)) |> result(ctx, opts)
 
   @doc false
-  @spec new(map()) :: t()
-  def new(turn) do
+  @spec new(map(), {pid(), reference()}) :: t()
+  def new(turn, owner) do
     %__MODULE__{
       caller: turn["caller"] && actor(turn["caller"]),
       principal: turn["metadata"]["callboard-principal"],
       created_at: DateTime.from_unix!(turn["created_at_ms"] || 0, :millisecond),
       private: %{
         pid: self(),
+        owner: owner,
         url: turn["callback_url"],
         clock_offset: turn["clock_offset_ms"] || 0
       }
@@ -93,31 +99,38 @@ defmodule Callboard.Context do
   end
 
   # The proxy enforces the timeouts of the call and of the turn.
-  defp send_call(ctx, call, opts) do
-    with {:ok, body} <- post(ctx, "/call", JSON.encode(call), :infinity) do
-      case JSON.parse(body) do
-        {:ok, %{"error" => %{} = error}} -> {:error, Error.from_proxy(error)}
-        {:ok, %{} = result} -> Request.reply(result["reply"], opts[:as])
-        _other -> failed("the response is not a JSON object")
-      end
-    end
+  defp send_call(ctx, call), do: post(ctx, "/call", JSON.encode(call), :infinity)
+
+  defp result({status, {:ok, %{"error" => %{} = error}}}, _ctx, _opts) when status in [200, 400],
+    do: {:error, Error.from_proxy(error)}
+
+  defp result({200, {:ok, %{} = json}}, _ctx, opts)
+       when not is_struct(json) and not is_map_key(json, "error"),
+       do: Request.reply(json["reply"], opts[:as])
+
+  defp result({:lost, cause}, ctx, _opts), do: abandon(ctx, cause)
+
+  defp result({status, _body}, ctx, _opts),
+    do: abandon(ctx, "unexpected response with HTTP status #{status}")
+
+  # The call may have been applied, so the action must not handle the failure and commit.
+  # It could catch an exit, so this process waits for its owner to kill it.
+  defp abandon(%{private: %{owner: {pid, tag}}}, cause) do
+    send(pid, {tag, :abandon, "a nested call got no result: #{explain(cause)}"})
+    Process.sleep(:infinity)
   end
 
   defp post(ctx, path, body, deadline) do
     uri = URI.parse(ctx.private.url)
 
     case HTTP.request(HTTP.origin(uri), {"POST", uri.path <> path, [], body}, deadline) do
-      {:ok, status, _headers, body} when status in 200..299 -> {:ok, body}
-      {:ok, status, _headers, body} -> rejected(status, JSON.parse(body))
-      {:error, reason} -> failed("#{uri.host}:#{uri.port}: #{HTTP.describe(reason)}")
+      {:ok, status, _headers, body} -> {status, JSON.parse(body)}
+      {:error, reason} -> {:lost, "#{uri.host}:#{uri.port}: #{HTTP.describe(reason)}"}
     end
   end
 
-  defp rejected(_status, {:ok, %{"error" => %{} = error}}), do: {:error, Error.from_proxy(error)}
-  defp rejected(status, _body), do: failed("HTTP status #{status}")
+  defp failed(cause),
+    do: {:error, Error.platform(:unavailable, "CONNECTION_LOST", explain(cause), retry: true)}
 
-  defp failed(cause) do
-    message = "a request to the proxy failed (#{cause}); check its --callback-url"
-    {:error, Error.platform(:unavailable, "CONNECTION_LOST", message, retry: true)}
-  end
+  defp explain(cause), do: "a request to the proxy failed (#{cause}); check its --callback-url"
 end

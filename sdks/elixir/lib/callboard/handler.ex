@@ -66,7 +66,7 @@ defmodule Callboard.Handler do
        when is_binary(type) and is_binary(action) do
     case Turn.run(handler.types[type], turn, cancel) do
       {:ok, result} -> {200, result}
-      :cancelled -> reject(503, "the turn was cancelled")
+      {:aborted, message} -> reject(503, message)
     end
   end
 

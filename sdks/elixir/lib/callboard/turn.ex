@@ -11,10 +11,13 @@ defmodule Callboard.Turn do
   @dialyzer {:no_return, run: 3}
 
   @doc "Returns the encoded result. Kills the turn if the caller receives the message `cancel`."
-  @spec run(Definition.t() | nil, map(), term()) :: {:ok, binary()} | :cancelled
+  @spec run(Definition.t() | nil, map(), term()) :: {:ok, binary()} | {:aborted, String.t()}
   def run(type, turn, cancel) do
     tag = make_ref()
-    {pid, monitor} = Scope.spawn_owned(fn -> exit({:shutdown, {tag, contain(type, turn)}}) end)
+    owner = {self(), tag}
+
+    {pid, monitor} =
+      Scope.spawn_owned(fn -> exit({:shutdown, {tag, contain(type, turn, owner)}}) end)
 
     receive do
       {:DOWN, ^monitor, :process, _pid, {:shutdown, {^tag, result}}} ->
@@ -23,27 +26,35 @@ defmodule Callboard.Turn do
       {:DOWN, ^monitor, :process, _pid, reason} ->
         {:ok, crashed(turn, :exit, reason, [])}
 
+      {^tag, :abandon, message} ->
+        Logger.error("#{label(turn)} was abandoned, because #{message}")
+        abort(pid, monitor, message)
+
       ^cancel ->
-        Process.demonitor(monitor, [:flush])
-        Process.exit(pid, :kill)
-        :cancelled
+        abort(pid, monitor, "the turn was cancelled")
     end
   end
 
-  defp contain(type, turn) do
-    JSON.encode(execute(type, turn))
+  defp abort(pid, monitor, message) do
+    Process.demonitor(monitor, [:flush])
+    Process.exit(pid, :kill)
+    {:aborted, message}
+  end
+
+  defp contain(type, turn, owner) do
+    JSON.encode(execute(type, turn, owner))
   catch
     kind, reason -> crashed(turn, kind, reason, __STACKTRACE__)
   end
 
-  defp execute(type, %{"action" => "$check"} = turn) when type != nil do
+  defp execute(type, %{"action" => "$check"} = turn, _owner) when type != nil do
     with {:ok, _state} <- read_state(type, turn, :reject), do: %{}
   end
 
-  defp execute(%{actions: actions} = type, %{"action" => name} = turn)
+  defp execute(%{actions: actions} = type, %{"action" => name} = turn, owner)
        when is_map_key(actions, name) do
     action = actions[name]
-    ctx = Context.new(turn)
+    ctx = Context.new(turn, owner)
     Scope.put(ctx)
 
     with {:ok, old} <- read_state(type, turn, :keep),
@@ -58,7 +69,7 @@ defmodule Callboard.Turn do
     end
   end
 
-  defp execute(_type, turn) do
+  defp execute(_type, turn, _owner) do
     message = "this host has no action #{turn["action"]} of the type #{turn["actor"]["type"]}"
     failure(Error.platform(:not_found, "UNKNOWN_ACTION", message))
   end
