@@ -41,6 +41,8 @@ defmodule Callboard.ClientTest do
           [metadata: [a: "b\r\nc: d"]],
           [metadata: [prefer: "x"]],
           [idempotency_key: ""],
+          [idempotency_key: ~s("a)],
+          [idempotency_key: ~s(a")],
           [timeout: :infinity],
           [typo: 1]
         ],
@@ -118,6 +120,18 @@ defmodule Callboard.ClientTest do
     assert_receive {:callboard, ^second, {:message, %{data: 2}}}
     refute_received {:callboard, _, _}
     assert {:error, %{code: :invalid_argument}} = subscribe([])
+  end
+
+  test "a token needs TLS, loopback or an explicit http://" do
+    for server <- ~w(a.invalid:1 127.0.0.1.invalid:1 http://a.invalid:1,b.invalid:1),
+        token <- ["t", fn -> "t" end] do
+      assert_raise ArgumentError, ~r/without TLS/, fn ->
+        Client.new(server: server, token: token)
+      end
+    end
+
+    for server <- ~w(localhost:1 127.0.0.2:1 [::1]:1 http://a.invalid:1 https://a.invalid:1),
+        do: assert(%Client{token: "t"} = Client.new(server: server, token: "t"))
   end
 
   test "settings fail closed and do not show the token" do

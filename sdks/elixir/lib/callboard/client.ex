@@ -24,7 +24,8 @@ defmodule Callboard.Client do
 
     * `:server` - the nodes, separated by commas. The default is `"127.0.0.1:7070"`. `https://` or
       a certificate option enables TLS.
-    * `:token` - an API key or JWT, or a function that returns one for each attempt.
+    * `:token` - an API key or JWT, or a function that returns one for each attempt. It requires
+      TLS, unless the address is on loopback or starts with `http://`.
     * `:ca` - a PEM file of CAs to trust instead of the system's.
     * `:cert`, `:cert_key` - the PEM files of a client certificate.
     * `:system` - by default `"default"`.
@@ -36,11 +37,13 @@ defmodule Callboard.Client do
     if servers == [], do: raise(ArgumentError, "CALLBOARD_SERVER or :server has no address")
     tls = tls_files(opts)
     tls? = tls != [] or Enum.any?(servers, &(&1 =~ ~r{\Ahttps://}i))
+    token = Env.setting(opts, :token, "CALLBOARD_TOKEN")
+    if token && not tls?, do: Enum.each(servers, &check_plaintext!/1)
 
     %__MODULE__{
       origins: Enum.map(servers, &HTTP.origin(parse(&1, tls?), tls)),
       current: :atomics.new(1, []),
-      token: Env.setting(opts, :token, "CALLBOARD_TOKEN"),
+      token: token,
       system: opts[:system] || "default"
     }
   end
@@ -59,6 +62,21 @@ defmodule Callboard.Client do
     for {key, variable, option} <- @files, path = Env.setting(opts, key, variable) do
       File.regular?(path) or raise ArgumentError, "#{variable} or :#{key} is not a readable file"
       {option, to_charlist(path)}
+    end
+  end
+
+  defp check_plaintext!(address) do
+    if not (address =~ ~r{\Ahttp://}i or loopback?(parse(address, false).host)) do
+      raise ArgumentError,
+            "the token would be sent to #{address} without TLS; " <>
+              "start the address with https://, or with http:// to allow plaintext"
+    end
+  end
+
+  defp loopback?(host) do
+    case :inet.parse_strict_address(to_charlist(host)) do
+      {:ok, ip} -> match?({127, _, _, _}, ip) or ip == {0, 0, 0, 0, 0, 0, 0, 1}
+      {:error, _reason} -> String.downcase(host) == "localhost"
     end
   end
 

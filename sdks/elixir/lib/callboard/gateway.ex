@@ -84,8 +84,7 @@ defmodule Callboard.Gateway do
 
   defp post(client, path, headers, body, opts) do
     opts = Keyword.validate!(opts, [:client, :system, :timeout, :idempotency_key, :metadata])
-    if opts[:idempotency_key] == "", do: raise(ArgumentError, ":idempotency_key is empty")
-    key = header("idempotency-key", opts[:idempotency_key] || uuid7())
+    key = idempotency_key(opts[:idempotency_key] || uuid7())
 
     headers =
       [key | headers] ++ Enum.map(Request.strings(opts[:metadata], "metadata"), &metadata/1)
@@ -97,6 +96,16 @@ defmodule Callboard.Gateway do
       request = {"POST", path, [timeout | authorization(client)] ++ headers, body}
       origin |> HTTP.request(request, deadline + @response_grace) |> result(origin)
     end)
+  end
+
+  defp idempotency_key(""), do: raise(ArgumentError, ":idempotency_key is empty")
+
+  # The node strips these quotation marks, which would make different keys equal.
+  defp idempotency_key(key) do
+    if is_binary(key) and key =~ ~r/\A"|"\z/,
+      do: raise(ArgumentError, ":idempotency_key must not start or end with a quotation mark")
+
+    header("idempotency-key", key)
   end
 
   defp metadata({name, value}) do
