@@ -42,10 +42,22 @@ defmodule Callboard.JSONTest do
 
     for {type, text} <- [
           float: "9007199254740993",
-          datetime: ~s("2026-01-01T00:00:00.123456789Z"),
+          datetime: ~s("2026-01-01T00:00:00"),
           time: ~s("09:00:00+01:00")
         ],
         do: assert_raise(ValueError, fn -> read(text, type) end)
+  end
+
+  test "a timestamp is read as UTC, and truncated to microseconds" do
+    for time <- ["00:00:00.1234567Z", "01:00:00.123456999+01:00"],
+        do: assert(read(~s("2026-01-01T#{time}"), :datetime) == ~U[2026-01-01 00:00:00.123456Z])
+  end
+
+  test "a negative duration has a leading sign" do
+    assert write(Duration.new!(hour: -1), :duration) == ~s("-PT1H")
+
+    for text <- ~w("-P1DT2H3.5S" "-PT0.5S" "PT0S" "PT1H" "PT1H-30M"),
+        do: assert(write(read(text, :duration), :duration) == text)
   end
 
   test "a message may have atom keys, unless they collide" do

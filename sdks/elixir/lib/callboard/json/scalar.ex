@@ -5,7 +5,7 @@ defmodule Callboard.JSON.Scalar do
   alias Callboard.Number
 
   @types ~w(boolean integer float string decimal bytes datetime date time duration)a
-  @calendar %{datetime: DateTime, date: Date, time: Time, duration: Duration}
+  @calendar %{date: Date, time: Time, duration: Duration}
 
   defguard is_scalar(type) when type in @types or (is_tuple(type) and elem(type, 0) == :enum)
 
@@ -25,6 +25,14 @@ defmodule Callboard.JSON.Scalar do
     Enum.find_value(atoms, :error, &(Atom.to_string(&1) == json and {:ok, &1}))
   end
 
+  # The clocks of other languages are finer than DateTime, so this truncates to microseconds.
+  def load(:datetime, json) when is_binary(json) do
+    case DateTime.from_iso8601(json) do
+      {:ok, time, _offset} -> {:ok, time}
+      {:error, _reason} -> :error
+    end
+  end
+
   def load(type, json) when is_map_key(@calendar, type) and is_binary(json) do
     parsed = @calendar[type].from_iso8601(json)
     # Elixir would drop nanoseconds, and the offset of a time of day.
@@ -42,7 +50,9 @@ defmodule Callboard.JSON.Scalar do
   end
 
   @spec describe(Callboard.Struct.type()) :: String.t()
-  def describe(:datetime), do: "a UTC timestamp with at most microsecond precision"
+  def describe(:datetime),
+    do: "an ISO 8601 timestamp with an offset (in JSON) or a UTC DateTime (in Elixir)"
+
   def describe(:decimal), do: ~s(a decimal string such as "1.50")
   def describe(:float), do: "a number that a float can hold without losing digits"
   def describe(type), do: "of the type #{inspect(type)}"
@@ -50,7 +60,14 @@ defmodule Callboard.JSON.Scalar do
   defp form(:bytes, value) when is_binary(value), do: Base.encode64(value)
   defp form({:enum, _atoms}, value) when is_atom(value), do: Atom.to_string(value)
 
-  defp form(_type, %module{} = value) when module in [DateTime, Date, Time, Duration],
+  # Elixir signs each unit, as in PT-1H, but C# reads only a leading sign.
+  defp form(_type, %Duration{} = value) do
+    text = Duration.to_iso8601(value)
+    negated = Duration.to_iso8601(Duration.negate(value))
+    if text =~ "-" and not (negated =~ "-"), do: "-" <> negated, else: text
+  end
+
+  defp form(_type, %module{} = value) when module in [DateTime, Date, Time],
     do: module.to_iso8601(value)
 
   defp form(_type, value), do: value
