@@ -48,6 +48,16 @@ public abstract class ActorRef<T>
 
     private protected abstract Task<JsonElement> InvokeAsync(Invocation call, CallOptions? options, CancellationToken cancellationToken);
 
-    private static async Task<TReply> ReadAsync<TReply>(Task<JsonElement> reply) =>
-        JsonCodec.Read<TReply>(await reply.ConfigureAwait(false), "the reply of the completed call");
+    private static async Task<TReply> ReadAsync<TReply>(Task<JsonElement> reply)
+    {
+        var json = await reply.ConfigureAwait(false);
+        try
+        {
+            return JsonCodec.Read<TReply>(json, "reply");
+        }
+        catch (JsonException error)
+        {
+            throw new JsonException($"The call completed, but its reply is unreadable. {error.Message}", error);
+        }
+    }
 }

@@ -1,3 +1,4 @@
+using System.Net;
 using System.Net.Sockets;
 using System.Security.Cryptography;
 using System.Text;
@@ -74,6 +75,26 @@ internal static class EndpointTests
         await stopped;
     }
 
+    public static async Task AnActionCannotCommitAfterANestedCallGotNoResult()
+    {
+        const string Error = """{"error":{"kind":"declared","reason":"NO","message":"Refused."}}""";
+        foreach (var (status, body, expected) in new[]
+        {
+            (0, "", 503), (200, "<html>", 503), (400, "{}", 503), (202, "{}", 503), (410, Error, 503), (400, Error, 200), (200, Error, 200),
+        })
+        {
+            var response = await AnswerNestedCallAsync(status, body);
+            Equal((status, body, expected), (status, body, response.StatusCode));
+            Contains(expected == 200 ? "Handled: Refused." : "got no result", Encoding.UTF8.GetString(response.Body.Span));
+        }
+    }
+
+    public static async Task AnUnreadableReplyIsReportedWithItsPath()
+    {
+        var response = await AnswerNestedCallAsync(200, """{"reply":{"back":"-PT1H","period":"PT-1H"}}""");
+        Contains("The call completed, but its reply is unreadable. Cannot read reply.period: ", Encoding.UTF8.GetString(response.Body.Span));
+    }
+
     internal static string Turn(string action, string state = "null", int timeoutMs = 600_000) =>
         $$"""{"actor":{"type":"T"},"action":"{{action}}","tags":{},"timeout_ms":{{timeoutMs}},"state":{{state}}}""";
 
@@ -85,6 +106,21 @@ internal static class EndpointTests
         return endpoint.HandleAsync("POST", headers.GetValueOrDefault, new MemoryStream(Encoding.UTF8.GetBytes(body)));
     }
 
+    /// <summary>Runs a turn whose nested call receives this response. The status 0 breaks off the response.</summary>
+    private static async Task<EndpointResponse> AnswerNestedCallAsync(int status, string body)
+    {
+        using var proxy = new TcpListener(IPAddress.Loopback, 0);
+        proxy.Start();
+        var endpoint = new ActorHost { Secret = Secret, Log = _ => { } }.Add<Tolerant>().CreateEndpoint();
+        var turn = PostAsync(endpoint, Turn("run").Insert(1, $"\"callback_url\":\"http://{proxy.LocalEndpoint}\","));
+        using var socket = await proxy.AcceptSocketAsync();
+        _ = await socket.ReceiveAsync(new byte[4096]);
+        var response = status == 0 ? "HTTP/1.1" : $"HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {body.Length}\r\n\r\n{body}";
+        await socket.SendAsync(Encoding.UTF8.GetBytes(response));
+        socket.Shutdown(SocketShutdown.Send);
+        return await turn;
+    }
+
     private static EndpointServer Serve(Slow actor) => new ActorHost { Secret = null, Address = "127.0.0.1:0" }.Add(() => actor).Start();
 
     private static string Post(string body) => $"POST / HTTP/1.1\r\nContent-Length: {body.Length}\r\n\r\n{body}";
@@ -94,6 +130,24 @@ internal static class EndpointTests
         var stream = new TcpClient(server.Url.Host, server.Url.Port).GetStream();
         await stream.WriteAsync(Encoding.UTF8.GetBytes(request));
         return new(stream);
+    }
+
+    [Actor(Name = "T")]
+    private sealed class Tolerant : Actor
+    {
+        [Action]
+        public async Task<string> RunAsync()
+        {
+            try
+            {
+                await Context.Actor<Account>("a").CallAsync<Dictionary<string, TimeSpan>>("periods");
+                return "Replied";
+            }
+            catch (Exception error)
+            {
+                return $"Handled: {error.Message}";
+            }
+        }
     }
 
     [Actor(Name = "T")]

@@ -75,6 +75,6 @@ public sealed class ActorEndpoint
             return EndpointResponse.Refusal(400, $"The body is not a turn: {error.Message}");
         }
         var runner = new TurnRunner(turn, services ?? _host.Services, _host.Log);
-        return new(200, await runner.RunAsync(_types.GetValueOrDefault(turn.Actor.Type), cancellationToken).ConfigureAwait(false));
+        return await runner.RunAsync(_types.GetValueOrDefault(turn.Actor.Type), cancellationToken).ConfigureAwait(false);
     }
 }

@@ -6,6 +6,8 @@ internal sealed class Callbacks : IDisposable
     /// <summary>Lets the proxy's timeout expire first, so that the proxy reports it.</summary>
     private const long TimeoutGraceMs = 100;
 
+    private const string CallPath = "call";
+
     private static readonly HttpClient Http = new(new SocketsHttpHandler
     {
         AllowAutoRedirect = false,
@@ -29,7 +31,10 @@ internal sealed class Callbacks : IDisposable
 
     public CancellationToken Token { get; }
 
-    public Task<JsonElement> CallAsync(ActorId target, Invocation call, CallOptions options) => PostAsync("call", new
+    /// <summary>Why a nested call got no result. The call may have been applied, so the turn must not commit.</summary>
+    public string? LostCall { get; private set; }
+
+    public Task<JsonElement> CallAsync(ActorId target, Invocation call, CallOptions options) => PostAsync(CallPath, new
     {
         // A nullable 0 is not omitted.
         Index = (int?)Interlocked.Increment(ref _calls) - 1,
@@ -59,6 +64,12 @@ internal sealed class Callbacks : IDisposable
         {
             using var content = new ByteArrayContent(Protocol.Encode(request)) { Headers = { ContentType = new("application/json") } };
             using var response = await Http.PostAsync($"{_turn.CallbackUrl}/{path}", content, Token).ConfigureAwait(false);
+            var status = (int)response.StatusCode;
+            // Status 400 has an error document for the action.
+            if (path == CallPath && status is not (200 or 400))
+            {
+                throw new HttpRequestException($"The response has the status {status}.");
+            }
             var result = JsonSerializer.Deserialize<TurnResult>(response.Content.ReadAsStream(), Protocol.Options) ?? throw new JsonException();
             if (result.Error is not null)
             {
@@ -67,9 +78,15 @@ internal sealed class Callbacks : IDisposable
             response.EnsureSuccessStatusCode();
             return result.Reply;
         }
-        catch (Exception error) when (error is HttpRequestException or JsonException)
+        catch (Exception error) when (error is HttpRequestException or IOException or JsonException)
         {
             var message = $"The {path} request to the proxy failed: {error.Message} Check the proxy's --callback-url.";
+            if (path == CallPath)
+            {
+                LostCall ??= $"A nested call got no result. {message}";
+                // Unlike Cancel, this does not throw if the turn has already ended.
+                _ = _timeout.CancelAsync();
+            }
             throw new CallboardException("CONNECTION_LOST", message, ErrorCode.Unavailable, error) { Retryable = true };
         }
     }

@@ -6,9 +6,20 @@ internal sealed class TurnRunner(Turn turn, IServiceProvider? services, Action<s
     private const string CheckAction = "$check";
     private const int ReportedFieldsMax = 10;
 
-    public async Task<byte[]> RunAsync(ActorType? type, CancellationToken disconnected)
+    public async Task<EndpointResponse> RunAsync(ActorType? type, CancellationToken disconnected)
     {
         using var callbacks = new Callbacks(turn, disconnected);
+        var result = await ExecuteAsync(type, callbacks).ConfigureAwait(false);
+        if (callbacks.LostCall is { } cause)
+        {
+            Log(cause);
+            return EndpointResponse.Refusal(503, cause);
+        }
+        return new(200, result);
+    }
+
+    private async Task<byte[]> ExecuteAsync(ActorType? type, Callbacks callbacks)
+    {
         var context = new TurnContext(turn, callbacks);
         try
         {
