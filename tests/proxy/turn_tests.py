@@ -99,6 +99,15 @@ def test_an_error_of_a_nested_call_can_be_propagated(node, endpoint, start_proxy
     assert node.state("T/b") is None
 
 
+def test_a_rejected_nested_call_does_not_blame_the_outer_caller(node, endpoint, start_proxy):
+    error = {"error": {"reason": "INVALID_ARGUMENT_PAYLOAD"}}
+    call = {"type": "T", "key": "b", "action": "result", "argument": error}
+    endpoint.actions["ask"] = lambda turn: callback(turn, "call", index=turn["argument"], **call)[1]
+    start_proxy().ready()
+    assert node.fail("T/a/ask", 0)[0] == "ACTION_ERROR"
+    assert "at most 1024 nested calls" in node.fail("T/a/ask", 1024)[1]
+
+
 def test_a_callback_url_expires_with_its_turn(node, endpoint, start_proxy):
     endpoint.actions["leak"] = lambda turn: {"reply": {"callback_url": turn["callback_url"]}}
     start_proxy().ready()

@@ -5,7 +5,10 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
@@ -22,6 +25,8 @@ use crate::{
     listener::{self, Request, Response},
 };
 
+/// The node's limit on the nested calls of a turn. It closes the whole session of a host that exceeds it.
+const CALLS_MAX: u32 = 1_024;
 /// How long a call waits for the call before it. Concurrent calls use separate connections, and can arrive in any order.
 const REORDER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -66,6 +71,8 @@ pub(super) struct RunningTurn {
     pending: watch::Sender<HashSet<u32>>,
     /// One more than the highest index that was sent to the node.
     next_index: watch::Sender<u32>,
+    /// The number of calls, including those that a resent turn repeated.
+    calls: AtomicU32,
 }
 
 /// Keeps a turn's token valid until it is dropped.
@@ -82,9 +89,9 @@ impl Callbacks {
     }
 
     pub(super) fn grant(&self, exchange: Exchange) -> Grant<'_> {
-        let (pending, next_index) = Default::default();
+        let (pending, next_index, calls) = Default::default();
         let (turn, token) =
-            (Arc::new(RunningTurn { exchange, pending, next_index }), rand::random());
+            (Arc::new(RunningTurn { exchange, pending, next_index, calls }), rand::random());
         self.turns.lock().insert(token, Arc::clone(&turn));
         Grant { turn, url: format!("{}/turns/{token:032x}", self.base_url), token, callbacks: self }
     }
@@ -112,10 +119,22 @@ impl Callbacks {
             let call = super::parse(crate::without_bom(&body));
             call.map_err(|error| format!("the nested call is not valid: {error}"))
         });
-        let call = match call {
+        let call: Call = match call {
             Ok(call) => call,
             Err(cause) => return refuse(StatusCode::BAD_REQUEST, &cause),
         };
+        if call.index >= CALLS_MAX {
+            return refuse(
+                StatusCode::BAD_REQUEST,
+                &format!("a turn can make at most {CALLS_MAX} nested calls"),
+            );
+        }
+        if turn.calls.fetch_add(1, Ordering::Relaxed) >= CALLS_MAX {
+            return refuse(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the turn has repeated too many nested calls",
+            );
+        }
         // The task completes the call even if the endpoint disconnects, so that the turn's bookkeeping stays correct.
         let result = match tokio::spawn(turn.call(call)).await {
             Ok(Ok(reply)) => CallResult { reply, error: None },
@@ -127,6 +146,10 @@ impl Callbacks {
 }
 
 impl RunningTurn {
+    pub(super) fn has_called(&self) -> bool {
+        self.calls.load(Ordering::Relaxed) > 0
+    }
+
     async fn call(self: Arc<Self>, call: Call) -> Result<Option<Value>, CallError> {
         let index = call.index;
         // A resent turn repeats its calls, possibly while they still run. The node deduplicates them by their index.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use callboard::raw;
-use callboard_proto::types::v1::CallError;
+use callboard_proto::types::v1::{CallError, Retry};
 use tokio::sync::Semaphore;
 
 use super::{
@@ -77,8 +77,20 @@ impl RunTurn for Relay {
         let body = serde_json::to_vec(&request).expect("plain data encodes").into();
         let response = exchange.send(&self.endpoint, body, OnClose::Resend);
         let result = response.await.and_then(|body| read_result(&body, &before));
-        result.map_err(|fault| fault.into_error(&self.endpoint.url))
+        let mut output = result.map_err(|fault| fault.into_error(&self.endpoint.url))?;
+        if grant.turn.has_called() {
+            output.outcome = output.outcome.map_err(propagated);
+        }
+        Ok(output)
     }
+}
+
+/// Converts the error of a turn that has made nested calls. It must not tell the caller that nothing was run.
+fn propagated(mut error: CallError) -> CallError {
+    if !error.from_actor && error.retry() == Retry::Safe {
+        error.set_retry(Retry::SameId);
+    }
+    callboard::Error::from(error).into_turn_error()
 }
 
 fn read_result(body: &[u8], before: &Before<'_>) -> Result<raw::TurnOutput, Fault> {

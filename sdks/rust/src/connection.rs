@@ -260,6 +260,10 @@ fn parse_address(text: &str) -> Result<(String, Option<bool>)> {
 }
 
 fn read_pem(path: &Path, label: &str) -> Result<String> {
+    // The errors below would print a private key.
+    if path.to_string_lossy().contains("-----BEGIN") {
+        return Err(Error::invalid("a TLS setting contains PEM text; give the path of a file"));
+    }
     let invalid = |problem| Error::invalid(format!("the TLS file {} {problem}", path.display()));
     let bytes = fs::read(path).map_err(|error| invalid(format!("cannot be read: {error}")))?;
     let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");

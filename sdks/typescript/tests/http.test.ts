@@ -147,6 +147,8 @@ test("an endpoint needs a valid secret unless it opts out", async (context) => {
   assert.throws(() => requestListener({ ...options, secret: `${SECRET},` }), /at least 16 bytes/);
   assert.throws(() => fetchHandler({ ...options, secret: `whsec_${SECRET}` }), /not base64/);
   assert.equal((await fetchHandler({ ...options, allowUnsigned: true })(new Request("http://127.0.0.1/"))).status, 200);
+  const fromPage = new Request("http://127.0.0.1/", { headers: { origin: "null" } });
+  assert.equal((await fetchHandler({ ...options, allowUnsigned: true })(fromPage)).status, 403);
 });
 
 test("protobuf actors and streaming actions are refused at start-up", () => {

@@ -134,6 +134,7 @@ fn invalid_settings_are_explained_without_revealing_secrets() {
         (Connection::new("http://localhost:99999"), "host:port"),
         (Connection::new("http://localhost:1,https://localhost:2"), "mix TLS and plain text"),
         (Connection::new("").token("secret\nmore"), "printable ASCII"),
+        (Connection::new("").ca("-----BEGIN CERTIFICATE-----"), "contains PEM text"),
         (Connection::new("").ca("missing.pem"), "missing.pem cannot be read"),
         (Connection::new("").ca(manifest), "contains no CERTIFICATE"),
     ] {

@@ -73,6 +73,9 @@ export class Endpoint {
     if (problem !== undefined) {
       return refuse(respond, 401, problem);
     }
+    if (!this.#keys && header("origin")) {
+      return refuse(respond, 403, "The endpoint does not accept unsigned requests from web pages.");
+    }
     if (method === "GET") {
       respond(200, this.#manifest);
       return undefined;
