@@ -1,0 +1,254 @@
+//! The interface between connectors and brokers. Each submodule adapts one client library, and knows nothing of actors.
+//!
+//! An adapter does not hide failures by retrying. It returns an error, and the connector reports the error, drops the
+//! connection, and connects again with the current secrets. Dropping a value must end its tasks and connections.
+
+#[cfg(feature = "aws")]
+mod aws;
+#[cfg(feature = "http")]
+mod http;
+#[cfg(feature = "kafka")]
+mod kafka;
+#[cfg(feature = "nats")]
+mod nats;
+#[cfg(feature = "pubsub")]
+mod pubsub;
+#[cfg(feature = "rabbitmq")]
+mod rabbitmq;
+#[cfg(feature = "sqs")]
+mod sqs;
+#[cfg(feature = "http")]
+mod webhook;
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use serde_json::Value;
+
+use crate::{
+    error::{Error, Result},
+    event::{Event, Outgoing},
+    policy::Policy,
+};
+
+/// The longest time that any operation of an adapter may take. After it, the connector reports a failure.
+pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The names of the sections that select a broker.
+pub(crate) const NAMES: [&str; 8] =
+    ["kafka", "rabbitmq", "jetstream", "nats", "sqs", "pubsub", "webhook", "http"];
+
+/// The connector for which an adapter works.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Context<'a> {
+    /// The connector's name.
+    pub(crate) name: &'a str,
+    pub(crate) policy: &'a Arc<Policy>,
+}
+
+/// Connects to a broker when it is awaited. It fails if the credentials are wrong or the topic or queue is missing.
+pub(crate) type Connect<T> = BoxFuture<'static, Result<Box<T>>>;
+
+/// A source whose settings, hosts and secrets are valid. Creating it uses no network.
+pub(crate) enum Source {
+    /// `name` is the name of the topic or stream.
+    Log {
+        name: String,
+        connect: Connect<dyn Log>,
+    },
+    Queue(Connect<dyn Queue>),
+    Webhook(Box<dyn Webhook>),
+}
+
+/// A broker that keeps events at numbered offsets. Callboard stores the position.
+#[async_trait]
+pub(crate) trait Log: Send + Sync {
+    /// Asks the broker for the current partitions. It is called every few seconds, and doubles as the health check.
+    async fn partitions(&self) -> Result<Vec<Partition>>;
+
+    /// Returns the offset of the first event at or after a time, or `None` if there is none.
+    async fn offset_at(&self, partition: u32, time_ms: i64) -> Result<Option<u64>>;
+
+    /// Starts reading at an offset between the partition's `start` and `end`, inclusive.
+    async fn read(&self, partition: &Partition, offset: u64) -> Result<Box<dyn LogReader>>;
+
+    /// Publishes the next offsets of partitions for the broker's own lag monitors. They are never read back.
+    async fn report(&self, _offsets: &[(u32, u64)]) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// The extent of one partition of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Partition {
+    pub(crate) index: u32,
+    /// Changes if the log is deleted and created again, and at no other time.
+    pub(crate) log_id: String,
+    /// The offset of the oldest event, or `end` if the partition is empty.
+    pub(crate) start: u64,
+    /// The offset after the last event that can be read.
+    pub(crate) end: u64,
+}
+
+/// Reads one partition in order. It prefetches a bounded number of bytes, and may stay unused for any time.
+#[async_trait]
+pub(crate) trait LogReader: Send {
+    /// Returns as soon as there are events, and otherwise after about a second.
+    ///
+    /// Fails instead of skipping expired events or reading a log with another id.
+    async fn fetch(&mut self) -> Result<Fetched>;
+}
+
+/// Consecutive events of a partition.
+#[derive(Debug, Default)]
+pub(crate) struct Fetched {
+    /// The events with their offsets, which may have gaps.
+    pub(crate) events: Vec<(u64, Event)>,
+    /// The offset at which to continue. It also passes aborted, compacted and filtered records, so that lag reaches 0.
+    pub(crate) next: u64,
+}
+
+/// A broker that redelivers each message until it is acknowledged. No message is fetched before the first `receive`.
+///
+/// The adapter extends the deadlines of all messages that it holds. Two processes may briefly read the same queue, and
+/// that must not reorder the messages of a key.
+#[async_trait]
+pub(crate) trait Queue: Send {
+    /// Returns messages in order as soon as there are any, and otherwise none after about a second.
+    async fn receive(&mut self) -> Result<Vec<Event>>;
+
+    /// Acknowledges all messages that `receive` and `suspend` have returned. They are now stored in Callboard.
+    async fn acknowledge(&mut self) -> Result<()>;
+
+    /// Stops fetching until the next `receive`. Returns the prefetched messages, because handing them back to the broker
+    /// would use up their delivery count.
+    async fn suspend(&mut self) -> Result<Vec<Event>>;
+
+    /// Returns the number of waiting messages, if the broker reports it. It is called every few seconds, also while
+    /// fetching is suspended, and doubles as the health check.
+    async fn backlog(&mut self) -> Result<Option<u64>>;
+
+    /// Waits until the broker has received all acknowledgements, and disconnects.
+    async fn close(&mut self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns false if messages are lost while fetching is suspended.
+    fn keeps_messages(&self) -> bool {
+        true
+    }
+
+    /// Returns the number of messages that were dropped since the last call, because the connector read too slowly.
+    fn take_missed(&mut self) -> u64 {
+        0
+    }
+}
+
+/// Authenticates and decodes the HTTP requests of one source.
+pub(crate) trait Webhook: Send + Sync {
+    /// Handles a request with any method.
+    fn receive(&self, request: &::http::Request<Bytes>) -> Received;
+}
+
+/// The meaning of a request to a webhook.
+#[derive(Debug)]
+pub(crate) enum Received {
+    /// Events to store before the request is answered.
+    Events(Vec<Event>),
+    /// The complete response to a handshake.
+    Handshake(::http::Response<Bytes>),
+    /// The request is not authentic or not valid. The sender receives the status and the text.
+    Refused(::http::StatusCode, String),
+}
+
+/// Publishes events. Events of different actors are sent concurrently.
+#[async_trait]
+pub(crate) trait Sink: Send + Sync {
+    /// Returns once the broker has stored the event. The future may be dropped at any time.
+    async fn send(&self, event: &Outgoing) -> Result<(), SendError>;
+
+    /// Checks the connection without publishing. It is called every few seconds.
+    async fn check(&self) -> Result<()>;
+
+    /// Returns the longest time that `send` may take.
+    fn timeout(&self) -> Duration {
+        OPERATION_TIMEOUT
+    }
+}
+
+/// Why an event was not published.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SendError {
+    /// The broker will never accept this event, which becomes a dead letter.
+    #[error("{0}")]
+    Rejected(String),
+    /// The connection works, and the broker may accept this event later. It may have specified a delay.
+    #[error("{0}")]
+    Retry(String, Option<Duration>),
+    /// The connection or the credentials do not work. Events wait until the sink has connected again.
+    #[error("{0}")]
+    Disconnected(String),
+}
+
+/// Validates the broker section of a source.
+pub(crate) fn source(broker: &str, settings: &Value, cx: Context<'_>) -> Result<Source> {
+    match broker {
+        #[cfg(feature = "kafka")]
+        "kafka" => kafka::source(settings, cx),
+        #[cfg(feature = "rabbitmq")]
+        "rabbitmq" => rabbitmq::source(settings, cx),
+        #[cfg(feature = "nats")]
+        "jetstream" => nats::jetstream_source(settings, cx),
+        #[cfg(feature = "nats")]
+        "nats" => nats::core_source(settings, cx),
+        #[cfg(feature = "sqs")]
+        "sqs" => sqs::source(settings, cx),
+        #[cfg(feature = "pubsub")]
+        "pubsub" => pubsub::source(settings, cx),
+        #[cfg(feature = "http")]
+        "webhook" => webhook::source(settings, cx),
+        "http" => Err(Error::Definition("the section of an HTTP source is named `webhook`".into())),
+        _ => Err(not_built()),
+    }
+}
+
+/// Validates the broker section of a sink.
+pub(crate) fn sink(broker: &str, settings: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
+    match broker {
+        #[cfg(feature = "kafka")]
+        "kafka" => kafka::sink(settings, cx),
+        #[cfg(feature = "rabbitmq")]
+        "rabbitmq" => rabbitmq::sink(settings, cx),
+        #[cfg(feature = "nats")]
+        "jetstream" => nats::jetstream_sink(settings, cx),
+        #[cfg(feature = "nats")]
+        "nats" => nats::core_sink(settings, cx),
+        #[cfg(feature = "sqs")]
+        "sqs" => sqs::sink(settings, cx),
+        #[cfg(feature = "pubsub")]
+        "pubsub" => pubsub::sink(settings, cx),
+        #[cfg(feature = "http")]
+        "http" => http::sink(settings, cx),
+        "webhook" => Err(Error::Definition("the section of an HTTP sink is named `http`".into())),
+        _ => Err(not_built()),
+    }
+}
+
+fn not_built() -> Error {
+    Error::Definition(
+        "this callboard-connect was built without the cargo feature for this broker".into(),
+    )
+}
+
+/// Runs an operation of an adapter with [`OPERATION_TIMEOUT`], so that a client that hangs cannot stop a connector.
+pub(crate) async fn in_time<T>(
+    what: &str,
+    operation: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    tokio::time::timeout(OPERATION_TIMEOUT, operation).await.unwrap_or_else(|_| {
+        Err(Error::Broker(format!(
+            "cannot {what}: the broker did not respond within {OPERATION_TIMEOUT:?}"
+        )))
+    })
+}

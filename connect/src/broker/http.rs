@@ -1,0 +1,8 @@
+//! The http adapter.
+
+pub(super) fn sink(
+    _: &serde_json::Value,
+    _: super::Context<'_>,
+) -> crate::error::Result<super::Connect<dyn super::Sink>> {
+    Err(super::not_built())
+}

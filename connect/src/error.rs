@@ -1,0 +1,36 @@
+//! The errors of connectors.
+
+/// A result with a connector [`Error`].
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// A failure. Its text is shown to viewers, so it must never contain a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Error {
+    /// A definition is invalid, or uses a secret or host that this process does not allow.
+    #[error("{0}")]
+    Definition(String),
+    /// A broker is unreachable, or has rejected the credentials or a request. The connector connects again.
+    #[error("{0}")]
+    Broker(String),
+    /// A request to Callboard has failed.
+    #[error("{0}")]
+    Node(String),
+}
+
+impl From<callboard::Error> for Error {
+    fn from(error: callboard::Error) -> Self {
+        Self::Node(format!("a request to Callboard failed: {error}"))
+    }
+}
+
+/// Formats an error with its causes. Client libraries often put the useful text into the innermost one.
+pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |cause| cause.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
+}

@@ -1,0 +1,184 @@
+"""The tests that every broker must pass. A broker's file subclasses them and provides `broker`."""
+
+import itertools
+import json
+import os
+import time
+
+import pytest
+
+from processes import eventually
+from services import Message
+
+EVENTS = int(os.environ.get("CONTRACT_EVENTS", "20000"))
+KEYS = 100
+# Nodes keep request ids for 600 seconds.
+OUTAGE_SECONDS = 720
+TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
+LEDGER = {"type": "Ledger", "action": "add"}
+INBOX = {"type": "Inbox", "action": "record"}
+
+
+def numbered(numbers, keys=1, **fields):
+    """Returns events for the Ledger actors k0, k1 and so on."""
+    return [
+        Message(f"k{n % keys}", json.dumps({"n": n} | fields).encode(), f"id-{n}") for n in numbers
+    ]
+
+
+def faults_in(sequences, count):
+    """Compares the numbers that each key received with the numbers below `count`."""
+    received = list(itertools.chain(*sequences))
+    firsts = (itertools.pairwise(dict.fromkeys(sequence)) for sequence in sequences)
+    return {
+        "lost": len(set(range(count)) - set(received)),
+        "duplicated": len(received) - len(set(received)),
+        "reordered": sum(a > b for a, b in itertools.chain(*firsts)),
+    }
+
+
+def wait_while_progressing(measure, goal):
+    """Waits until a count reaches a goal, or has stopped growing."""
+    try:
+        while (before := measure()) < goal:
+            eventually(lambda: measure() > before)
+    except AssertionError:
+        print(f"no progress after {measure()} of {goal}")
+
+
+def restart(service):
+    service.kill()
+    service.start()
+
+
+def long_outage(app, broker):
+    """Stops everything for longer than the request id window. Recent acknowledgements are lost."""
+    broker.service.freeze()
+    services = [broker.service, app.node, *app.connectors]
+    for service in reversed(services):
+        service.kill()
+    if os.environ.get("CONTRACT_REAL_OUTAGE"):
+        time.sleep(OUTAGE_SECONDS)
+    else:
+        app.shift_clock(OUTAGE_SECONDS)
+    for service in services:
+        service.start()
+
+
+class Contract:
+    # A size that the broker accepts and Callboard does not.
+    too_large = 1_500_000
+
+    @pytest.fixture
+    def topic(self, app, broker, name):
+        broker.create(name)
+        app.add_connector(broker)
+        return name
+
+    def publish_until(self, app, broker, topic, messages, fault):
+        """Publishes messages, and causes a fault while they are being delivered."""
+        app.run("connectors", "pause", "in")
+        broker.publish(topic, messages)
+        app.run("connectors", "resume", "in", "--no-wait")
+        first = json.loads(messages[0].payload)["n"]
+        wait_while_progressing(lambda: max([-1, *app.items("Ledger", messages[0].key)]), first)
+        fault()
+
+    def test_no_event_is_lost_duplicated_or_reordered(self, app, broker, topic, request):
+        out = f"{topic}out"
+        broker.create(out)
+        app.add_connector(broker)
+        app.apply(sources={"in": broker.source(topic) | LEDGER}, sinks={"out": broker.sink(out)})
+        faults = [
+            *(lambda it=it: restart(it) for it in app.connectors),
+            lambda: restart(app.node),
+            lambda: restart(app.host),
+            lambda: restart(broker.service),
+            lambda: long_outage(app, broker),
+            app.connectors[0].kill,
+            lambda: (app.connectors[1].kill(), app.connectors[0].start()),
+        ]
+        messages = numbered(range(EVENTS), KEYS, sink="out")
+        size = -(-EVENTS // len(faults))
+        for index, fault in enumerate(faults):
+            self.publish_until(app, broker, topic, messages[index * size :][:size], fault)
+
+        emitted, ids = {}, {}
+
+        def count_emitted():
+            for message in broker.consume(out):
+                number = json.loads(message.payload)["n"]
+                emitted.setdefault(message.key, []).append(number)
+                ids.setdefault(number, set()).add(message.id)
+            return len(ids)
+
+        wait_while_progressing(count_emitted, EVENTS)
+        app.wait_for("in", state="running", pending=0)
+        source = faults_in([app.items("Ledger", f"k{key}") for key in range(KEYS)], EVENTS)
+        sink = faults_in(list(emitted.values()), EVENTS)
+        result = f"{EVENTS} events, into actors {source}, out of the sink {sink}"
+        request.node.user_properties.append((broker.kind, result))
+        assert source == {"lost": 0, "duplicated": 0, "reordered": 0}
+        assert (sink["lost"], sink["reordered"], len(emitted)) == (0, 0, KEYS)
+        assert all(len(it) == 1 for it in ids.values()), "a repeated event keeps its id"
+        assert len(set().union(*ids.values())) == EVENTS
+        assert app.dead_letters() == []
+
+    def test_payload_headers_and_trace_context_go_in_and_out(self, app, broker, topic):
+        out = f"{topic}out"
+        broker.create(out)
+        app.apply(sources={"in": broker.source(topic) | INBOX}, sinks={"out": broker.sink(out)})
+        payload = {"amount": 2**63 + 1, "note": "żółć 🙂"}
+        headers = {"tenant": "a b", "traceparent": f"00-{TRACE_ID}-b7ad6b7169203331-01"}
+        forged = headers | {"callboard-principal": "key:admin"}
+        broker.publish(topic, [Message("k0", json.dumps(payload).encode(), "id-1", forged)])
+        [item] = app.wait_for_items("Inbox", "k0")
+        metadata = item["metadata"]
+        assert item["payload"] == payload
+        assert (metadata["tenant"], metadata["event-source"]) == ("a b", "in")
+        assert metadata["callboard-principal"] == "key:connect"
+        assert metadata["event-id"]
+        assert TRACE_ID in metadata["traceparent"]
+
+        app.emit("out", payload, key="k7", metadata=headers)
+        [message] = eventually(lambda: broker.consume(out))
+        assert (message.key, json.loads(message.payload)) == ("k7", payload)
+        assert message.id
+        assert message.headers["tenant"] == "a b"
+        assert TRACE_ID in message.headers["traceparent"]
+        assert "callboard-principal" not in message.headers
+
+    def test_bad_messages_become_dead_letters_with_their_origin(self, app, broker, topic):
+        app.apply(sources={"in": broker.source(topic) | INBOX | {"key": {"field": "to"}}})
+        large = json.dumps({"to": "a", "text": "x" * self.too_large}).encode()
+        payloads = [large, b"{not json", b'{"from": "a"}', b'{"to": "a"}']
+        broker.publish(topic, [Message("k0", it, f"id-{n}") for n, it in enumerate(payloads)])
+        assert [it["payload"] for it in app.wait_for_items("Inbox", "a")] == [{"to": "a"}]
+        reasons = {"EVENT_TOO_LARGE", "EVENT_NOT_DECODABLE", "EVENT_WITHOUT_KEY"}
+        eventually(lambda: {it["reason"] for it in app.dead_letters()} == reasons)
+        for letter in app.dead_letters():
+            assert letter["metadata"]["event-source"] == "in"
+            assert letter["metadata"]["event-id"] in letter["message"]
+
+    def test_wrong_credentials_are_reported_and_can_be_corrected(self, app, broker, topic):
+        (app.secrets / "password").write_text("not-the-password-at-all")
+        result = app.try_apply(sources={"in": broker.source(topic) | LEDGER})
+        assert result.returncode != 0
+        assert "credentials" in result.stderr
+        assert "not-the-password" not in result.stderr + app.connectors[0].log()
+        (app.secrets / "password").write_text(broker.secrets["password"])
+        app.wait_for("in", state="running")
+        broker.publish(topic, numbered([1]))
+        assert app.wait_for_items("Ledger", "k0") == [1]
+
+    def test_nothing_is_fetched_without_a_host(self, app, broker, topic):
+        app.apply(sources={"in": broker.source(topic) | LEDGER})
+        app.host.kill()
+        assert "no host" in app.wait_for("in", state="waiting")["cause"]
+        broker.publish(topic, numbered(range(30)))
+        self.assert_still_in_broker(app, broker, topic, 30)
+        app.host.start()
+        assert app.wait_for_items("Ledger", "k0", 30) == list(range(30))
+
+    def assert_still_in_broker(self, app, broker, topic, count):
+        assert app.wait_for("in", lag=count)["counts"]["accepted"] == 0
