@@ -8,6 +8,8 @@
 #   tests/scripts/tools.sh mysql              the programs of MySQL 8, which Debian does not have; needs micromamba
 #   tests/scripts/tools.sh elixir             the programs of Elixir and Erlang; needs micromamba
 #   tests/scripts/tools.sh dotnet             the folder of the .NET SDK, for DOTNET_ROOT and the PATH; needs micromamba
+#   tests/scripts/tools.sh rabbitmq           the programs of RabbitMQ and Erlang; needs micromamba
+#   tests/scripts/tools.sh nats               nats-server, built from source with Go
 #   tests/scripts/tools.sh heavy-only WHAT    fails if a core suite or a check of `make verify` is running
 set -euo pipefail
 
@@ -15,6 +17,8 @@ GRPCURL_VERSION=v1.9.3
 MYSQL_VERSION=8.4
 ELIXIR_VERSION=1.19.5
 DOTNET_VERSION=10.0.401
+NATS_VERSION=v2.14.10
+RABBITMQ_VERSION=4.2.5
 SERVICE_POLICY=/usr/sbin/policy-rc.d
 root=$(cd "$(dirname "$0")/../.." && pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
@@ -33,17 +37,17 @@ one_at_a_time() {
   flock 9
 }
 
-grpcurl() {
-  local folder=$tools/grpcurl-$GRPCURL_VERSION
-  one_at_a_time grpcurl
-  if [ ! -x "$folder/grpcurl" ]; then
-    command -v go >/dev/null || fail "grpcurl is built from source: install Go (https://go.dev/dl)"
+# go_program NAME PACKAGE VERSION: builds a Go program, and prints its path.
+go_program() {
+  local folder=$tools/$1-$3
+  one_at_a_time "$1"
+  if [ ! -x "$folder/$1" ]; then
+    command -v go >/dev/null || fail "$1 is built from source: install Go (https://go.dev/dl)"
     mkdir -p "$folder"
     # Disabling optimisation cuts the compile time by a third.
-    GOBIN=$folder GOFLAGS=-mod=mod go install -gcflags='all=-N -l' \
-      "github.com/fullstorydev/grpcurl/cmd/grpcurl@$GRPCURL_VERSION" >&2
+    GOBIN=$folder GOFLAGS=-mod=mod go install -gcflags='all=-N -l' "$2@$3" >&2
   fi
-  echo "$folder/grpcurl"
+  echo "$folder/$1"
 }
 
 # Creates a virtual environment, or rebuilds it if its inputs have changed.
@@ -132,8 +136,10 @@ case ${1:-} in
   mysql) conda "mysql-$MYSQL_VERSION" bin/mysqld "mysql-server=$MYSQL_VERSION" "mysql-client=$MYSQL_VERSION" ;;
   elixir) conda "elixir-$ELIXIR_VERSION" bin/mix "elixir=$ELIXIR_VERSION" 'erlang>=27,<28' ;;
   dotnet) conda "dotnet-$DOTNET_VERSION" lib/dotnet/dotnet "dotnet-sdk=$DOTNET_VERSION" ;;
-  grpcurl) grpcurl ;;
+  rabbitmq) conda "rabbitmq-$RABBITMQ_VERSION" bin/erl "rabbitmq-server=$RABBITMQ_VERSION" 'erlang>=27,<28' ;;
+  grpcurl) go_program grpcurl github.com/fullstorydev/grpcurl/cmd/grpcurl "$GRPCURL_VERSION" ;;
+  nats) go_program nats-server github.com/nats-io/nats-server/v2 "$NATS_VERSION" ;;
   venv) [ $# -ge 3 ] || fail "usage: $0 venv NAME PATH..."; venv "${@:2}" ;;
   node) [ $# -eq 2 ] || fail "usage: $0 node FOLDER"; node "$2" >&2 ;;
-  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | heavy-only WHAT" ;;
+  *) fail "usage: $0 grpcurl | venv NAME PATH... | node FOLDER | debian PACKAGE... | mysql | elixir | dotnet | rabbitmq | nats | heavy-only WHAT" ;;
 esac

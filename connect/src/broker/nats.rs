@@ -1,29 +1,128 @@
-//! The nats adapter.
+//! The settings of NATS sources and sinks, with and without JetStream.
 
-pub(super) fn jetstream_source(
-    _: &serde_json::Value,
-    _: super::Context<'_>,
-) -> crate::error::Result<super::Source> {
-    Err(super::not_built())
+mod connection;
+mod message;
+mod reader;
+mod sink;
+mod stream;
+mod subscription;
+
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use self::{
+    connection::Endpoint,
+    reader::StreamLog,
+    sink::{CoreSink, StreamSink},
+    stream::Stream,
+    subscription::Subscription,
+};
+use super::{Connect, Context, Sink, Source};
+use crate::{
+    error::{Error, Result},
+    settings,
+    template::Template,
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StreamSettings {
+    stream: String,
+    subject: Option<String>,
+    domain: Option<String>,
 }
 
-pub(super) fn core_source(
-    _: &serde_json::Value,
-    _: super::Context<'_>,
-) -> crate::error::Result<super::Source> {
-    Err(super::not_built())
+/// A bridge passes the same section to its source and its sink, so both accept all fields.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CoreSettings {
+    subject: String,
+    queue_group: Option<String>,
+    reply: Option<bool>,
 }
 
-pub(super) fn jetstream_sink(
-    _: &serde_json::Value,
-    _: super::Context<'_>,
-) -> crate::error::Result<super::Connect<dyn super::Sink>> {
-    Err(super::not_built())
+pub(super) fn jetstream_source(section: &Value, cx: Context<'_>) -> Result<Source> {
+    let (endpoint, settings) = parse::<StreamSettings>(section, cx)?;
+    let api = settings.api_prefix()?;
+    settings.subject.as_deref().map(check_filter).transpose()?;
+    let name = settings.stream.clone();
+    let connect = Box::pin(async move {
+        let stream = Stream::new(endpoint.connect().await?, api, settings.stream);
+        Ok(Box::new(StreamLog::open(endpoint, stream, settings.subject).await?) as _)
+    });
+    Ok(Source::Log { name, connect })
 }
 
-pub(super) fn core_sink(
-    _: &serde_json::Value,
-    _: super::Context<'_>,
-) -> crate::error::Result<super::Connect<dyn super::Sink>> {
-    Err(super::not_built())
+pub(super) fn jetstream_sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
+    let (endpoint, settings) = parse::<StreamSettings>(section, cx)?;
+    let api = settings.api_prefix()?;
+    let missing = || Error::Definition("missing field `subject`".into());
+    let subject = template(settings.subject.ok_or_else(missing)?)?;
+    Ok(Box::pin(async move {
+        let stream = Stream::new(endpoint.connect().await?, api, settings.stream);
+        stream.info().await?;
+        Ok(Box::new(StreamSink { stream, subject }) as _)
+    }))
+}
+
+pub(super) fn core_source(section: &Value, cx: Context<'_>) -> Result<Source> {
+    let (endpoint, settings) = parse::<CoreSettings>(section, cx)?;
+    check_filter(&settings.subject)?;
+    let group = settings.queue_group.unwrap_or_else(|| format!("callboard-{}", cx.name));
+    check_subject("queue_group", &group, &[])?;
+    Ok(Source::Queue(Box::pin(async move {
+        let (connection, replies) = (endpoint.connect().await?, settings.reply.unwrap_or(true));
+        Ok(Box::new(Subscription::open(connection, settings.subject, group, replies).await?) as _)
+    })))
+}
+
+pub(super) fn core_sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
+    let (endpoint, settings) = parse::<CoreSettings>(section, cx)?;
+    let subject = template(settings.subject)?;
+    Ok(Box::pin(async move { Ok(Box::new(CoreSink::open(endpoint, subject).await?) as _) }))
+}
+
+/// Parses the connection's settings and the remaining ones separately, because serde's `flatten` loses field names.
+fn parse<T: DeserializeOwned>(section: &Value, cx: Context<'_>) -> Result<(Endpoint, T)> {
+    let (own, common) =
+        settings::parse::<serde_json::Map<_, _>>(section)?.into_iter().partition(|(name, _)| {
+            ["stream", "subject", "domain", "queue_group", "reply"].contains(&name.as_str())
+        });
+    let common = settings::parse(&Value::Object(common))?;
+    let own = settings::parse(&Value::Object(own))?;
+    Ok((Endpoint::new(&common, cx)?, own))
+}
+
+impl StreamSettings {
+    /// Validates the names that become part of API subjects, and returns the start of those subjects.
+    fn api_prefix(&self) -> Result<String> {
+        check_subject("stream", &self.stream, &['.', '*', '>'])?;
+        let Some(domain) = &self.domain else { return Ok("$JS.API".into()) };
+        check_subject("domain", domain, &['.', '*', '>'])?;
+        Ok(format!("$JS.{domain}.API"))
+    }
+}
+
+fn check_filter(subject: &str) -> Result<()> {
+    if subject.rsplit('.').skip(1).any(|token| token == ">") {
+        return Err(Error::Definition(format!(
+            "subject: '>' must be the last token of {subject:?}"
+        )));
+    }
+    check_subject("subject", subject, &['{'])
+}
+
+fn template(subject: String) -> Result<Template> {
+    check_subject("subject", &subject, &['*', '>'])?;
+    subject.try_into().map_err(|cause| Error::Definition(format!("subject: {cause}")))
+}
+
+fn check_subject(field: &str, text: &str, forbidden: &[char]) -> Result<()> {
+    let is_invalid = |c: &char| c.is_whitespace() || c.is_control() || forbidden.contains(c);
+    let problem = match text.chars().find(is_invalid) {
+        Some(character) => format!("must not contain {character:?}"),
+        None if text.split('.').any(str::is_empty) => "is empty or has an empty token".into(),
+        None => return Ok(()),
+    };
+    Err(Error::Definition(format!("{field}: {text:?} {problem}")))
 }

@@ -1,0 +1,82 @@
+//! Converts between NATS messages and events.
+
+use async_nats::{HeaderMap, HeaderName, Message};
+
+use crate::{
+    broker::SendError,
+    event::{self, Event, Header, Outgoing},
+    template::Template,
+};
+
+pub(super) const MESSAGE_ID: &str = "Nats-Msg-Id";
+/// By default, a server disconnects a client whose protocol line exceeds 4,096 bytes.
+const SUBJECT_BYTES_MAX: usize = 3800;
+
+pub(super) fn to_event(message: Message) -> Event {
+    let mut headers = Vec::new();
+    for (name, values) in message.headers.iter().flat_map(HeaderMap::iter) {
+        headers.extend(values.iter().map(|value| Header::new(name.to_string(), value.to_string())));
+    }
+    // The client's order is random. Names that differ only in case must have the same order in every delivery.
+    headers.sort_by(|a, b| a.name.cmp(&b.name));
+    Event {
+        subject: message.subject.to_string(),
+        headers,
+        payload: Some(message.payload),
+        ..Event::default()
+    }
+}
+
+/// Parses a stored header block, which the server has not validated.
+pub(super) fn parse_headers(block: &[u8]) -> Vec<Header> {
+    let lines = block.split(|byte| *byte == b'\n').skip(1);
+    let parsed = lines.filter_map(|line| {
+        let (name, value) = line.split_at(line.iter().position(|byte| *byte == b':')?);
+        Some(Header::new(String::from_utf8_lossy(name), value[1..].trim_ascii().to_vec()))
+    });
+    let mut headers: Vec<_> = parsed.collect();
+    headers.sort_by(|a, b| a.name.cmp(&b.name));
+    headers
+}
+
+pub(super) fn subject(template: &Template, event: &Outgoing) -> Result<String, SendError> {
+    let subject = template.render(event)?;
+    if subject.len() > SUBJECT_BYTES_MAX {
+        return Err(SendError::Rejected(format!(
+            "the NATS subject is longer than {SUBJECT_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(subject)
+}
+
+pub(super) fn headers(event: &Outgoing) -> Result<HeaderMap, SendError> {
+    let rejected =
+        |name: &str, cause: &str| SendError::Rejected(format!("the NATS header {name:?} {cause}"));
+    let metadata = event.headers.iter().map(|(name, value)| (name.as_str(), value));
+    // An actor that forwards an event's metadata must not forward its id.
+    let metadata = metadata.filter(|(name, _)| !name.eq_ignore_ascii_case(MESSAGE_ID));
+    if let Some((name, _)) = metadata.clone().find(|(name, _)| name.starts_with("Nats-")) {
+        // For example, Nats-Rollup deletes the other messages of a stream.
+        return Err(rejected(name, "is an instruction to the server, which metadata may not give"));
+    }
+    let own = [
+        (MESSAGE_ID, &event.id),
+        (event::ID, &event.id),
+        (event::KEY, &event.key),
+        ("Content-Type", &event.content_type),
+    ];
+    let mut headers = HeaderMap::new();
+    for (name, value) in metadata.chain(own.into_iter().filter(|(_, value)| !value.is_empty())) {
+        let parsed = name.parse::<HeaderName>().ok().filter(|_| !name.is_empty());
+        let parsed = parsed
+            .ok_or_else(|| rejected(name, "needs an ASCII name without spaces and colons"))?;
+        if value.contains(['\r', '\n']) || value.trim() != value {
+            return Err(rejected(
+                name,
+                "cannot contain a line break, or start or end with a space",
+            ));
+        }
+        headers.insert(parsed, value.as_str());
+    }
+    Ok(headers)
+}

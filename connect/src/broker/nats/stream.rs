@@ -1,0 +1,197 @@
+//! The requests to the JetStream API for one stream.
+//!
+//! The client's own consumers are not used, because they recreate themselves and skip expired messages without a report.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use async_nats::RequestErrorKind;
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::{
+    connection::{Connection, failed},
+    message,
+};
+use crate::{
+    broker::Partition,
+    error::{Error, Result},
+    event::Event,
+};
+
+/// The server deletes a consumer that is unused for this time.
+pub(super) const CONSUMER_LIFETIME: Duration = Duration::from_secs(30);
+const NO_MESSAGE_FOUND: u32 = 10037;
+const STREAM_NOT_FOUND: u32 = 10059;
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "the response is not from JetStream")]
+pub(super) enum Response<T> {
+    Failure { error: ApiError },
+    Success(T),
+}
+
+#[derive(Deserialize)]
+pub(super) struct ApiError {
+    #[serde(default)]
+    pub(super) err_code: u32,
+    pub(super) description: String,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Info {
+    pub(super) config: Config,
+    created: String,
+    state: State,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Config {
+    pub(super) retention: String,
+}
+
+#[derive(Deserialize)]
+struct State {
+    messages: u64,
+    first_seq: u64,
+    last_seq: u64,
+}
+
+#[derive(Deserialize)]
+pub(super) struct ConsumerInfo {
+    pub(super) name: String,
+    pub(super) delivered: Delivered,
+    pub(super) num_pending: u64,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Delivered {
+    pub(super) stream_seq: u64,
+}
+
+#[derive(Deserialize)]
+struct Found {
+    message: Stored,
+}
+
+#[derive(Deserialize)]
+struct Stored {
+    subject: String,
+    seq: u64,
+    time: String,
+    #[serde(default)]
+    hdrs: String,
+    #[serde(default)]
+    data: String,
+}
+
+pub(super) struct Stream {
+    pub(super) connection: Connection,
+    pub(super) name: String,
+    api: String,
+}
+
+impl Stream {
+    pub(super) fn new(connection: Connection, api: String, name: String) -> Self {
+        Self { connection, name, api }
+    }
+
+    pub(super) async fn info(&self) -> Result<Info> {
+        self.success(self.request(self.subject("STREAM.INFO"), "{}".into()).await?)
+    }
+
+    pub(super) async fn extent(&self) -> Result<Partition> {
+        let Info { config, created, state } = self.info().await?;
+        if config.retention != "limits" {
+            return Err(Error::Broker(format!(
+                "the NATS stream {:?} has {} retention, which deletes messages once they are read; use a stream \
+                 with limits retention",
+                self.name, config.retention
+            )));
+        }
+        let end = state.last_seq + 1;
+        let start = if state.messages == 0 { end } else { state.first_seq };
+        Ok(Partition { index: 0, log_id: created, start, end })
+    }
+
+    /// Returns the first message at or after a sequence number that matches the filter.
+    pub(super) async fn next_message(
+        &self,
+        sequence: u64,
+        filter: Option<&str>,
+    ) -> Result<Option<(u64, Event)>> {
+        let body = json!({"seq": sequence, "next_by_subj": filter.unwrap_or(">")});
+        let Found { message } = match self
+            .request(self.subject("STREAM.MSG.GET"), body.to_string())
+            .await?
+        {
+            Response::Failure { error } if error.err_code == NO_MESSAGE_FOUND => return Ok(None),
+            response => self.success(response)?,
+        };
+        let time = humantime::parse_rfc3339(&message.time).ok();
+        let event = Event {
+            subject: message.subject,
+            headers: message::parse_headers(&BASE64_STANDARD.decode(message.hdrs).map_err(failed)?),
+            payload: Some(BASE64_STANDARD.decode(message.data).map_err(failed)?.into()),
+            time_ms: time
+                .and_then(|time| time.duration_since(UNIX_EPOCH).ok()?.as_millis().try_into().ok()),
+            ..Event::default()
+        };
+        Ok(Some((message.seq, event)))
+    }
+
+    /// Creates a temporary consumer without acknowledgements. `config` specifies its start and its filter.
+    pub(super) async fn create_consumer(&self, mut config: Value) -> Result<ConsumerInfo> {
+        let inbox = self.connection.client.new_inbox();
+        let name = format!("callboard-{}", inbox.rsplit('.').next().unwrap_or_default());
+        config["name"] = json!(name);
+        config["ack_policy"] = json!("none");
+        config["mem_storage"] = json!(true);
+        config["num_replicas"] = json!(1);
+        config["inactive_threshold"] = json!(CONSUMER_LIFETIME.as_nanos());
+        let body = json!({"stream_name": self.name, "config": config}).to_string();
+        self.success(self.request(self.consumer_subject("CREATE", &name), body).await?)
+    }
+
+    /// Deletes a consumer in the background. If that fails, the consumer expires.
+    pub(super) fn delete_consumer(&self, name: &str) {
+        let (client, subject) =
+            (self.connection.client.clone(), self.consumer_subject("DELETE", name));
+        tokio::spawn(async move { client.request(subject, "".into()).await });
+    }
+
+    pub(super) fn consumer_subject(&self, operation: &str, consumer: &str) -> String {
+        format!("{}.CONSUMER.{operation}.{}.{consumer}", self.api, self.name)
+    }
+
+    fn subject(&self, operation: &str) -> String {
+        format!("{}.{operation}.{}", self.api, self.name)
+    }
+
+    async fn request<T: DeserializeOwned>(
+        &self,
+        subject: String,
+        body: String,
+    ) -> Result<Response<T>> {
+        let request = self.connection.client.request(subject.clone(), body.into());
+        match self.connection.publishing(&subject, request).await? {
+            Ok(reply) => serde_json::from_slice(&reply.payload).map_err(failed),
+            Err(error) if error.kind() == RequestErrorKind::NoResponders => Err(failed(
+                "JetStream is not available; enable it for the account, and check `domain`",
+            )),
+            Err(error) => Err(failed(format!("{subject}: {error}"))),
+        }
+    }
+
+    fn success<T>(&self, response: Response<T>) -> Result<T> {
+        match response {
+            Response::Success(value) => Ok(value),
+            Response::Failure { error } if error.err_code == STREAM_NOT_FOUND => Err(
+                Error::Broker(format!("the NATS stream {:?} does not exist; create it", self.name)),
+            ),
+            Response::Failure { error } => {
+                Err(failed(format!("stream {:?}: {}", self.name, error.description)))
+            }
+        }
+    }
+}
