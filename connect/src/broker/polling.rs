@@ -1,0 +1,205 @@
+//! A [`Queue`] for services that lease messages through long polls: Amazon SQS and Google Pub/Sub.
+//!
+//! A poll outlives the `receive` that started it, and suspending waits for it. The service may not notice that a poll was
+//! cancelled, and would then count a delivery that nobody received.
+//!
+//! Parallel polls keep the order, because both services withhold a key's messages while earlier ones are leased.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use futures::future::try_join_all;
+use parking_lot::Mutex;
+use tokio::{
+    task::{JoinError, JoinSet},
+    time::{Instant, sleep, timeout},
+};
+
+use super::Queue;
+use crate::{
+    error::{Error, Result},
+    event::Event,
+    settings::Span,
+};
+
+/// How long `receive` waits for a poll.
+const RECEIVE_WAIT: Duration = Duration::from_secs(1);
+/// A response with this many messages indicates a backlog.
+const BACKLOG_MESSAGES: usize = 10;
+/// The longest poll, in seconds. It is the limit of SQS, and lets `suspend` end within the operation timeout.
+const WAIT_SECONDS_MAX: u64 = 20;
+const WAIT_SECONDS_DEFAULT: u64 = 10;
+/// The time between the health checks of a sink.
+pub(super) const SINK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Validates the setting `wait_time`.
+pub(super) fn wait_time(setting: Option<Span>) -> Result<Duration> {
+    match setting.map_or(WAIT_SECONDS_DEFAULT, |Span(wait)| wait.as_secs()) {
+        seconds @ 1..=WAIT_SECONDS_MAX => Ok(Duration::from_secs(seconds)),
+        _ => Err(Error::Definition(format!("wait_time must be from 1s to {WAIT_SECONDS_MAX}s"))),
+    }
+}
+
+/// The requests of one queue or subscription. Each list of receipts comes from one poll.
+#[async_trait]
+pub(super) trait Service: Send + Sync + 'static {
+    /// The limit of parallel polls, and so of the prefetched responses.
+    const POLLS_MAX: usize;
+
+    /// Waits for messages, and returns each with its receipt.
+    async fn poll(&self) -> Result<Vec<(String, Event)>>;
+
+    /// Returns the time between two extensions of a lease.
+    fn extension_interval(&self) -> Duration;
+
+    /// Extends leases. An expired receipt is no error.
+    async fn extend(&self, receipts: &[String]) -> Result<()>;
+
+    /// Removes messages. An expired receipt is no error, because the redelivery is recognized by its id.
+    async fn acknowledge(&self, receipts: &[String]) -> Result<()>;
+
+    /// See [`Queue::backlog`].
+    async fn backlog(&self) -> Result<Option<u64>>;
+}
+
+/// Limits the rate of health checks, which cost money or quota.
+pub(super) struct Throttle {
+    interval: Duration,
+    last: Mutex<Instant>,
+}
+
+impl Throttle {
+    pub(super) fn new(interval: Duration) -> Self {
+        Self { interval, last: Mutex::new(Instant::now()) }
+    }
+
+    /// Returns true once per interval.
+    pub(super) fn admit(&self) -> bool {
+        let mut last = self.last.lock();
+        let is_due = last.elapsed() >= self.interval;
+        if is_due {
+            *last = Instant::now();
+        }
+        is_due
+    }
+}
+
+/// The messages of one poll. Their leases are extended until the batch is dropped.
+struct Batch {
+    events: Vec<Event>,
+    receipts: Arc<[String]>,
+    _extender: JoinSet<()>,
+}
+
+/// The first error of a background request. It is reported once the fetched messages have been acknowledged.
+type Failure = Arc<Mutex<Option<Error>>>;
+
+pub(super) struct Polling<S> {
+    service: Arc<S>,
+    polls: JoinSet<Result<Batch>>,
+    polls_wanted: usize,
+    /// The batches that have arrived, and have not been returned yet.
+    fetched: Vec<Batch>,
+    unacknowledged: Vec<Batch>,
+    failure: Failure,
+    backlog: Option<u64>,
+    checks: Throttle,
+}
+
+impl<S: Service> Polling<S> {
+    /// Checks the queue and the credentials, without fetching a message.
+    pub(super) async fn connect(service: S, check_interval: Duration) -> Result<Box<dyn Queue>> {
+        let backlog = service.backlog().await?;
+        Ok(Box::new(Self {
+            service: Arc::new(service),
+            polls: JoinSet::new(),
+            polls_wanted: 1,
+            fetched: Vec::new(),
+            unacknowledged: Vec::new(),
+            failure: Failure::default(),
+            backlog,
+            checks: Throttle::new(check_interval),
+        }))
+    }
+
+    fn collect(&mut self, poll: Result<Result<Batch>, JoinError>) {
+        match poll.unwrap_or_else(|error| Err(Error::Broker(format!("a poll failed: {error}")))) {
+            Ok(batch) => {
+                self.polls_wanted = match batch.events.len() {
+                    BACKLOG_MESSAGES.. => S::POLLS_MAX.min(self.polls_wanted + 1),
+                    _ => (self.polls_wanted - 1).max(1),
+                };
+                if !batch.events.is_empty() {
+                    self.fetched.push(batch);
+                }
+            }
+            Err(error) => _ = self.failure.lock().get_or_insert(error),
+        }
+    }
+
+    fn take_events(&mut self) -> Result<Vec<Event>> {
+        self.check()?;
+        let events = self.fetched.iter_mut().flat_map(|batch| batch.events.drain(..)).collect();
+        self.unacknowledged.append(&mut self.fetched);
+        Ok(events)
+    }
+
+    fn check(&self) -> Result<()> {
+        let holds_nothing = self.fetched.is_empty() && self.unacknowledged.is_empty();
+        self.failure.lock().clone().filter(|_| holds_nothing).map_or(Ok(()), Err)
+    }
+}
+
+async fn fetch(service: Arc<impl Service>, failure: Failure) -> Result<Batch> {
+    let (receipts, events): (Vec<_>, _) = service.poll().await?.into_iter().unzip();
+    let receipts = Arc::<[String]>::from(receipts);
+    let (mut extender, leased) = (JoinSet::new(), receipts.clone());
+    if !leased.is_empty() {
+        extender.spawn(async move {
+            loop {
+                sleep(service.extension_interval()).await;
+                if let Err(error) = service.extend(&leased).await {
+                    failure.lock().get_or_insert(error);
+                }
+            }
+        });
+    }
+    Ok(Batch { events, receipts, _extender: extender })
+}
+
+#[async_trait]
+impl<S: Service> Queue for Polling<S> {
+    async fn receive(&mut self) -> Result<Vec<Event>> {
+        while self.polls.len() < self.polls_wanted && self.failure.lock().is_none() {
+            self.polls.spawn(fetch(self.service.clone(), self.failure.clone()));
+        }
+        let mut next = timeout(RECEIVE_WAIT, self.polls.join_next()).await.ok().flatten();
+        while let Some(poll) = next {
+            self.collect(poll);
+            next = self.polls.try_join_next();
+        }
+        self.take_events()
+    }
+
+    async fn acknowledge(&mut self) -> Result<()> {
+        let batches = self.unacknowledged.iter();
+        try_join_all(batches.map(|batch| self.service.acknowledge(&batch.receipts))).await?;
+        self.unacknowledged.clear();
+        Ok(())
+    }
+
+    async fn suspend(&mut self) -> Result<Vec<Event>> {
+        while let Some(poll) = self.polls.join_next().await {
+            self.collect(poll);
+        }
+        self.take_events()
+    }
+
+    async fn backlog(&mut self) -> Result<Option<u64>> {
+        self.check()?;
+        if self.checks.admit() {
+            self.backlog = self.service.backlog().await?;
+        }
+        Ok(self.backlog)
+    }
+}
