@@ -76,6 +76,22 @@ def test_a_repeated_turn_applies_its_nested_calls_once_in_any_order(node, endpoi
     assert [node.state(f"T/{key}") for key in ("k", "n0", "n1")] == ["paid", 5, 5]
 
 
+def test_a_fault_after_a_nested_call_asks_for_the_same_request_id(node, endpoint, start_proxy):
+    results = [{"state": "paid"}, response(b"", "503 Service Unavailable")]
+
+    def pay(turn):
+        callback(turn, "call", index=0, type="T", key="bank", action="add", argument=5)
+        return results.pop()
+
+    endpoint.actions["pay"] = pay
+    start_proxy().ready()
+    headers = {"Idempotency-Key": "order-1"}
+    _, error = node.post("T/k/pay", headers=headers)
+    assert error["details"][0]["metadata"]["retry"] == "RETRY_SAME_ID"
+    node.call("T/k/pay", headers=headers)
+    assert [node.state("T/k"), node.state("T/bank")] == ["paid", 5]
+
+
 def test_concurrent_nested_calls_run_in_the_order_of_their_index(
     node, endpoint, start_proxy, threads
 ):

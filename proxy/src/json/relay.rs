@@ -77,7 +77,8 @@ impl RunTurn for Relay {
         let body = serde_json::to_vec(&request).expect("plain data encodes").into();
         let response = exchange.send(&self.endpoint, body, OnClose::Resend);
         let result = response.await.and_then(|body| read_result(&body, &before));
-        let mut output = result.map_err(|fault| fault.into_error(&self.endpoint.url))?;
+        let mut output = result
+            .unwrap_or_else(|fault| raw::TurnOutput::error(fault.into_error(&self.endpoint.url)));
         if grant.turn.has_called() {
             output.outcome = output.outcome.map_err(propagated);
         }
@@ -87,7 +88,7 @@ impl RunTurn for Relay {
 
 /// Converts the error of a turn that has made nested calls. It must not tell the caller that nothing was run.
 fn propagated(mut error: CallError) -> CallError {
-    if !error.from_actor && error.retry() == Retry::Safe {
+    if (error.crashed || !error.from_actor) && error.retry() == Retry::Safe {
         error.set_retry(Retry::SameId);
     }
     callboard::Error::from(error).into_turn_error()

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use callboard_proto::types::v1 as pb;
 use callboard_types::{
     CallError, ErrorKind, Retry,
-    error::{ActorFailure, MARK_CRASHED, MARK_REPLY, MARK_TRY_AGAIN},
+    error::{ActorFailure, MARK_CRASHED, MARK_REPLY, MARK_TRY_AGAIN, TRY_AGAIN_SAME_ID},
 };
 use prost::Message;
 use prost_types::Any;
@@ -111,7 +111,7 @@ pub fn from_status(status: &Status) -> CallError {
         retry_after_ms,
         from_actor,
         crashed,
-        try_again: retry.is_some_and(|name| name == pb::Retry::Safe.as_str_name()),
+        retry: retry.and_then(|name| pb::Retry::from_str_name(&name)).unwrap_or_default(),
         details,
     })
 }
@@ -160,7 +160,7 @@ pub fn from_proto(error: pb::CallError) -> CallError {
         retry_after_ms: error.retry_after_ms,
         from_actor: error.from_actor,
         crashed: error.crashed,
-        try_again: error.retry == i32::from(pb::Retry::Safe),
+        retry: pb::Retry::try_from(error.retry).unwrap_or_default(),
         details: error.details.into_iter().map(|detail| (detail.type_url, detail.value)).collect(),
     })
     .with_reply_metadata(error.reply_metadata)
@@ -175,15 +175,21 @@ struct ErrorFields {
     retry_after_ms: u32,
     from_actor: bool,
     crashed: bool,
-    try_again: bool,
+    retry: pb::Retry,
     details: Vec<(String, Vec<u8>)>,
 }
 
 fn assemble(mut fields: ErrorFields) -> CallError {
-    for (mark, is_set) in [(MARK_CRASHED, fields.crashed), (MARK_TRY_AGAIN, fields.try_again)] {
+    let try_again = match fields.retry {
+        pb::Retry::Safe => Some(""),
+        pb::Retry::SameId => Some(TRY_AGAIN_SAME_ID),
+        pb::Retry::Never | pb::Retry::Unspecified => None,
+    };
+    for (mark, value) in [(MARK_CRASHED, fields.crashed.then_some("")), (MARK_TRY_AGAIN, try_again)]
+    {
         fields.metadata.remove(mark);
-        if fields.from_actor && is_set {
-            fields.metadata.insert(mark.to_owned(), String::new());
+        if let Some(value) = value.filter(|_| fields.from_actor) {
+            fields.metadata.insert(mark.to_owned(), value.to_owned());
         }
     }
     let from_actor = fields.from_actor.then(|| {

@@ -172,6 +172,8 @@ pub struct CallError {
 pub const MARK_CRASHED: &str = "$crashed";
 /// The error metadata key that marks an error for which the action's code requested a retry.
 pub const MARK_TRY_AGAIN: &str = "$try-again";
+/// The value of [`MARK_TRY_AGAIN`] if the retry needs the same request id, because nested calls have been applied.
+pub const TRY_AGAIN_SAME_ID: &str = "same-id";
 /// The error metadata key that carries the [`RetryPolicy`](crate::host_settings::RetryPolicy) for retrying the call.
 pub const MARK_POLICY: &str = "$policy";
 /// The prefix of the error metadata keys that carry the action's reply metadata.
@@ -273,8 +275,11 @@ impl CallError {
     #[must_use]
     pub fn retry(&self) -> Retry {
         match &self.from_actor {
-            Some(_) if self.metadata.contains_key(MARK_TRY_AGAIN) => Retry::Safe,
-            Some(_) => Retry::Never,
+            Some(_) => match self.metadata.get(MARK_TRY_AGAIN) {
+                Some(how) if how == TRY_AGAIN_SAME_ID => Retry::SameId,
+                Some(_) => Retry::Safe,
+                None => Retry::Never,
+            },
             None => self.kind.retry(),
         }
     }

@@ -41,7 +41,7 @@ pub fn classify(outcome: &Outcome) -> DeliveryResult {
 }
 
 fn requests_retry(error: &CallError) -> bool {
-    error.retry() == Retry::Safe
+    error.retry() != Retry::Never
 }
 
 fn policy_of(error: &CallError) -> RetryPolicy {

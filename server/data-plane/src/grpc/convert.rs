@@ -102,6 +102,11 @@ fn host_error(mut error: pb::CallError) -> CallError {
     if own.is_host_mismatch() {
         return own;
     }
+    // The action has rethrown the error of a nested call. This advice was about that call, and requests no retry of the
+    // action.
+    if error.retry() == pb::Retry::SameId {
+        error.set_retry(pb::Retry::Never);
+    }
     status::from_proto(pb::CallError { from_actor: true, crashed: true, ..error })
 }
 

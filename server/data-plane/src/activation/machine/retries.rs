@@ -40,7 +40,7 @@ impl Activation {
             return None;
         }
         let named = env.settings.actions.get(&item.call.action);
-        let asked = error.retry() == Retry::Safe;
+        let asked = error.retry() == Retry::Safe || error.metadata.contains_key(MARK_TRY_AGAIN);
         let listed = named.is_some_and(|action| action.reasons.iter().any(|r| r == error.reason()));
         if !(asked || listed || error.is_crash()) {
             return Some((item, Err(error)));
