@@ -9,7 +9,6 @@ mod commands;
 mod connection;
 mod contexts;
 mod duration;
-mod environment;
 mod failure;
 mod name;
 mod new_file;

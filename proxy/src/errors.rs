@@ -1,14 +1,15 @@
 //! Builds the errors of turns and calls that the proxy rejects itself.
 
+use callboard::Code;
 use callboard_proto::types::v1::{CallError, Retry};
 
-// gRPC status codes.
-pub(crate) const INVALID_ARGUMENT: i32 = 3;
-pub(crate) const DEADLINE_EXCEEDED: i32 = 4;
-pub(crate) const NOT_FOUND: i32 = 5;
-pub(crate) const FAILED_PRECONDITION: i32 = 9;
-pub(crate) const INTERNAL: i32 = 13;
-pub(crate) const UNAVAILABLE: i32 = 14;
+// gRPC status codes, in the form that the protocol uses.
+pub(crate) const INVALID_ARGUMENT: i32 = Code::InvalidArgument as i32;
+pub(crate) const DEADLINE_EXCEEDED: i32 = Code::DeadlineExceeded as i32;
+pub(crate) const NOT_FOUND: i32 = Code::NotFound as i32;
+pub(crate) const FAILED_PRECONDITION: i32 = Code::FailedPrecondition as i32;
+pub(crate) const INTERNAL: i32 = Code::Internal as i32;
+pub(crate) const UNAVAILABLE: i32 = Code::Unavailable as i32;
 
 /// Returns a final error that did not come from an actor's code.
 pub(crate) fn rejection(code: i32, reason: &str, message: impl Into<String>) -> CallError {

@@ -276,8 +276,8 @@ fn read_pem(path: &Path, label: &str) -> Result<String> {
     Ok(text)
 }
 
-/// Reads an environment variable. A blank variable counts as unset.
-pub(crate) fn variable(name: &str) -> Option<String> {
+/// Reads an environment variable without the white space and quotes that env files leave. Blank means unset.
+pub fn variable(name: &str) -> Option<String> {
     let value = env::var_os(name)?;
     Some(clean(&value.to_string_lossy()).to_owned()).filter(|value| !value.is_empty())
 }

@@ -34,7 +34,7 @@ pub use host::{
     TurnOutput,
 };
 
-pub use crate::connection::Channel;
+pub use crate::connection::{Channel, variable};
 
 /// The largest gRPC message that the SDK accepts. Nodes enforce lower limits of their own.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;

@@ -8,10 +8,11 @@ use std::{
     time::Duration,
 };
 
+use callboard::raw::variable;
 use callboard_proxy::{Dialect, HttpUrl, Secret, Settings, spawn};
 use clap::Args;
 
-use crate::{args::Global, environment::variable, failure::Failure};
+use crate::{args::Global, failure::Failure};
 
 const CONCURRENCY_DEFAULT: NonZeroU16 = NonZeroU16::new(256).expect("it is not 0");
 const DISCOVERY_INTERVAL_MIN: Duration = Duration::from_millis(100);

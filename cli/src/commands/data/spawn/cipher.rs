@@ -7,8 +7,9 @@ use aes_gcm::{
     aes::Aes256,
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use callboard::raw::variable;
 
-use crate::{environment::variable, failure::Failure};
+use crate::failure::Failure;
 
 const KEY_VARIABLE: &str = "SPAWN_STATESTORE_KEY";
 /// The first byte of every encrypted value. No protobuf message starts with it, because it would mean field 0.

@@ -1,8 +1,9 @@
 //! Builds the URL of Spawn's database from Spawn's own environment variables.
 
+use callboard::raw::variable;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{environment::variable, failure::Failure};
+use crate::failure::Failure;
 
 /// Returns the URL. Only the type is required; the other variables have Spawn's defaults, except for the password.
 pub(super) fn url_from_env() -> Result<String, Failure> {
