@@ -5,6 +5,7 @@
 
 mod advice;
 mod claims;
+mod connectors;
 mod pattern;
 mod rule;
 mod target;
@@ -281,12 +282,19 @@ impl Access {
         if principal.is_root {
             return Decision { allowed: true, by: None };
         }
+        if connectors::is_for_connector_processes(permission, target) {
+            let hosts = self.decide(caller, Permission::Host, &Target::system(connectors::SYSTEM));
+            if !hosts.allowed {
+                return hosts;
+            }
+        }
         let mut allows = None;
         for rule in
             self.rules_for(principal).filter(|rule| rule.applies_to(principal, permission, target))
         {
             match rule.effect {
                 Effect::Deny => return Decision { allowed: false, by: Some(Arc::clone(rule)) },
+                Effect::Allow if connectors::is_too_broad(rule, permission, target) => {}
                 Effect::Allow => allows = allows.or(Some(rule)),
             }
         }
@@ -329,6 +337,11 @@ impl Access {
         let (name, role) = (principal.name.escape_debug(), permission.role().name());
         let why = match decision.by {
             Some(_) => "a deny rule forbids it".to_owned(),
+            None if connectors::is_for_connector_processes(permission, target) => format!(
+                "this type is reserved for connector processes, which need the roles host, caller and viewer both \
+                 in this system and in the system {}",
+                connectors::SYSTEM
+            ),
             None => match advice::command(&principal.name, permission.role(), target) {
                 Some(command) => format!("an admin can grant the role: {command}"),
                 None => "an admin can grant the role with `callboard access allow`".to_owned(),

@@ -308,3 +308,29 @@ fn ambiguous_placeholders_and_misplaced_roles_are_refused() {
         assert!(error.message.contains(cause), "{error}");
     }
 }
+
+#[test]
+fn wildcards_do_not_grant_the_actors_of_connectors() {
+    let registry = Target::actor("callboard.connect", "Registry", "").action("apply");
+    let cursor = Target::actor("shop", "callboard.connect.Cursor", "orders").action("commit");
+    let may = |access: &Access, permission, target| {
+        access.decide(&known("key:a", &[]), permission, target).allowed
+    };
+    let mut access = Access::default();
+    for role in [Role::Operator, Role::Host] {
+        access.add_rule(rule(Effect::Allow, "key:a", role, ["*", "", "", ""])).unwrap();
+    }
+    for permission in [Permission::Call, Permission::Schedule, Permission::Host] {
+        assert!(!may(&access, permission, &registry) && !may(&access, permission, &cursor));
+    }
+    assert!(!may(&access, Permission::Operate, &registry));
+    assert!(
+        may(&access, Permission::View, &registry) && may(&access, Permission::Operate, &cursor)
+    );
+
+    let named = ["callboard.connect", "", "", ""];
+    access.add_rule(rule(Effect::Allow, "key:a", Role::Host, named)).unwrap();
+    assert!(may(&access, Permission::Call, &cursor) && !may(&access, Permission::Call, &registry));
+    access.add_rule(rule(Effect::Allow, "key:a", Role::Admin, ["*", "", "", ""])).unwrap();
+    assert!(may(&access, Permission::Call, &registry));
+}
