@@ -4,6 +4,8 @@
 mod bulk;
 mod filter;
 
+use std::collections::BTreeMap;
+
 use callboard_proto::{
     control::v1::{
         DeadLetter, DropDeadLetterRequest, ListDeadLettersRequest, RetryDeadLetterRequest,
@@ -94,6 +96,9 @@ struct DeadLetterOutput {
     died_at_ms: i64,
     /// The stored argument. A protobuf argument is shown as base64.
     argument: Json,
+    /// The origin of a connector's event.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: BTreeMap<String, String>,
 }
 
 impl From<DeadLetter> for DeadLetterOutput {
@@ -111,6 +116,7 @@ impl From<DeadLetter> for DeadLetterOutput {
             attempts: letter.attempts,
             created_at_ms: letter.created_at_ms,
             died_at_ms: letter.died_at_ms,
+            metadata: letter.metadata.into_iter().collect(),
             argument: payload::to_display_json(&letter.payload.unwrap_or_default(), &[]),
         }
     }

@@ -13,7 +13,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use callboard_statestore::StateStore;
 use callboard_types::{
     ActorId, CallError, Durability, ErrorKind, Lease, Millis, NodeId, NodeState, Occurrence,
-    OccurrenceResult, Tick,
+    OccurrenceResult, Tick, host_settings::RetryPolicy,
 };
 use futures::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
@@ -160,6 +160,10 @@ impl Scheduler {
                     DeliveryResult::Again => AttemptResult::Again,
                     DeliveryResult::ByPolicy(policy) => {
                         AttemptResult::Failed(policy, outcome.err())
+                    }
+                    DeliveryResult::Rejected => {
+                        let once = RetryPolicy { attempts_max: 1, ..RetryPolicy::default() };
+                        AttemptResult::Failed(once, outcome.err())
                     }
                     DeliveryResult::AgainUntilTimeout => AttemptResult::Unknown(outcome.err()),
                     DeliveryResult::Delivered | DeliveryResult::Dead => {

@@ -176,6 +176,8 @@ pub const MARK_TRY_AGAIN: &str = "$try-again";
 pub const TRY_AGAIN_SAME_ID: &str = "same-id";
 /// The error metadata key that carries the [`RetryPolicy`](crate::host_settings::RetryPolicy) for retrying the call.
 pub const MARK_POLICY: &str = "$policy";
+/// The error metadata key with which a host turns a crashed one-way call into a dead letter, without retries.
+pub const MARK_DEAD_LETTER: &str = "callboard-dead-letter";
 /// The prefix of the error metadata keys that carry the action's reply metadata.
 pub const MARK_REPLY: &str = "$reply:";
 

@@ -137,6 +137,18 @@ pub fn cancel_reply(is_cancelled: bool) -> Reply {
     }
 }
 
+/// The internal action that counts the actor's undelivered side effects. It replies with a `GetOutboxResponse`.
+pub const OUTBOX_ACTION: &str = "$outbox";
+
+/// Builds a call to [`OUTBOX_ACTION`].
+#[must_use]
+pub fn outbox_call(own_id: String, now: (Tick, Millis), to: ReplyTo) -> Call {
+    Call {
+        action: OUTBOX_ACTION.to_owned(),
+        ..AdminOperation::Checkpoint.call(Payload::default(), own_id, now, to)
+    }
+}
+
 /// The internal action that permanently cancels a call.
 pub const STOP_ACTION: &str = "$cancel";
 
@@ -198,7 +210,7 @@ impl PastState {
     }
 }
 
-fn octets(data: Vec<u8>) -> Payload {
+pub(crate) fn octets(data: Vec<u8>) -> Payload {
     Payload {
         content_type: "application/octet-stream".to_owned(),
         type_url: String::new(),

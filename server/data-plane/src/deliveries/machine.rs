@@ -12,6 +12,7 @@
 //! because they would overtake the row that was left in the store.
 
 mod confirms;
+mod depth;
 mod messages;
 mod outbox_scan;
 mod target_queues;
@@ -34,6 +35,7 @@ use self::{
 };
 pub use self::{
     confirms::{CONFIRM_BATCH_DELAY_MS, CONFIRM_BATCH_MAX, CONFIRMS_PENDING_MAX},
+    depth::OutboxDepth,
     messages::{Attempt, Effect, FailedDelivery, Now, Page, StoredRow},
 };
 use super::{
@@ -293,7 +295,7 @@ impl Deliveries {
         }
         self.check_shards(now, fx);
         if !self.paused {
-            self.send(fx);
+            self.send(now.tick, fx);
         }
         for (target, confirmed) in self.confirms.take(now.tick, self.closing) {
             fx.push(Effect::SendConfirmations { target, confirmed });
@@ -306,7 +308,7 @@ impl Deliveries {
         self.confirms.add(target, confirmed, now.tick);
     }
 
-    fn send(&mut self, fx: &mut Vec<Effect>) {
+    fn send(&mut self, now: Tick, fx: &mut Vec<Effect>) {
         let mut kept = VecDeque::new();
         while self.flights.len() < limits::DELIVERIES_IN_FLIGHT_MAX
             && let Some(queue) = self.ready.pop_front()
@@ -317,7 +319,8 @@ impl Deliveries {
             }
             self.tickets += 1;
             let ticket = self.tickets;
-            self.queues.get_mut(queue).state = State::InFlight(ticket);
+            let found = self.queues.get_mut(queue);
+            (found.state, found.sent_at) = (State::InFlight(ticket), now);
             self.flights.insert(ticket, Some(queue));
             fx.push(Effect::Send { ticket });
         }
@@ -365,7 +368,7 @@ impl Deliveries {
         }
         let again = match result {
             DeliveryResult::ByPolicy(_) => asked_pause.is_some() || self.dead_letters_full(place),
-            DeliveryResult::Delivered => false,
+            DeliveryResult::Delivered | DeliveryResult::Rejected => false,
             DeliveryResult::Dead => self.dead_letters_full(place),
             DeliveryResult::Again => !too_old || self.dead_letters_full(place),
             DeliveryResult::AgainUntilTimeout => within_timeout || self.dead_letters_full(place),
@@ -501,7 +504,7 @@ impl Deliveries {
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         let epoch = shard.epoch;
-        shard.dead += usize::from(dead.is_some());
+        shard.dead += usize::from(dead.as_ref().is_some_and(|it| !result::is_rejected(&it.error)));
         self.tickets += 1;
         let ticket = self.tickets;
         let is_dead = dead.is_some();

@@ -1,7 +1,9 @@
 //! Classifies the outcome of a delivery attempt as delivered, retryable or dead.
 
 use callboard_types::{
-    CallError, ErrorKind, Retry, error::MARK_POLICY, host_settings::RetryPolicy,
+    CallError, ErrorKind, Retry,
+    error::{MARK_DEAD_LETTER, MARK_POLICY},
+    host_settings::RetryPolicy,
 };
 
 use crate::call::Outcome;
@@ -24,6 +26,9 @@ pub enum DeliveryResult {
     ByPolicy(RetryPolicy),
     /// The delivery can never succeed and becomes a dead letter.
     Dead,
+    /// The host has asked for a dead letter. The limit on dead letters does not apply, because it would stop a
+    /// connector's source after a fixed number of bad events.
+    Rejected,
 }
 
 /// Classifies the outcome of an attempt. An error that the action returned counts as delivered, because the target ran
@@ -32,12 +37,19 @@ pub enum DeliveryResult {
 pub fn classify(outcome: &Outcome) -> DeliveryResult {
     match outcome {
         Ok(_) => DeliveryResult::Delivered,
+        Err(error) if is_rejected(error) => DeliveryResult::Rejected,
         Err(error) if error.from_actor.is_some() && (error.is_crash() || requests_retry(error)) => {
             DeliveryResult::ByPolicy(policy_of(error))
         }
         Err(error) if error.from_actor.is_some() => DeliveryResult::Delivered,
         Err(error) => classify_error(error),
     }
+}
+
+/// Returns true if the host has asked for a dead letter.
+#[must_use]
+pub fn is_rejected(error: &CallError) -> bool {
+    error.is_crash() && error.metadata.contains_key(MARK_DEAD_LETTER)
 }
 
 fn requests_retry(error: &CallError) -> bool {

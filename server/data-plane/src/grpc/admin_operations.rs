@@ -22,7 +22,7 @@ use super::{
 use crate::{
     activation::operate::{AdminOperation, PastState, stop_call, withdraw_call},
     call::{Call, Payload, Reply, ReplyTo},
-    router::{Requester, Route},
+    router::{Requester, Route, Router},
     store::read_error,
     transcode,
 };
@@ -49,7 +49,7 @@ impl Actors {
         argument: Payload,
     ) -> Result<Reply, CallError> {
         let route = self.one_actor(id)?;
-        self.call_internal(route, |request_id, now, to| {
+        call_internal(&self.router, route, |request_id, now, to| {
             operation.call(argument, request_id, now, to)
         })
         .await
@@ -62,9 +62,10 @@ impl Actors {
         // The call may run in a pool, in which case the actor key names the instance.
         let route = || self.router.route_for(Requester::Node, &catalog, id.clone());
         let request_id = &request.request_id;
-        let reply = self
-            .call_internal(route()?, |own_id, now, to| stop_call(request_id, own_id, now, to))
-            .await?;
+        let reply = call_internal(&self.router, route()?, |own_id, now, to| {
+            stop_call(request_id, own_id, now, to)
+        })
+        .await?;
         if !reply.payload.data.is_empty() || request_id.is_empty() {
             return Ok(!reply.payload.data.is_empty());
         }
@@ -83,9 +84,10 @@ impl Actors {
                 // The call is already due. Passing a due time of 0 makes the owner delete the row only if the call is
                 // waiting for a retry after its action failed.
                 let row = (sequence, Millis(0));
-                let reply = self
-                    .call_internal(route()?, |own_id, now, to| withdraw_call(row, own_id, now, to))
-                    .await?;
+                let reply = call_internal(&self.router, route()?, |own_id, now, to| {
+                    withdraw_call(row, own_id, now, to)
+                })
+                .await?;
                 return if reply.payload.data.is_empty() { Err(is_due) } else { Ok(true) };
             }
             if Tick::now() > until {
@@ -93,31 +95,15 @@ impl Actors {
                     "the call could not be removed from the store in time; retry the cancellation";
                 return Err(CallError::new(ErrorKind::StoreUnavailable, text));
             }
-            let reply = self
-                .call_internal(route()?, |own_id, now, to| {
-                    withdraw_call((sequence, due_at), own_id, now, to)
-                })
-                .await?;
+            let reply = call_internal(&self.router, route()?, |own_id, now, to| {
+                withdraw_call((sequence, due_at), own_id, now, to)
+            })
+            .await?;
             if !reply.payload.data.is_empty() {
                 return Ok(true);
             }
             tokio::time::sleep(WITHDRAW_POLL).await;
         }
-    }
-
-    /// Makes an internal call to an actor at its owner.
-    async fn call_internal(
-        &self,
-        route: Route,
-        call: impl FnOnce(String, (Tick, Millis), ReplyTo) -> Call,
-    ) -> Result<Reply, CallError> {
-        let (to, outcome) = oneshot::channel();
-        let queue = self.router.queue_of(&route);
-        let tick = Tick::now();
-        let now = (tick, self.router.clock().at(tick));
-        let call = call(crate::call::generate_id(now.1), now, ReplyTo::Unary(to));
-        self.router.send(queue, vec![route.with_call(call)]).await;
-        outcome.await.unwrap_or_else(|_| Err(stopped()))
     }
 
     pub(super) fn one_actor(&self, id: Option<pb::ActorId>) -> Result<Route, CallError> {
@@ -208,6 +194,21 @@ impl Actors {
             CallError::new(ErrorKind::UnknownRevision, text)
         })
     }
+}
+
+/// Makes an internal call to an actor at its owner.
+pub(super) async fn call_internal(
+    router: &Router,
+    route: Route,
+    call: impl FnOnce(String, (Tick, Millis), ReplyTo) -> Call,
+) -> Result<Reply, CallError> {
+    let (to, outcome) = oneshot::channel();
+    let queue = router.queue_of(&route);
+    let tick = Tick::now();
+    let now = (tick, router.clock().at(tick));
+    let call = call(crate::call::generate_id(now.1), now, ReplyTo::Unary(to));
+    router.send(queue, vec![route.with_call(call)]).await;
+    outcome.await.unwrap_or_else(|_| Err(stopped()))
 }
 
 pub(super) fn stopped() -> CallError {

@@ -183,7 +183,10 @@ impl DeadLetters {
         let deadline = Tick::now().plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
         // Send an ordinary asynchronous call instead of a delivery. A delivery leaves a marker at the target until its
         // outbox row is deleted, and this call has no outbox row any more.
-        let mut call = Call { asynchronous: true, delivery: false, deadline, ..attempt };
+        // A connector's sink would hold an accepted call only in memory, so its dead letter stays until the call has run.
+        let asynchronous = !item.target.actor_type.starts_with("sink.")
+            || actor_type.definition.durability == callboard_types::Durability::Durable;
+        let mut call = Call { asynchronous, delivery: false, deadline, ..attempt };
         if origin == Origin::Outside {
             call.lineage = None;
         }
@@ -292,12 +295,14 @@ fn to_proto(row: DeadLetterRow) -> DeadLetter {
                 Item::Call(item) => {
                     letter.target = Some(convert::actor_id_to_proto(&item.target));
                     letter.action = item.action;
+                    letter.metadata = item.metadata;
                     letter.payload = convert::payload_to_proto(item.argument);
                     letter.request_id = item.request_id;
                     letter.created_at_ms = item.created_at.0;
                 }
                 Item::Broadcast(item) => {
                     letter.channel = item.channel;
+                    letter.metadata = item.metadata;
                     letter.payload = convert::payload_to_proto(item.payload);
                     letter.request_id = item.id;
                     letter.created_at_ms = item.created_at.0;
@@ -306,6 +311,7 @@ fn to_proto(row: DeadLetterRow) -> DeadLetter {
         }
         Err(error) => letter.error = Some(convert::error_to_proto(&unreadable(&error))),
     }
+    letter.metadata.retain(|name, _| name.starts_with("event-"));
     letter
 }
 

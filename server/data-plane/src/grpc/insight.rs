@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 
 use callboard_proto::{
     control::v1::{
-        EndedTurn, GetActivityRequest, GetActivityResponse, ListFailuresRequest,
-        ListFailuresResponse, TraceTurnsRequest, TraceTurnsResponse,
+        EndedTurn, GetActivityRequest, GetActivityResponse, GetOutboxRequest, GetOutboxResponse,
+        ListFailuresRequest, ListFailuresResponse, TraceTurnsRequest, TraceTurnsResponse,
         insight_service_server::InsightService,
     },
     peer::v1::survey_request::About,
@@ -16,10 +16,14 @@ use callboard_proto::{
 use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, Target, actor_id::check_field, limits};
 use futures::{StreamExt as _, stream::BoxStream};
+use prost::Message as _;
 use tonic::{Request, Response, Status};
 
-use super::{convert, stats_query::StatsCollector};
-use crate::insight::{self, BOUNDS_MICROS};
+use super::{admin_operations::call_internal, convert, stats_query::StatsCollector};
+use crate::{
+    activation::operate::outbox_call,
+    insight::{self, BOUNDS_MICROS},
+};
 
 /// The default number of failures in a response.
 const FAILURES_DEFAULT: u32 = 20;
@@ -52,6 +56,24 @@ impl StatsCollector {
 #[tonic::async_trait]
 impl InsightService for StatsCollector {
     type TraceTurnsStream = BoxStream<'static, Result<TraceTurnsResponse, Status>>;
+
+    async fn get_outbox(
+        &self,
+        request: Request<GetOutboxRequest>,
+    ) -> Result<Response<GetOutboxResponse>, Status> {
+        let (auth, actor) =
+            (AuthContext::of(&request), request.into_inner().actor.unwrap_or_default());
+        let route = self
+            .router
+            .admit(&auth, &convert::target_of(&actor))
+            .and_then(|()| self.router.route(&self.router.catalog(), actor));
+        let reply =
+            call_internal(&self.router, route.map_err(|error| to_status(&error))?, outbox_call)
+                .await;
+        let depth =
+            GetOutboxResponse::decode(reply.map_err(|error| to_status(&error))?.payload.data);
+        depth.map(Response::new).map_err(|error| Status::internal(error.to_string()))
+    }
 
     async fn get_activity(
         &self,

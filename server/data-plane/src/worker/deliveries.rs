@@ -6,8 +6,10 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use callboard_proto::control::v1::GetOutboxResponse;
 use callboard_statestore::{CommitResult, DeadLetterRow, OutboxDone};
 use callboard_types::{ActorId, CallError, Durability, Epoch, ErrorKind, Millis, Tick, limits};
+use prost::Message as _;
 use tokio::sync::mpsc;
 
 use super::context::Context;
@@ -15,16 +17,16 @@ use crate::{
     activation::{
         machine::{TurnCall, TurnOutputs},
         named_timers::Timer,
-        operate::cancel_reply,
+        operate::{cancel_reply, octets},
     },
     activity::Activity,
-    call::{DeliveryOutcome, DeliveryWaiter, ReplyTo},
+    call::{DeliveryOutcome, DeliveryWaiter, Reply, ReplyTo},
     catalog::TypeShard,
     deliveries::{
         BroadcastJob, BroadcastQueue, Item,
         confirm::{self, Confirmation},
         dead_letter::DeadLetterBody,
-        machine::{Deliveries, Effect, FailedDelivery, Now, Page},
+        machine::{Deliveries, Effect, FailedDelivery, Now, OutboxDepth, Page},
     },
     store::{OutboxRead, ReadJob, WriteJob},
 };
@@ -161,6 +163,15 @@ impl DeliveryRunner {
         turn: TurnOutputs,
     ) {
         self.machine.add_outputs(shard, source, turn.first_sequence, turn.outputs, now(cx));
+    }
+
+    /// Replies with the number of an actor's undelivered side effects.
+    pub(super) fn count(&self, cx: &mut Context, shard: TypeShard, actor: &ActorId, to: ReplyTo) {
+        let OutboxDepth { moving, stalled, busiest, incomplete } =
+            OutboxDepth::of(&self.machine, shard, &actor.key, now(cx).tick);
+        let payload =
+            octets(GetOutboxResponse { moving, stalled, busiest, incomplete }.encode_to_vec());
+        cx.out.reply(to, Ok(Reply { payload, ..Reply::default() }));
     }
 
     /// Deletes an outbox row for an operator, if the row is not due yet or its call is waiting for a retry.

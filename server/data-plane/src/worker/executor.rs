@@ -199,6 +199,10 @@ impl Executor {
             Effect::Withdraw { sequence, due_at, to } => {
                 self.deliveries.cancel(&mut self.cx, shard, sequence, due_at, to);
             }
+            Effect::CountOutbox(to) => {
+                let Some(actor) = self.actor_id(slot) else { return };
+                self.deliveries.count(&mut self.cx, shard, &actor, to);
+            }
             Effect::DropTimer(timer) => {
                 let Some(actor) = self.actor_id(slot) else { return };
                 self.deliveries.drop_timer(&mut self.cx, shard, &actor, timer);

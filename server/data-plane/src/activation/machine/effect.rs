@@ -82,6 +82,8 @@ pub enum Effect {
         /// The operator who requested the deletion.
         to: ReplyTo,
     },
+    /// Reply with the number of the actor's undelivered side effects.
+    CountOutbox(ReplyTo),
     /// Delete the outbox row of a named timer that was replaced or cancelled.
     DropTimer(named_timers::Timer),
     /// Drop the activation, which has no pending work. Create a new one if the actor must stay in memory.

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     activation::{
-        operate::{STOP_ACTION, WITHDRAW_ACTION, cancel_reply},
+        operate::{OUTBOX_ACTION, STOP_ACTION, WITHDRAW_ACTION, cancel_reply},
         outcome::{OutcomeLookup, StoredOutcome},
         outcome_cache::CACHE_TTL_MS,
     },
@@ -51,6 +51,10 @@ impl Activation {
                     }
                     Err(_) => Effect::Reply { to: call.reply_to, outcome: Ok(cancel_reply(false)) },
                 });
+                Admission::Taken
+            }
+            OUTBOX_ACTION => {
+                fx.push(Effect::CountOutbox(call.reply_to));
                 Admission::Taken
             }
             STOP_ACTION => {

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use callboard_types::{
     CallError, ErrorKind, Retry, SessionId, Tick,
-    error::{ActorFailure, MARK_POLICY, MARK_TRY_AGAIN},
+    error::{ActorFailure, MARK_DEAD_LETTER, MARK_POLICY, MARK_TRY_AGAIN},
     host_settings::RetryPolicy,
     limits,
 };
@@ -48,7 +48,9 @@ impl Activation {
         self.blocking_error = Some(Box::new(error.clone()));
         let policy = named.map(|action| action.retry).unwrap_or_default();
         if item.call.asynchronous {
-            let Some(pause) = policy.pause_after(item.failures + 1) else {
+            let pause = policy.pause_after(item.failures + 1);
+            let Some(pause) = pause.filter(|_| !error.metadata.contains_key(MARK_DEAD_LETTER))
+            else {
                 return Some((item, Err(error)));
             };
             self.postpone(env, item, pause.max(u64::from(error.retry_after_ms)), fx);

@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use callboard_types::{ActorId, Epoch, Millis, Tick};
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
 use super::{
     Deliveries, Effect, FailedDelivery, MEMORY_BYTES_MAX, Now, Page, QUEUE_ROWS_MAX,
@@ -35,8 +35,10 @@ pub(super) struct Shard {
     /// The rows that were deleted since the current scan began. A page that was read before the deletion may still
     /// contain them.
     deleted: HashSet<u64>,
-    /// The queues that have rows only in the store.
-    absent: HashSet<QueueKey>,
+    /// The queues that have rows only in the store, with the number of those rows.
+    absent: HashMap<QueueKey, usize>,
+    /// True if the last scan has seen all due rows.
+    is_counted: bool,
     scan: Option<OutboxScan>,
     /// When the next row becomes due.
     next_due: Option<Millis>,
@@ -54,6 +56,8 @@ struct OutboxScan {
     until: Millis,
     /// The rows that were committed during the scan.
     buffered: VecDeque<(QueueKey, Row)>,
+    /// The absent queues from before the scan, which estimate their sizes until the scan has counted them again.
+    absent_before: HashMap<QueueKey, usize>,
     /// True if another scan must follow.
     again: bool,
     /// True if the scan has loaded any rows into memory.
@@ -68,7 +72,8 @@ impl Shard {
             actor_type,
             known: HashSet::new(),
             deleted: HashSet::new(),
-            absent: HashSet::new(),
+            absent: HashMap::new(),
+            is_counted: false,
             scan: None,
             next_due: None,
             again_at: Tick::NEVER,
@@ -87,6 +92,17 @@ impl Shard {
 
     pub(super) fn is_scanning(&self) -> bool {
         self.scan.is_some()
+    }
+
+    /// Returns the numbers of rows that are not in their queues. A queue may occur several times.
+    pub(super) fn unqueued_rows(&self) -> impl Iterator<Item = (&QueueKey, usize)> {
+        let absent = self.scan.as_ref().map_or(&self.absent, |scan| &scan.absent_before);
+        let buffered = self.scan.iter().flat_map(|scan| &scan.buffered).map(|(key, _)| (key, 1));
+        absent.iter().map(|(key, rows)| (key, *rows)).chain(buffered)
+    }
+
+    pub(super) fn has_uncounted_rows(&self) -> bool {
+        !self.is_counted || self.scan.as_ref().is_some_and(|scan| scan.again)
     }
 
     /// Returns when the shard needs its next scan.
@@ -128,12 +144,12 @@ impl Deliveries {
             number,
             until,
             buffered: VecDeque::new(),
+            absent_before: std::mem::take(&mut shard.absent),
             again: false,
             loaded_rows: false,
         });
         shard.again_at = Tick::NEVER;
         shard.next_due = None;
-        shard.absent.clear();
         shard.deleted.clear();
         fx.push(Effect::Read { place, number, after: (Millis(i64::MIN), 0), until });
     }
@@ -195,8 +211,8 @@ impl Deliveries {
         let long = self.queues.find(&key).is_some_and(|queue| queue.rows.len() >= QUEUE_ROWS_MAX);
         let has_capacity = !long && (!full || self.evict_paused_queue(&key, now));
         let Some(shard) = self.shards.get_mut(&place) else { return false };
-        if !has_capacity || shard.absent.contains(&key) {
-            shard.absent.insert(key);
+        if !has_capacity || shard.absent.contains_key(&key) {
+            *shard.absent.entry(key).or_default() += 1;
             let at = now.tick.plus_millis(shard.pause_ms);
             shard.again_at = shard.again_at.min(at);
             self.schedule_check(at, now);
@@ -230,7 +246,7 @@ impl Deliveries {
             rows.iter().for_each(|sequence| shard.forget(*sequence, false));
             let at = now.tick.plus_millis(shard.pause_ms);
             shard.again_at = shard.again_at.min(at);
-            shard.absent.insert(key);
+            *shard.absent.entry(key).or_default() += rows.len();
             self.schedule_check(at, now);
         }
         true
@@ -242,7 +258,7 @@ impl Deliveries {
         debug_assert!(!matches!(queue.state, State::Paused(_)), "a paused queue has a head");
         if let Some(shard) = self.shards.get_mut(&queue.key.place)
             && queue.key.stored
-            && shard.absent.contains(&queue.key)
+            && shard.absent.contains_key(&queue.key)
         {
             shard.again_at = now.tick;
             self.schedule_check(now.tick, now);
@@ -312,6 +328,7 @@ impl Deliveries {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         let Some(scan) = shard.scan.take() else { return };
         shard.next_due = next_due;
+        shard.is_counted = !scan.again;
         shard.pause_ms = if scan.loaded_rows || shard.absent.is_empty() {
             SCAN_PAUSE_MS.0
         } else {

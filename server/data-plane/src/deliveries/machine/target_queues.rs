@@ -32,6 +32,18 @@ impl QueueKey {
         };
         Self { place, stored, source: source.clone(), target }
     }
+
+    /// Returns true if the queue holds outbox rows of the actor with this key.
+    pub(super) fn is_from(&self, place: TypeShard, actor: &str) -> bool {
+        self.stored && self.place == place && *self.source.key == *actor
+    }
+
+    pub(super) fn target_name(&self) -> String {
+        match &self.target {
+            Target::Actor(actor) => format!("{}/{}", actor.actor_type, actor.key),
+            Target::Channel(channel) => format!("#{channel}"),
+        }
+    }
 }
 
 /// An item to deliver.
@@ -73,6 +85,8 @@ pub(super) struct TargetQueue {
     pub(super) attempts: u32,
     /// The number of times that the head's action has failed.
     pub(super) failures: u32,
+    /// When the latest attempt started.
+    pub(super) sent_at: Tick,
     /// When the head was first attempted.
     pub(super) first_tried: Option<Tick>,
     /// True if the action itself failed in the last attempt. For a durable target, this proves that the call has not
@@ -113,6 +127,7 @@ impl TargetQueues {
             state: State::Idle,
             attempts: 0,
             failures: 0,
+            sent_at: Tick::NEVER,
             first_tried: None,
             has_head_failed: false,
             is_head_replaced: false,
@@ -129,6 +144,10 @@ impl TargetQueues {
     pub(super) fn of_timers(&self, place: TypeShard, actor: &ActorId) -> Option<usize> {
         let (source, target) = (actor.clone(), Target::Actor(actor.clone()));
         self.by_key.get(&QueueKey { place, stored: true, source, target }).copied()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &TargetQueue> {
+        self.all.iter().map(|(_, queue)| queue)
     }
 
     pub(super) fn get(&self, queue: usize) -> &TargetQueue {

@@ -1,0 +1,49 @@
+//! Counts the undelivered side effects of one actor, so that a producer can apply back-pressure.
+
+use callboard_types::Tick;
+use hashbrown::HashMap;
+
+use super::{Deliveries, QueueKey, State};
+use crate::catalog::TypeShard;
+
+/// How long an attempt may run before its target counts as stalled, in milliseconds.
+const STALLED_AFTER_MS: u64 = 1_000;
+
+/// The due outbox rows of one actor. `GetOutboxResponse` describes the fields.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct OutboxDepth {
+    pub(crate) moving: Vec<u32>,
+    pub(crate) stalled: Vec<u32>,
+    pub(crate) busiest: String,
+    pub(crate) incomplete: bool,
+}
+
+impl OutboxDepth {
+    /// Counts the rows of the actor with this key, both in memory and in the store.
+    #[must_use]
+    pub fn of(deliveries: &Deliveries, place: TypeShard, actor: &str, now: Tick) -> Self {
+        let Some(shard) = deliveries.shards.get(&place) else {
+            return Self { incomplete: true, ..Self::default() };
+        };
+        let mut targets: HashMap<&QueueKey, (usize, bool)> = HashMap::new();
+        for queue in deliveries.queues.iter().filter(|queue| queue.key.is_from(place, actor)) {
+            let is_slow = matches!(queue.state, State::InFlight(_))
+                && now.millis_after(queue.sent_at) > STALLED_AFTER_MS;
+            targets.insert(&queue.key, (queue.rows.len(), is_slow || queue.attempts > 0));
+        }
+        for (key, rows) in shard.unqueued_rows().filter(|(key, _)| key.is_from(place, actor)) {
+            targets.entry(key).or_default().0 += rows;
+        }
+        let busiest = targets.iter().max_by_key(|(_, (rows, _))| *rows);
+        let mut depth = Self {
+            busiest: busiest.map(|(key, _)| key.target_name()).unwrap_or_default(),
+            incomplete: shard.has_uncounted_rows(),
+            ..Self::default()
+        };
+        for (rows, is_stalled) in targets.into_values() {
+            let list = if is_stalled { &mut depth.stalled } else { &mut depth.moving };
+            list.push(u32::try_from(rows).unwrap_or(u32::MAX));
+        }
+        depth
+    }
+}
