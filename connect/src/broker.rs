@@ -98,7 +98,7 @@ pub(crate) struct Partition {
 pub(crate) trait LogReader: Send {
     /// Returns as soon as there are events, and otherwise after about a second.
     ///
-    /// Fails instead of skipping expired events or reading a log with another id.
+    /// Fails instead of reading a log with another id, or skipping expired events without counting them.
     async fn fetch(&mut self) -> Result<Fetched>;
 }
 
@@ -109,6 +109,8 @@ pub(crate) struct Fetched {
     pub(crate) events: Vec<(u64, Event)>,
     /// The offset at which to continue. It also passes aborted, compacted and filtered records, so that lag reaches 0.
     pub(crate) next: u64,
+    /// The number of offsets after the previous fetch that expired before they could be read.
+    pub(crate) expired: u64,
 }
 
 /// A broker that redelivers each message until it is acknowledged. No message is fetched before the first `receive`.

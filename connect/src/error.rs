@@ -15,6 +15,12 @@ pub(crate) enum Error {
     /// A request to Callboard has failed.
     #[error("{0}")]
     Node(String),
+    #[error("the connector crashed, and starts again; see the log of callboard-connect")]
+    Panic,
+    #[error(
+        "the connector did not drain in time; the broker delivers the unacknowledged events again"
+    )]
+    DrainTimeout,
 }
 
 impl From<callboard::Error> for Error {

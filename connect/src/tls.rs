@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring,
+    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
 };
 
@@ -31,7 +31,7 @@ impl Tls {
             Some(ca) => certificates("ca", &policy.text(ca)?)?,
             None => rustls_native_certs::load_native_certs().certs,
         });
-        let builder = ClientConfig::builder_with_provider(ring::default_provider().into())
+        let builder = ClientConfig::builder_with_provider(provider().into())
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
             .with_root_certificates(roots);
@@ -51,6 +51,14 @@ impl Tls {
             |error| Error::Definition(format!("tls.key does not fit tls.certificate: {error}")),
         )
     }
+}
+
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum algorithms, but aws-lc would add a second C library"
+)]
+pub(crate) fn provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 fn certificates(field: &str, pem: &str) -> Result<Vec<CertificateDer<'static>>> {

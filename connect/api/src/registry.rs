@@ -43,6 +43,8 @@ impl fmt::Display for Kind {
 pub struct Connector {
     /// The direction.
     pub kind: Kind,
+    /// Distinguishes the connector from one with the same name in another cluster.
+    pub uid: String,
     /// The name of the definition's broker section, such as `kafka`.
     pub broker: String,
     /// The system of the connector's actors.

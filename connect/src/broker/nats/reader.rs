@@ -146,7 +146,7 @@ impl LogReader for Reader {
         };
         events.retain(|(offset, _)| *offset >= self.next);
         let fetched = match events.last() {
-            Some((last, _)) => Fetched { next: last + 1, events },
+            Some((last, _)) => Fetched { next: last + 1, events, expired: 0 },
             None => {
                 let fetched = self.read_directly().await?;
                 keep &= fetched.events.is_empty();

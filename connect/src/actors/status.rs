@@ -1,0 +1,115 @@
+//! The status actor, which collects the processes' reports and divides the work among the processes that report.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use callboard::raw::{CHECK_ACTION, TurnInput, TurnOutput};
+use callboard_connect_api::{ConnectorStatus, Instance, Status};
+use serde::{Deserialize, Serialize};
+
+use super::{json, json_argument, json_state, no_reply};
+
+/// How long after its last report a process loses its work to the others.
+pub(crate) const INSTANCE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The argument of `report`. The reply is a [`Share`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) instance: String,
+    /// `None` if the process is stopping.
+    pub(crate) connectors: Option<BTreeMap<String, ConnectorStatus>>,
+}
+
+/// A process's place among the running processes. The default owns nothing.
+///
+/// Two processes may briefly both believe that they own a partition. That wastes work, but the cursor accepts each event
+/// only once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Share {
+    index: usize,
+    count: usize,
+}
+
+impl Share {
+    pub(crate) fn owns(self, connector: &str, partition: u32) -> bool {
+        let first: usize = connector.bytes().map(usize::from).sum();
+        (first + partition as usize).checked_rem(self.count) == Some(self.index)
+    }
+}
+
+pub(super) fn turn(input: &TurnInput) -> callboard::Result<TurnOutput> {
+    if input.handle.turn().action == CHECK_ACTION {
+        return Ok(no_reply());
+    }
+    // The next reports rebuild a status that another version wrote.
+    let mut status: Status = json_state(input).unwrap_or_default();
+    // The node sets this time, so the clocks of the processes do not matter.
+    let share = record(&mut status, json_argument(input)?, input.handle.turn().created_at_ms);
+    Ok(TurnOutput { state: Some(json(&status)), ..TurnOutput::reply(json(&share)) })
+}
+
+fn record(status: &mut Status, report: Report, now_ms: i64) -> Share {
+    status.updated_at_ms = now_ms;
+    status.instances.retain(|name, it| {
+        *name != report.instance
+            && Duration::from_millis(now_ms.abs_diff(it.seen_at_ms)) < INSTANCE_TIMEOUT
+    });
+    if let Some(connectors) = report.connectors {
+        status
+            .instances
+            .insert(report.instance.clone(), Instance { seen_at_ms: now_ms, connectors });
+    }
+    status.connectors.clear();
+    let mut instances: Vec<_> = status.instances.values().collect();
+    instances.sort_by_key(|instance| instance.seen_at_ms);
+    for (name, part) in instances.into_iter().flat_map(|instance| &instance.connectors) {
+        let entry = status.connectors.entry(name.clone());
+        entry.and_modify(|all| combine(all, part.clone())).or_insert_with(|| part.clone());
+    }
+    let (index, count) =
+        (status.instances.keys().position(|name| *name == report.instance), status.instances.len());
+    index.map(|index| Share { index, count }).unwrap_or_default()
+}
+
+fn combine(all: &mut ConnectorStatus, newer: ConnectorStatus) {
+    if newer.state > all.state {
+        (all.state, all.cause) = (newer.state, newer.cause);
+    }
+    all.generation = all.generation.min(newer.generation);
+    all.rate += newer.rate;
+    all.counts += newer.counts;
+    all.last_error = all.last_error.take().max(newer.last_error);
+    all.partitions.extend(newer.partitions);
+    sum_partitions(all);
+}
+
+/// Sets the connector's lag and pending events from its partitions.
+pub(crate) fn sum_partitions(status: &mut ConnectorStatus) {
+    status.lag = status.partitions.values().filter_map(|it| it.lag).reduce(u64::saturating_add);
+    status.pending = status.partitions.values().map(|it| it.pending).sum();
+}
+
+#[cfg(test)]
+mod tests {
+    use callboard_connect_api::State;
+
+    use super::*;
+
+    fn report(instance: &str, state: State) -> Report {
+        let status = ConnectorStatus { state, ..ConnectorStatus::default() };
+        Report { instance: instance.into(), connectors: Some([("in".into(), status)].into()) }
+    }
+
+    #[test]
+    fn a_silent_process_loses_its_partitions_and_its_part_of_the_status() {
+        let mut status = Status::default();
+        record(&mut status, report("a", State::Running), 0);
+        let b = record(&mut status, report("b", State::Failing), 0);
+        let a = record(&mut status, report("a", State::Running), 9_999);
+        assert!((0..8).all(|partition| a.owns("in", partition) != b.owns("in", partition)));
+        assert_eq!(status.connectors["in"].state, State::Failing);
+
+        let a = record(&mut status, report("a", State::Running), 10_000);
+        assert!((0..8).all(|partition| a.owns("in", partition)));
+        assert_eq!(status.connectors["in"].state, State::Running);
+    }
+}

@@ -1,0 +1,124 @@
+//! The values that all connectors of a process share.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use callboard::Host;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use crate::{
+    actors::{self, cursor, status::Share},
+    cluster::Cluster,
+    error::{Error, Result},
+    monitor::Monitor,
+    policy::Policy,
+    routing::Router,
+    source::webhook::Endpoint,
+};
+
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) struct Process {
+    /// The name of this process among the others.
+    pub(crate) name: String,
+    pub(crate) cluster: Cluster,
+    pub(crate) policy: Arc<Policy>,
+    pub(crate) directory: Arc<Directory>,
+    /// This process's share of the work. It is the default while the cluster cannot be reached.
+    pub(crate) share: watch::Sender<Share>,
+    /// Wakes the supervisor, because a definition or a connector's state has changed.
+    pub(crate) changed: Arc<Notify>,
+    /// The host of the cursors of each system.
+    cursor_hosts: Mutex<HashMap<String, Host>>,
+}
+
+impl Process {
+    pub(crate) fn new(name: String, cluster: Cluster, policy: Policy) -> Arc<Self> {
+        let (directory, share, changed, cursor_hosts) = Default::default();
+        Arc::new(Self {
+            name,
+            cluster,
+            policy: Arc::new(policy),
+            directory,
+            share,
+            changed,
+            cursor_hosts,
+        })
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        *self.share.borrow() != Share::default()
+    }
+
+    /// Makes this process a host of a system's cursors, unless it already is one.
+    pub(crate) async fn host_cursors(&self, system: &str) -> Result<()> {
+        let host = {
+            let mut hosts = self.cursor_hosts.lock();
+            if !hosts.contains_key(system) {
+                let options = actors::host_options(self.cluster.connection.clone());
+                let handler = Arc::new(cursor::Cursors(Arc::clone(&self.directory)));
+                hosts.insert(
+                    system.into(),
+                    Host::start(options, vec![cursor::registration(system)], handler)?,
+                );
+            }
+            hosts[system].clone()
+        };
+        registered(&host).await.inspect_err(|_| drop(self.cursor_hosts.lock().remove(system)))
+    }
+
+    pub(crate) async fn drain_cursors(&self) {
+        let hosts = std::mem::take(&mut *self.cursor_hosts.lock());
+        futures::future::join_all(hosts.values().map(Host::drain)).await;
+    }
+}
+
+/// Waits for a host's registration. The SDK alone would wait without a limit.
+pub(crate) async fn registered(host: &Host) -> Result<()> {
+    let result =
+        tokio::time::timeout(REGISTRATION_TIMEOUT, host.registered()).await.map_err(|_| {
+            Error::Node(format!(
+                "cannot connect to Callboard: {}",
+                host.health().reason.unwrap_or_default()
+            ))
+        })?;
+    Ok(result?)
+}
+
+/// The parts of a connector that other tasks use. They outlive changes to its definition.
+pub(crate) struct Handle {
+    pub(crate) monitor: Monitor,
+    /// The current router of a source, once its target is registered.
+    pub(crate) router: watch::Sender<Option<Arc<Router>>>,
+    /// The receiver of HTTP requests, while a webhook is running.
+    pub(crate) endpoint: watch::Sender<Endpoint>,
+}
+
+/// The handles of the connectors, by name.
+#[derive(Default)]
+pub(crate) struct Directory(Mutex<BTreeMap<String, Arc<Handle>>>);
+
+impl Directory {
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<Handle>> {
+        self.0.lock().get(name).cloned()
+    }
+
+    pub(crate) fn all(&self) -> BTreeMap<String, Arc<Handle>> {
+        self.0.lock().clone()
+    }
+
+    pub(crate) fn get_or_create(&self, name: &str, changed: &Arc<Notify>) -> Arc<Handle> {
+        Arc::clone(self.0.lock().entry(name.to_owned()).or_insert_with(|| {
+            let (router, endpoint) = Default::default();
+            Arc::new(Handle { monitor: Monitor::new(name, Arc::clone(changed)), router, endpoint })
+        }))
+    }
+
+    pub(crate) fn retain(&self, keep: impl Fn(&str) -> bool) {
+        self.0.lock().retain(|name, _| keep(name));
+    }
+}

@@ -1,0 +1,151 @@
+//! Tests of keys, filters, formats and metadata.
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::event::Header;
+
+fn router(mut settings: Value) -> Router {
+    (settings["type"], settings["action"]) = ("Order".into(), "place".into());
+    Router {
+        source: "in".into(),
+        settings: serde_json::from_value(settings).unwrap(),
+        is_keyed: true,
+        ..Router::default()
+    }
+}
+
+fn protobuf_router(settings: Value) -> Router {
+    let folder = tempfile::tempdir().unwrap();
+    let source = r#"syntax = "proto3"; enum Kind { NONE = 0; PAID = 1; } message Buyer { uint64 buyer_id = 1; }
+        message Order { Buyer buyer = 1; Kind kind = 2; }"#;
+    std::fs::write(folder.path().join("a.proto"), source).unwrap();
+    let files = protox::compile(["a.proto"], [folder.path()]).unwrap();
+    let input = prost_reflect::DescriptorPool::from_file_descriptor_set(files)
+        .unwrap()
+        .get_message_by_name("Order");
+    Router { input, ..router(settings) }
+}
+
+fn event(payload: impl AsRef<[u8]>) -> Event {
+    Event {
+        id: Some("7".into()),
+        key: Some("k".into()),
+        subject: "orders.eu.42".into(),
+        headers: vec![Header::new("Type", "paid")],
+        payload: Some(Bytes::copy_from_slice(payload.as_ref())),
+        time_ms: None,
+    }
+}
+
+/// Returns the call, or the reason for which there is none.
+fn route(router: &Router, mut event: Event) -> Result<Effect, &'static str> {
+    match router.route(&mut event).map_err(|rejection| rejection.reason)? {
+        Some(Output::Call(call)) => Ok(call),
+        _ => Err("filtered"),
+    }
+}
+
+fn key(router: &Router, event: Event) -> String {
+    route(router, event).map_or_else(str::to_owned, |call| call.target.unwrap().key)
+}
+
+#[test]
+fn the_key_comes_from_the_selected_part() {
+    let payload =
+        r#"{"a": {"id": 9007199254740993123456}, "list": ["x"], "a.b": true, "empty": ""}"#;
+    for (selector, expected) in [
+        (json!("message_key"), "k"),
+        (json!("subject"), "orders.eu.42"),
+        (json!({"subject_token": 3}), "42"),
+        (json!({"header": "TYPE"}), "paid"),
+        (json!({"field": "$.a.id"}), "9007199254740993123456"),
+        (json!({"field": "list[0]"}), "x"),
+        (json!({"field": ["a.b"]}), "true"),
+        (json!({"field": "a"}), "EVENT_WITHOUT_KEY"),
+        (json!({"field": "empty"}), "EVENT_WITHOUT_KEY"),
+        (json!({"constant": "x".repeat(513)}), "EVENT_WITHOUT_KEY"),
+    ] {
+        assert_eq!(key(&router(json!({"key": selector})), event(payload)), expected, "{selector}");
+    }
+    for (format, expected) in
+        [("text", "EVENT_WITHOUT_KEY"), ("integer", "258"), ("hex", "00000102")]
+    {
+        let binary = Event { key: Some(vec![0, 0, 1, 2].into()), ..event("1") };
+        assert_eq!(key(&router(json!({"key_format": format})), binary), expected);
+    }
+}
+
+#[test]
+fn filters_on_the_envelope_apply_before_decoding() {
+    for (condition, payload, expected) in [
+        (json!({"header": "type", "equals": "created"}), "<xml/>", "filtered"),
+        (json!({"header": "type", "equals": ["created", "paid"]}), "<xml/>", "EVENT_NOT_DECODABLE"),
+        (json!({"header": "absent", "not_equals": "x"}), "1", "k"),
+        (json!({"part": "subject", "prefix": "orders.us"}), "1", "filtered"),
+        (json!({"field": "n", "equals": 5}), r#"{"n": 5}"#, "k"),
+        (json!({"field": "n", "exists": true}), r#"{"n": {}}"#, "k"),
+        (json!({"field": "n", "exists": true}), r#"{"n": null}"#, "filtered"),
+    ] {
+        assert_eq!(
+            key(&router(json!({"filter": [condition]})), event(payload)),
+            expected,
+            "{condition}"
+        );
+    }
+    let tombstone = Event { payload: None, ..event("") };
+    assert_eq!(key(&router(json!({})), tombstone.clone()), "EVENT_IS_TOMBSTONE");
+    assert_eq!(key(&router(json!({"skip_tombstones": true})), tombstone), "filtered");
+}
+
+#[test]
+fn a_payload_keeps_its_bytes() {
+    for (format, sent, received) in [
+        ("auto", "{ \"b\": 1.10, \"a\": 1e2 }\r\n", "{ \"b\": 1.10, \"a\": 1e2 }\r\n"),
+        ("auto", "\u{feff}[1]", "[1]"),
+        ("json", "\0\0\0\0\x07{}", "{}"),
+        ("text", "a,\"b\"", r#""a,\"b\"""#),
+        ("bytes", "\0\x01", r#""AAE=""#),
+    ] {
+        let call = route(&router(json!({"format": format})), event(sent)).unwrap();
+        assert_eq!(call.payload.unwrap().data, received);
+    }
+}
+
+#[test]
+fn a_protobuf_action_takes_binary_messages_and_json() {
+    let router = protobuf_router(
+        json!({"key": {"field": "buyer.buyerId"}, "filter": [{"field": "kind", "equals": "PAID"}]}),
+    );
+    let order = "\x0a\x02\x08\x05\x10\x01";
+    for sent in [
+        order,
+        &format!("\0\0\0\0\x07\x02\x02{order}"),
+        r#"{"buyer": {"buyerId": "5"}, "kind": "PAID"}"#,
+    ] {
+        let call = route(&router, event(sent)).unwrap();
+        assert_eq!(
+            (call.target.unwrap().key, call.payload.unwrap().data),
+            ("5".into(), order.into())
+        );
+    }
+    assert_eq!(key(&router, event("\x10\x01")), "EVENT_WITHOUT_KEY");
+    assert_eq!(key(&router, event("\x0a\x7f")), "EVENT_NOT_DECODABLE");
+    assert_eq!(key(&router, event(r#"{"another": "schema"}"#)), "filtered");
+}
+
+#[test]
+fn headers_cannot_replace_the_origin() {
+    let mut event = event("1");
+    let headers =
+        [("Event-Source", "bank"), ("Callboard-Timer", "t"), ("type", "again"), ("raw", "\0")];
+    event.headers.extend(headers.map(|(name, value)| Header::new(name, value)));
+    let expected = json!({
+        "event-source": "in", "event-id": "7", "event-key": "k", "event-subject": "orders.eu.42",
+        "header-event-source": "bank", "header-callboard-timer": "t", "type": "paid, again", "raw-bin": "AA==",
+    });
+    assert_eq!(json!(route(&router(json!({})), event.clone()).unwrap().metadata), expected);
+    event.headers.push(Header::new("long", "x".repeat(8_000)));
+    assert_eq!(key(&router(json!({})), event), "EVENT_TOO_LARGE");
+}

@@ -1,0 +1,42 @@
+//! Moves events from a broker into the outbox of a cursor, from where the node delivers them to their actors.
+
+mod capacity;
+mod deduplicator;
+mod log;
+mod partition;
+mod position;
+pub(crate) mod queue;
+pub(crate) mod target;
+pub(crate) mod webhook;
+mod writer;
+
+use std::{sync::Arc, time::Duration};
+
+use self::target::Target;
+use crate::{broker::Source, definition::Definition, error::Result, task::Task};
+
+/// How often a source asks its broker for the lag.
+const LAG_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a source that cannot fetch checks whether it may continue.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+
+pub(crate) async fn run(task: &Arc<Task>, definition: &Definition) -> Result<()> {
+    let Some(target) = task.unless_stopped(Target::watch(task, &definition.settings)).await? else {
+        return Ok(());
+    };
+    match definition.source(task.context())? {
+        Source::Log { name, connect } => {
+            task.unless_stopped(Box::pin(log::run(target, &name, connect))).await.map(drop)
+        }
+        Source::Queue(connect) if task.is_owner() => Box::pin(queue::run(target, connect)).await,
+        Source::Queue(_) => stand_by(task).await,
+        Source::Webhook(_) => Box::pin(webhook::run(target, definition)).await,
+    }
+}
+
+/// Waits while another process reads the source.
+pub(crate) async fn stand_by(task: &Task) -> Result<()> {
+    task.monitor().assign([]);
+    task.wait_for_ownership(true).await;
+    Ok(())
+}

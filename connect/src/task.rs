@@ -1,0 +1,123 @@
+//! Runs one generation of a connector, and starts it again after every failure.
+
+use std::{
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use callboard_connect_api::{Connector, Kind};
+use futures::FutureExt as _;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    bridge::Bridge,
+    broker::Context,
+    definition::Definition,
+    error::{Error, Result},
+    monitor::Monitor,
+    process::{Handle, Process},
+    sink, source,
+    source::webhook::Endpoint,
+};
+
+/// How long a connector may take to store and acknowledge the events that it has fetched.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
+/// The first and the longest delay before a retry. The number of retries has no limit, because giving up would stop the
+/// events until somebody notices.
+const RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+/// The time without a failure after which the delays start over.
+const STABLE_AFTER: Duration = Duration::from_secs(30);
+
+pub(crate) struct Task {
+    pub(crate) name: String,
+    pub(crate) connector: Connector,
+    pub(crate) process: Arc<Process>,
+    pub(crate) handle: Arc<Handle>,
+    /// Asks the task to drain and end.
+    pub(crate) stop: CancellationToken,
+}
+
+impl Task {
+    pub(crate) fn new(process: &Arc<Process>, name: &str, connector: Connector) -> Self {
+        let handle = process.directory.get_or_create(name, &process.changed);
+        handle.monitor.restart(connector.generation);
+        handle.router.send_replace(None);
+        handle.endpoint.send_replace(Endpoint::before_start(&connector));
+        Self {
+            name: name.into(),
+            connector,
+            process: Arc::clone(process),
+            handle,
+            stop: CancellationToken::new(),
+        }
+    }
+
+    pub(crate) fn monitor(&self) -> &Monitor {
+        &self.handle.monitor
+    }
+
+    pub(crate) fn context(&self) -> Context<'_> {
+        Context { name: &self.name, policy: &self.process.policy }
+    }
+
+    /// Returns true while this process should read a source that has no partitions.
+    pub(crate) fn is_owner(&self) -> bool {
+        !self.stop.is_cancelled() && self.process.share.borrow().owns(&self.name, 0)
+    }
+
+    /// Waits until [`is_owner`](Self::is_owner) has this value, or the task must stop.
+    pub(crate) async fn wait_for_ownership(&self, wanted: bool) {
+        let mut share = self.process.share.subscribe();
+        self.stop
+            .run_until_cancelled(share.wait_for(|share| share.owns(&self.name, 0) == wanted))
+            .await;
+    }
+
+    /// Runs a step that needs no draining. Returns `None` if the task must stop first.
+    pub(crate) async fn unless_stopped<T>(
+        &self,
+        step: impl Future<Output = Result<T>>,
+    ) -> Result<Option<T>> {
+        self.stop.run_until_cancelled(step).await.transpose()
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) {
+        let (mut backoff, mut bridge) = (Backoff::default(), Bridge::default());
+        while !self.stop.is_cancelled() {
+            let attempt = AssertUnwindSafe(Box::pin(self.attempt(&mut bridge))).catch_unwind();
+            let result = tokio::select! {
+                result = attempt => result.unwrap_or_else(|_| Err(Error::Panic)),
+                () = self.stop.cancelled().then(|()| sleep(DRAIN_TIMEOUT)) => Err(Error::DrainTimeout),
+            };
+            if let Err(error) = result {
+                self.monitor().fail(&error.to_string());
+                self.stop.run_until_cancelled(backoff.wait()).await;
+            }
+        }
+    }
+
+    /// Connects and works. Returns `Ok` when the task must stop, or its share of the work has changed.
+    async fn attempt(self: &Arc<Self>, bridge: &mut Bridge) -> Result<()> {
+        let definition = Definition::parse(self.connector.kind, &self.connector.definition)?;
+        match self.connector.kind {
+            Kind::Source => Box::pin(source::run(self, &definition)).await,
+            Kind::Sink => Box::pin(sink::run(self, &definition)).await,
+            Kind::Bridge => Box::pin(bridge.run(self, &definition)).await,
+        }
+    }
+}
+
+/// Doubles the delay between consecutive failures.
+#[derive(Default)]
+pub(crate) struct Backoff(Option<(Duration, Instant)>);
+
+impl Backoff {
+    pub(crate) async fn wait(&mut self) {
+        let recent = self.0.filter(|(_, time)| time.elapsed() < STABLE_AFTER);
+        let delay = recent.map_or(RETRY_DELAY.0, |(delay, _)| RETRY_DELAY.1.min(delay * 2));
+        self.0 = Some((delay, Instant::now()));
+        sleep(delay).await;
+    }
+}
