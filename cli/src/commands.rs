@@ -7,6 +7,7 @@ mod certs;
 mod cluster;
 mod completions;
 mod config;
+mod connectors;
 mod context;
 mod data;
 mod dead_letters;
@@ -76,6 +77,9 @@ pub(crate) enum Command {
     /// Manage schedules
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
+    /// Manage connectors, which move events between brokers and actors
+    #[command(subcommand, alias = "connector")]
+    Connectors(connectors::ConnectorsCommand),
     /// Inspect, retry or drop dead letters (side effects and asynchronous calls that failed permanently)
     #[command(subcommand, alias = "dead-letter")]
     DeadLetters(dead_letters::DeadLettersCommand),
@@ -173,6 +177,7 @@ impl Command {
             Self::Subscribe(args) => client(args.run(global)),
             Self::Actors(command) => client(command.run(global)),
             Self::Schedule(command) => client(command.run(global)),
+            Self::Connectors(command) => client(command.run(global)),
             Self::DeadLetters(command) => client(command.run(global)),
             Self::State(command) => client(command.run(global)),
             Self::Types(command) => client(command.run(global)),

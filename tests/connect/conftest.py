@@ -22,6 +22,14 @@ def name():
     return f"t{secrets.token_hex(5)}"
 
 
+@pytest.fixture
+def topic(app, broker, name):
+    """A new topic or queue of the file's broker, and a connector process that may use it."""
+    broker.create(name)
+    app.add_connector(broker)
+    return name
+
+
 def pytest_terminal_summary(terminalreporter):
     for outcome in ("passed", "failed"):
         for report in terminalreporter.getreports(outcome):

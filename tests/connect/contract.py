@@ -5,8 +5,6 @@ import json
 import os
 import time
 
-import pytest
-
 from processes import eventually
 from services import Message
 
@@ -68,12 +66,6 @@ def long_outage(app, broker):
 class Contract:
     # A size that the broker accepts and Callboard does not.
     too_large = 1_500_000
-
-    @pytest.fixture
-    def topic(self, app, broker, name):
-        broker.create(name)
-        app.add_connector(broker)
-        return name
 
     def publish_until(self, app, broker, topic, messages, fault):
         """Publishes messages, and causes a fault while they are being delivered."""

@@ -33,6 +33,7 @@ class Deployment:
         self.addresses.append(f"127.0.0.1:{port}")
         settings = {
             "CALLBOARD__ACCESS__ADMIN_KEY": self.admin_key,
+            "CALLBOARD__ACCESS__REQUIRED": "true",
             "CALLBOARD__LISTEN__GATEWAY": self.addresses[-1],
             "CALLBOARD__LISTEN__ADMIN": "127.0.0.1:0",
             "CALLBOARD__LISTEN__PEER": f"127.0.0.1:{free_port()}",
