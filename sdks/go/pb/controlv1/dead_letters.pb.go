@@ -50,7 +50,10 @@ type DeadLetter struct {
 	// When it became a dead letter, in Unix milliseconds.
 	DiedAtMs int64 `protobuf:"varint,10,opt,name=died_at_ms,json=diedAtMs,proto3" json:"died_at_ms,omitempty"`
 	// The channel that the message was for; empty for effects and calls.
-	Channel       string `protobuf:"bytes,11,opt,name=channel,proto3" json:"channel,omitempty"`
+	Channel string `protobuf:"bytes,11,opt,name=channel,proto3" json:"channel,omitempty"`
+	// The metadata entries whose names start with `event-`, which give the origin of a connector's event. Other entries
+	// are omitted, because they may contain a caller's credentials.
+	Metadata      map[string]string `protobuf:"bytes,12,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -160,6 +163,13 @@ func (x *DeadLetter) GetChannel() string {
 		return x.Channel
 	}
 	return ""
+}
+
+func (x *DeadLetter) GetMetadata() map[string]string {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
 }
 
 // The request for ListDeadLetters.
@@ -889,7 +899,7 @@ var File_callboard_control_v1_dead_letters_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_dead_letters_proto_rawDesc = "" +
 	"\n" +
-	"'callboard/control/v1/dead_letters.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"\xbc\x02\n" +
+	"'callboard/control/v1/dead_letters.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"\xaf\x03\n" +
 	"\n" +
 	"DeadLetter\x12\n" +
 	"\n" +
@@ -906,7 +916,11 @@ const file_callboard_control_v1_dead_letters_proto_rawDesc = "" +
 	"\n" +
 	"died_at_ms\x18\n" +
 	" \x01(\x03\x12\x0f\n" +
-	"\achannel\x18\v \x01(\t\"\x9c\x01\n" +
+	"\achannel\x18\v \x01(\t\x12@\n" +
+	"\bmetadata\x18\f \x03(\v2..callboard.control.v1.DeadLetter.MetadataEntry\x1a/\n" +
+	"\rMetadataEntry\x12\v\n" +
+	"\x03key\x18\x01 \x01(\t\x12\r\n" +
+	"\x05value\x18\x02 \x01(\t:\x028\x01\"\x9c\x01\n" +
 	"\x16ListDeadLettersRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\x13\n" +
 	"\vsource_type\x18\x02 \x01(\t\x12\x11\n" +
@@ -976,7 +990,7 @@ func file_callboard_control_v1_dead_letters_proto_rawDescGZIP() []byte {
 	return file_callboard_control_v1_dead_letters_proto_rawDescData
 }
 
-var file_callboard_control_v1_dead_letters_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_callboard_control_v1_dead_letters_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_callboard_control_v1_dead_letters_proto_goTypes = []any{
 	(*DeadLetter)(nil),               // 0: callboard.control.v1.DeadLetter
 	(*ListDeadLettersRequest)(nil),   // 1: callboard.control.v1.ListDeadLettersRequest
@@ -991,37 +1005,39 @@ var file_callboard_control_v1_dead_letters_proto_goTypes = []any{
 	(*DropDeadLettersRequest)(nil),   // 10: callboard.control.v1.DropDeadLettersRequest
 	(*DropDeadLettersResponse)(nil),  // 11: callboard.control.v1.DropDeadLettersResponse
 	(*DeadLetterFailure)(nil),        // 12: callboard.control.v1.DeadLetterFailure
-	(*typev1.ActorId)(nil),           // 13: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),           // 14: callboard.type.v1.Payload
-	(*typev1.CallError)(nil),         // 15: callboard.type.v1.CallError
+	nil,                              // 13: callboard.control.v1.DeadLetter.MetadataEntry
+	(*typev1.ActorId)(nil),           // 14: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),           // 15: callboard.type.v1.Payload
+	(*typev1.CallError)(nil),         // 16: callboard.type.v1.CallError
 }
 var file_callboard_control_v1_dead_letters_proto_depIdxs = []int32{
-	13, // 0: callboard.control.v1.DeadLetter.source:type_name -> callboard.type.v1.ActorId
-	13, // 1: callboard.control.v1.DeadLetter.target:type_name -> callboard.type.v1.ActorId
-	14, // 2: callboard.control.v1.DeadLetter.payload:type_name -> callboard.type.v1.Payload
-	15, // 3: callboard.control.v1.DeadLetter.error:type_name -> callboard.type.v1.CallError
-	2,  // 4: callboard.control.v1.ListDeadLettersRequest.filter:type_name -> callboard.control.v1.DeadLetterFilter
-	0,  // 5: callboard.control.v1.ListDeadLettersResponse.letters:type_name -> callboard.control.v1.DeadLetter
-	2,  // 6: callboard.control.v1.RetryDeadLettersRequest.filter:type_name -> callboard.control.v1.DeadLetterFilter
-	12, // 7: callboard.control.v1.RetryDeadLettersResponse.failures:type_name -> callboard.control.v1.DeadLetterFailure
-	2,  // 8: callboard.control.v1.DropDeadLettersRequest.filter:type_name -> callboard.control.v1.DeadLetterFilter
-	12, // 9: callboard.control.v1.DropDeadLettersResponse.failures:type_name -> callboard.control.v1.DeadLetterFailure
-	15, // 10: callboard.control.v1.DeadLetterFailure.error:type_name -> callboard.type.v1.CallError
-	1,  // 11: callboard.control.v1.DeadLettersService.ListDeadLetters:input_type -> callboard.control.v1.ListDeadLettersRequest
-	4,  // 12: callboard.control.v1.DeadLettersService.RetryDeadLetter:input_type -> callboard.control.v1.RetryDeadLetterRequest
-	6,  // 13: callboard.control.v1.DeadLettersService.DropDeadLetter:input_type -> callboard.control.v1.DropDeadLetterRequest
-	8,  // 14: callboard.control.v1.DeadLettersService.RetryDeadLetters:input_type -> callboard.control.v1.RetryDeadLettersRequest
-	10, // 15: callboard.control.v1.DeadLettersService.DropDeadLetters:input_type -> callboard.control.v1.DropDeadLettersRequest
-	3,  // 16: callboard.control.v1.DeadLettersService.ListDeadLetters:output_type -> callboard.control.v1.ListDeadLettersResponse
-	5,  // 17: callboard.control.v1.DeadLettersService.RetryDeadLetter:output_type -> callboard.control.v1.RetryDeadLetterResponse
-	7,  // 18: callboard.control.v1.DeadLettersService.DropDeadLetter:output_type -> callboard.control.v1.DropDeadLetterResponse
-	9,  // 19: callboard.control.v1.DeadLettersService.RetryDeadLetters:output_type -> callboard.control.v1.RetryDeadLettersResponse
-	11, // 20: callboard.control.v1.DeadLettersService.DropDeadLetters:output_type -> callboard.control.v1.DropDeadLettersResponse
-	16, // [16:21] is the sub-list for method output_type
-	11, // [11:16] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	14, // 0: callboard.control.v1.DeadLetter.source:type_name -> callboard.type.v1.ActorId
+	14, // 1: callboard.control.v1.DeadLetter.target:type_name -> callboard.type.v1.ActorId
+	15, // 2: callboard.control.v1.DeadLetter.payload:type_name -> callboard.type.v1.Payload
+	16, // 3: callboard.control.v1.DeadLetter.error:type_name -> callboard.type.v1.CallError
+	13, // 4: callboard.control.v1.DeadLetter.metadata:type_name -> callboard.control.v1.DeadLetter.MetadataEntry
+	2,  // 5: callboard.control.v1.ListDeadLettersRequest.filter:type_name -> callboard.control.v1.DeadLetterFilter
+	0,  // 6: callboard.control.v1.ListDeadLettersResponse.letters:type_name -> callboard.control.v1.DeadLetter
+	2,  // 7: callboard.control.v1.RetryDeadLettersRequest.filter:type_name -> callboard.control.v1.DeadLetterFilter
+	12, // 8: callboard.control.v1.RetryDeadLettersResponse.failures:type_name -> callboard.control.v1.DeadLetterFailure
+	2,  // 9: callboard.control.v1.DropDeadLettersRequest.filter:type_name -> callboard.control.v1.DeadLetterFilter
+	12, // 10: callboard.control.v1.DropDeadLettersResponse.failures:type_name -> callboard.control.v1.DeadLetterFailure
+	16, // 11: callboard.control.v1.DeadLetterFailure.error:type_name -> callboard.type.v1.CallError
+	1,  // 12: callboard.control.v1.DeadLettersService.ListDeadLetters:input_type -> callboard.control.v1.ListDeadLettersRequest
+	4,  // 13: callboard.control.v1.DeadLettersService.RetryDeadLetter:input_type -> callboard.control.v1.RetryDeadLetterRequest
+	6,  // 14: callboard.control.v1.DeadLettersService.DropDeadLetter:input_type -> callboard.control.v1.DropDeadLetterRequest
+	8,  // 15: callboard.control.v1.DeadLettersService.RetryDeadLetters:input_type -> callboard.control.v1.RetryDeadLettersRequest
+	10, // 16: callboard.control.v1.DeadLettersService.DropDeadLetters:input_type -> callboard.control.v1.DropDeadLettersRequest
+	3,  // 17: callboard.control.v1.DeadLettersService.ListDeadLetters:output_type -> callboard.control.v1.ListDeadLettersResponse
+	5,  // 18: callboard.control.v1.DeadLettersService.RetryDeadLetter:output_type -> callboard.control.v1.RetryDeadLetterResponse
+	7,  // 19: callboard.control.v1.DeadLettersService.DropDeadLetter:output_type -> callboard.control.v1.DropDeadLetterResponse
+	9,  // 20: callboard.control.v1.DeadLettersService.RetryDeadLetters:output_type -> callboard.control.v1.RetryDeadLettersResponse
+	11, // 21: callboard.control.v1.DeadLettersService.DropDeadLetters:output_type -> callboard.control.v1.DropDeadLettersResponse
+	17, // [17:22] is the sub-list for method output_type
+	12, // [12:17] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_dead_letters_proto_init() }
@@ -1035,7 +1051,7 @@ func file_callboard_control_v1_dead_letters_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_dead_letters_proto_rawDesc), len(file_callboard_control_v1_dead_letters_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -28,6 +28,126 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// The request for GetOutbox.
+type GetOutboxRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sending actor.
+	Actor         *typev1.ActorId `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetOutboxRequest) Reset() {
+	*x = GetOutboxRequest{}
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetOutboxRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetOutboxRequest) ProtoMessage() {}
+
+func (x *GetOutboxRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetOutboxRequest.ProtoReflect.Descriptor instead.
+func (*GetOutboxRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *GetOutboxRequest) GetActor() *typev1.ActorId {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
+}
+
+// The undelivered side effects of an actor, with one number for each target. The numbers are estimates while the node
+// reads the outbox from the store.
+type GetOutboxResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The numbers of side effects for the targets that are making progress.
+	Moving []uint32 `protobuf:"varint,1,rep,packed,name=moving,proto3" json:"moving,omitempty"`
+	// The numbers for the targets whose oldest side effect has failed, or has been running for more than a second.
+	Stalled []uint32 `protobuf:"varint,2,rep,packed,name=stalled,proto3" json:"stalled,omitempty"`
+	// The target with the most side effects, as TYPE/KEY or #CHANNEL.
+	Busiest string `protobuf:"bytes,3,opt,name=busiest,proto3" json:"busiest,omitempty"`
+	// True if the store may have side effects that the node has not counted yet.
+	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetOutboxResponse) Reset() {
+	*x = GetOutboxResponse{}
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetOutboxResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetOutboxResponse) ProtoMessage() {}
+
+func (x *GetOutboxResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetOutboxResponse.ProtoReflect.Descriptor instead.
+func (*GetOutboxResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *GetOutboxResponse) GetMoving() []uint32 {
+	if x != nil {
+		return x.Moving
+	}
+	return nil
+}
+
+func (x *GetOutboxResponse) GetStalled() []uint32 {
+	if x != nil {
+		return x.Stalled
+	}
+	return nil
+}
+
+func (x *GetOutboxResponse) GetBusiest() string {
+	if x != nil {
+		return x.Busiest
+	}
+	return ""
+}
+
+func (x *GetOutboxResponse) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 // The request for GetActivity.
 type GetActivityRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -41,7 +161,7 @@ type GetActivityRequest struct {
 
 func (x *GetActivityRequest) Reset() {
 	*x = GetActivityRequest{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[0]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -53,7 +173,7 @@ func (x *GetActivityRequest) String() string {
 func (*GetActivityRequest) ProtoMessage() {}
 
 func (x *GetActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[0]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -66,7 +186,7 @@ func (x *GetActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActivityRequest.ProtoReflect.Descriptor instead.
 func (*GetActivityRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{0}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *GetActivityRequest) GetSystem() string {
@@ -101,7 +221,7 @@ type GetActivityResponse struct {
 
 func (x *GetActivityResponse) Reset() {
 	*x = GetActivityResponse{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[1]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -113,7 +233,7 @@ func (x *GetActivityResponse) String() string {
 func (*GetActivityResponse) ProtoMessage() {}
 
 func (x *GetActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[1]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -126,7 +246,7 @@ func (x *GetActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetActivityResponse.ProtoReflect.Descriptor instead.
 func (*GetActivityResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{1}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *GetActivityResponse) GetTypes() []*TypeActivity {
@@ -184,7 +304,7 @@ type TypeActivity struct {
 
 func (x *TypeActivity) Reset() {
 	*x = TypeActivity{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -196,7 +316,7 @@ func (x *TypeActivity) String() string {
 func (*TypeActivity) ProtoMessage() {}
 
 func (x *TypeActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -209,7 +329,7 @@ func (x *TypeActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeActivity.ProtoReflect.Descriptor instead.
 func (*TypeActivity) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{2}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TypeActivity) GetSystem() string {
@@ -295,7 +415,7 @@ type ActionActivity struct {
 
 func (x *ActionActivity) Reset() {
 	*x = ActionActivity{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +427,7 @@ func (x *ActionActivity) String() string {
 func (*ActionActivity) ProtoMessage() {}
 
 func (x *ActionActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +440,7 @@ func (x *ActionActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionActivity.ProtoReflect.Descriptor instead.
 func (*ActionActivity) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{3}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ActionActivity) GetAction() string {
@@ -373,7 +493,7 @@ type Timing struct {
 
 func (x *Timing) Reset() {
 	*x = Timing{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -385,7 +505,7 @@ func (x *Timing) String() string {
 func (*Timing) ProtoMessage() {}
 
 func (x *Timing) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -398,7 +518,7 @@ func (x *Timing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timing.ProtoReflect.Descriptor instead.
 func (*Timing) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{4}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Timing) GetCount() uint64 {
@@ -441,7 +561,7 @@ type ListFailuresRequest struct {
 
 func (x *ListFailuresRequest) Reset() {
 	*x = ListFailuresRequest{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +573,7 @@ func (x *ListFailuresRequest) String() string {
 func (*ListFailuresRequest) ProtoMessage() {}
 
 func (x *ListFailuresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +586,7 @@ func (x *ListFailuresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFailuresRequest.ProtoReflect.Descriptor instead.
 func (*ListFailuresRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{5}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListFailuresRequest) GetSystem() string {
@@ -517,7 +637,7 @@ type ListFailuresResponse struct {
 
 func (x *ListFailuresResponse) Reset() {
 	*x = ListFailuresResponse{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +649,7 @@ func (x *ListFailuresResponse) String() string {
 func (*ListFailuresResponse) ProtoMessage() {}
 
 func (x *ListFailuresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +662,7 @@ func (x *ListFailuresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFailuresResponse.ProtoReflect.Descriptor instead.
 func (*ListFailuresResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{6}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListFailuresResponse) GetFailures() []*EndedTurn {
@@ -605,7 +725,7 @@ type EndedTurn struct {
 
 func (x *EndedTurn) Reset() {
 	*x = EndedTurn{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[7]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +737,7 @@ func (x *EndedTurn) String() string {
 func (*EndedTurn) ProtoMessage() {}
 
 func (x *EndedTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[7]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +750,7 @@ func (x *EndedTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndedTurn.ProtoReflect.Descriptor instead.
 func (*EndedTurn) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{7}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *EndedTurn) GetActor() *typev1.ActorId {
@@ -778,7 +898,7 @@ type HostRef struct {
 
 func (x *HostRef) Reset() {
 	*x = HostRef{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[8]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +910,7 @@ func (x *HostRef) String() string {
 func (*HostRef) ProtoMessage() {}
 
 func (x *HostRef) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[8]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +923,7 @@ func (x *HostRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HostRef.ProtoReflect.Descriptor instead.
 func (*HostRef) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{8}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HostRef) GetSessionId() uint64 {
@@ -859,7 +979,7 @@ type TracedValue struct {
 
 func (x *TracedValue) Reset() {
 	*x = TracedValue{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[9]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +991,7 @@ func (x *TracedValue) String() string {
 func (*TracedValue) ProtoMessage() {}
 
 func (x *TracedValue) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[9]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +1004,7 @@ func (x *TracedValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TracedValue.ProtoReflect.Descriptor instead.
 func (*TracedValue) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{9}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TracedValue) GetPayload() *typev1.Payload {
@@ -947,7 +1067,7 @@ type TraceTurnsRequest struct {
 
 func (x *TraceTurnsRequest) Reset() {
 	*x = TraceTurnsRequest{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[10]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1079,7 @@ func (x *TraceTurnsRequest) String() string {
 func (*TraceTurnsRequest) ProtoMessage() {}
 
 func (x *TraceTurnsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[10]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1092,7 @@ func (x *TraceTurnsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceTurnsRequest.ProtoReflect.Descriptor instead.
 func (*TraceTurnsRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{10}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TraceTurnsRequest) GetSystem() string {
@@ -1067,7 +1187,7 @@ type TraceTurnsResponse struct {
 
 func (x *TraceTurnsResponse) Reset() {
 	*x = TraceTurnsResponse{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[11]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1199,7 @@ func (x *TraceTurnsResponse) String() string {
 func (*TraceTurnsResponse) ProtoMessage() {}
 
 func (x *TraceTurnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[11]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1212,7 @@ func (x *TraceTurnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TraceTurnsResponse.ProtoReflect.Descriptor instead.
 func (*TraceTurnsResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{11}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TraceTurnsResponse) GetTurns() []*EndedTurn {
@@ -1139,7 +1259,7 @@ type PendingCall struct {
 
 func (x *PendingCall) Reset() {
 	*x = PendingCall{}
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[12]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1271,7 @@ func (x *PendingCall) String() string {
 func (*PendingCall) ProtoMessage() {}
 
 func (x *PendingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_insight_proto_msgTypes[12]
+	mi := &file_callboard_control_v1_insight_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1284,7 @@ func (x *PendingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingCall.ProtoReflect.Descriptor instead.
 func (*PendingCall) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{12}
+	return file_callboard_control_v1_insight_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PendingCall) GetTimer() string {
@@ -1220,7 +1340,15 @@ var File_callboard_control_v1_insight_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\n" +
-	"\"callboard/control/v1/insight.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"2\n" +
+	"\"callboard/control/v1/insight.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"=\n" +
+	"\x10GetOutboxRequest\x12)\n" +
+	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\"Y\n" +
+	"\x11GetOutboxResponse\x12\x0e\n" +
+	"\x06moving\x18\x01 \x03(\r\x12\x0f\n" +
+	"\astalled\x18\x02 \x03(\r\x12\x0f\n" +
+	"\abusiest\x18\x03 \x01(\t\x12\x12\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\b\"2\n" +
 	"\x12GetActivityRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\"\x84\x01\n" +
@@ -1321,12 +1449,13 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x05 \x01(\t\x12\x11\n" +
 	"\tdue_at_ms\x18\x06 \x01(\x03\x12\x15\n" +
-	"\rcreated_at_ms\x18\a \x01(\x032\xd0\x02\n" +
+	"\rcreated_at_ms\x18\a \x01(\x032\xb4\x03\n" +
 	"\x0eInsightService\x12h\n" +
 	"\vGetActivity\x12(.callboard.control.v1.GetActivityRequest\x1a).callboard.control.v1.GetActivityResponse\"\x04\xa0\xe7\x18\x04\x12k\n" +
 	"\fListFailures\x12).callboard.control.v1.ListFailuresRequest\x1a*.callboard.control.v1.ListFailuresResponse\"\x04\xa0\xe7\x18\x04\x12g\n" +
 	"\n" +
-	"TraceTurns\x12'.callboard.control.v1.TraceTurnsRequest\x1a(.callboard.control.v1.TraceTurnsResponse\"\x04\xa0\xe7\x18\x040\x01B\x1b\n" +
+	"TraceTurns\x12'.callboard.control.v1.TraceTurnsRequest\x1a(.callboard.control.v1.TraceTurnsResponse\"\x04\xa0\xe7\x18\x040\x01\x12b\n" +
+	"\tGetOutbox\x12&.callboard.control.v1.GetOutboxRequest\x1a'.callboard.control.v1.GetOutboxResponse\"\x04\xa0\xe7\x18\x04B\x1b\n" +
 	"\x17io.callboard.control.v1P\x01b\x06proto3"
 
 var (
@@ -1341,56 +1470,61 @@ func file_callboard_control_v1_insight_proto_rawDescGZIP() []byte {
 	return file_callboard_control_v1_insight_proto_rawDescData
 }
 
-var file_callboard_control_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_callboard_control_v1_insight_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_callboard_control_v1_insight_proto_goTypes = []any{
-	(*GetActivityRequest)(nil),   // 0: callboard.control.v1.GetActivityRequest
-	(*GetActivityResponse)(nil),  // 1: callboard.control.v1.GetActivityResponse
-	(*TypeActivity)(nil),         // 2: callboard.control.v1.TypeActivity
-	(*ActionActivity)(nil),       // 3: callboard.control.v1.ActionActivity
-	(*Timing)(nil),               // 4: callboard.control.v1.Timing
-	(*ListFailuresRequest)(nil),  // 5: callboard.control.v1.ListFailuresRequest
-	(*ListFailuresResponse)(nil), // 6: callboard.control.v1.ListFailuresResponse
-	(*EndedTurn)(nil),            // 7: callboard.control.v1.EndedTurn
-	(*HostRef)(nil),              // 8: callboard.control.v1.HostRef
-	(*TracedValue)(nil),          // 9: callboard.control.v1.TracedValue
-	(*TraceTurnsRequest)(nil),    // 10: callboard.control.v1.TraceTurnsRequest
-	(*TraceTurnsResponse)(nil),   // 11: callboard.control.v1.TraceTurnsResponse
-	(*PendingCall)(nil),          // 12: callboard.control.v1.PendingCall
-	nil,                          // 13: callboard.control.v1.ActionActivity.FailuresEntry
-	(*typev1.ActorId)(nil),       // 14: callboard.type.v1.ActorId
-	(*typev1.CallError)(nil),     // 15: callboard.type.v1.CallError
-	(*typev1.Payload)(nil),       // 16: callboard.type.v1.Payload
+	(*GetOutboxRequest)(nil),     // 0: callboard.control.v1.GetOutboxRequest
+	(*GetOutboxResponse)(nil),    // 1: callboard.control.v1.GetOutboxResponse
+	(*GetActivityRequest)(nil),   // 2: callboard.control.v1.GetActivityRequest
+	(*GetActivityResponse)(nil),  // 3: callboard.control.v1.GetActivityResponse
+	(*TypeActivity)(nil),         // 4: callboard.control.v1.TypeActivity
+	(*ActionActivity)(nil),       // 5: callboard.control.v1.ActionActivity
+	(*Timing)(nil),               // 6: callboard.control.v1.Timing
+	(*ListFailuresRequest)(nil),  // 7: callboard.control.v1.ListFailuresRequest
+	(*ListFailuresResponse)(nil), // 8: callboard.control.v1.ListFailuresResponse
+	(*EndedTurn)(nil),            // 9: callboard.control.v1.EndedTurn
+	(*HostRef)(nil),              // 10: callboard.control.v1.HostRef
+	(*TracedValue)(nil),          // 11: callboard.control.v1.TracedValue
+	(*TraceTurnsRequest)(nil),    // 12: callboard.control.v1.TraceTurnsRequest
+	(*TraceTurnsResponse)(nil),   // 13: callboard.control.v1.TraceTurnsResponse
+	(*PendingCall)(nil),          // 14: callboard.control.v1.PendingCall
+	nil,                          // 15: callboard.control.v1.ActionActivity.FailuresEntry
+	(*typev1.ActorId)(nil),       // 16: callboard.type.v1.ActorId
+	(*typev1.CallError)(nil),     // 17: callboard.type.v1.CallError
+	(*typev1.Payload)(nil),       // 18: callboard.type.v1.Payload
 }
 var file_callboard_control_v1_insight_proto_depIdxs = []int32{
-	2,  // 0: callboard.control.v1.GetActivityResponse.types:type_name -> callboard.control.v1.TypeActivity
-	3,  // 1: callboard.control.v1.TypeActivity.actions:type_name -> callboard.control.v1.ActionActivity
-	4,  // 2: callboard.control.v1.ActionActivity.wait:type_name -> callboard.control.v1.Timing
-	4,  // 3: callboard.control.v1.ActionActivity.host:type_name -> callboard.control.v1.Timing
-	4,  // 4: callboard.control.v1.ActionActivity.commit:type_name -> callboard.control.v1.Timing
-	13, // 5: callboard.control.v1.ActionActivity.failures:type_name -> callboard.control.v1.ActionActivity.FailuresEntry
-	7,  // 6: callboard.control.v1.ListFailuresResponse.failures:type_name -> callboard.control.v1.EndedTurn
-	14, // 7: callboard.control.v1.EndedTurn.actor:type_name -> callboard.type.v1.ActorId
-	8,  // 8: callboard.control.v1.EndedTurn.host:type_name -> callboard.control.v1.HostRef
-	14, // 9: callboard.control.v1.EndedTurn.caller:type_name -> callboard.type.v1.ActorId
-	15, // 10: callboard.control.v1.EndedTurn.error:type_name -> callboard.type.v1.CallError
-	9,  // 11: callboard.control.v1.EndedTurn.argument:type_name -> callboard.control.v1.TracedValue
-	9,  // 12: callboard.control.v1.EndedTurn.reply:type_name -> callboard.control.v1.TracedValue
-	9,  // 13: callboard.control.v1.EndedTurn.state_before:type_name -> callboard.control.v1.TracedValue
-	9,  // 14: callboard.control.v1.EndedTurn.state_after:type_name -> callboard.control.v1.TracedValue
-	16, // 15: callboard.control.v1.TracedValue.payload:type_name -> callboard.type.v1.Payload
-	7,  // 16: callboard.control.v1.TraceTurnsResponse.turns:type_name -> callboard.control.v1.EndedTurn
-	14, // 17: callboard.control.v1.PendingCall.target:type_name -> callboard.type.v1.ActorId
-	0,  // 18: callboard.control.v1.InsightService.GetActivity:input_type -> callboard.control.v1.GetActivityRequest
-	5,  // 19: callboard.control.v1.InsightService.ListFailures:input_type -> callboard.control.v1.ListFailuresRequest
-	10, // 20: callboard.control.v1.InsightService.TraceTurns:input_type -> callboard.control.v1.TraceTurnsRequest
-	1,  // 21: callboard.control.v1.InsightService.GetActivity:output_type -> callboard.control.v1.GetActivityResponse
-	6,  // 22: callboard.control.v1.InsightService.ListFailures:output_type -> callboard.control.v1.ListFailuresResponse
-	11, // 23: callboard.control.v1.InsightService.TraceTurns:output_type -> callboard.control.v1.TraceTurnsResponse
-	21, // [21:24] is the sub-list for method output_type
-	18, // [18:21] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	16, // 0: callboard.control.v1.GetOutboxRequest.actor:type_name -> callboard.type.v1.ActorId
+	4,  // 1: callboard.control.v1.GetActivityResponse.types:type_name -> callboard.control.v1.TypeActivity
+	5,  // 2: callboard.control.v1.TypeActivity.actions:type_name -> callboard.control.v1.ActionActivity
+	6,  // 3: callboard.control.v1.ActionActivity.wait:type_name -> callboard.control.v1.Timing
+	6,  // 4: callboard.control.v1.ActionActivity.host:type_name -> callboard.control.v1.Timing
+	6,  // 5: callboard.control.v1.ActionActivity.commit:type_name -> callboard.control.v1.Timing
+	15, // 6: callboard.control.v1.ActionActivity.failures:type_name -> callboard.control.v1.ActionActivity.FailuresEntry
+	9,  // 7: callboard.control.v1.ListFailuresResponse.failures:type_name -> callboard.control.v1.EndedTurn
+	16, // 8: callboard.control.v1.EndedTurn.actor:type_name -> callboard.type.v1.ActorId
+	10, // 9: callboard.control.v1.EndedTurn.host:type_name -> callboard.control.v1.HostRef
+	16, // 10: callboard.control.v1.EndedTurn.caller:type_name -> callboard.type.v1.ActorId
+	17, // 11: callboard.control.v1.EndedTurn.error:type_name -> callboard.type.v1.CallError
+	11, // 12: callboard.control.v1.EndedTurn.argument:type_name -> callboard.control.v1.TracedValue
+	11, // 13: callboard.control.v1.EndedTurn.reply:type_name -> callboard.control.v1.TracedValue
+	11, // 14: callboard.control.v1.EndedTurn.state_before:type_name -> callboard.control.v1.TracedValue
+	11, // 15: callboard.control.v1.EndedTurn.state_after:type_name -> callboard.control.v1.TracedValue
+	18, // 16: callboard.control.v1.TracedValue.payload:type_name -> callboard.type.v1.Payload
+	9,  // 17: callboard.control.v1.TraceTurnsResponse.turns:type_name -> callboard.control.v1.EndedTurn
+	16, // 18: callboard.control.v1.PendingCall.target:type_name -> callboard.type.v1.ActorId
+	2,  // 19: callboard.control.v1.InsightService.GetActivity:input_type -> callboard.control.v1.GetActivityRequest
+	7,  // 20: callboard.control.v1.InsightService.ListFailures:input_type -> callboard.control.v1.ListFailuresRequest
+	12, // 21: callboard.control.v1.InsightService.TraceTurns:input_type -> callboard.control.v1.TraceTurnsRequest
+	0,  // 22: callboard.control.v1.InsightService.GetOutbox:input_type -> callboard.control.v1.GetOutboxRequest
+	3,  // 23: callboard.control.v1.InsightService.GetActivity:output_type -> callboard.control.v1.GetActivityResponse
+	8,  // 24: callboard.control.v1.InsightService.ListFailures:output_type -> callboard.control.v1.ListFailuresResponse
+	13, // 25: callboard.control.v1.InsightService.TraceTurns:output_type -> callboard.control.v1.TraceTurnsResponse
+	1,  // 26: callboard.control.v1.InsightService.GetOutbox:output_type -> callboard.control.v1.GetOutboxResponse
+	23, // [23:27] is the sub-list for method output_type
+	19, // [19:23] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_insight_proto_init() }
@@ -1404,7 +1538,7 @@ func file_callboard_control_v1_insight_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_insight_proto_rawDesc), len(file_callboard_control_v1_insight_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

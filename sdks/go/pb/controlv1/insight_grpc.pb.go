@@ -27,6 +27,7 @@ const (
 	InsightService_GetActivity_FullMethodName  = "/callboard.control.v1.InsightService/GetActivity"
 	InsightService_ListFailures_FullMethodName = "/callboard.control.v1.InsightService/ListFailures"
 	InsightService_TraceTurns_FullMethodName   = "/callboard.control.v1.InsightService/TraceTurns"
+	InsightService_GetOutbox_FullMethodName    = "/callboard.control.v1.InsightService/GetOutbox"
 )
 
 // InsightServiceClient is the client API for InsightService service.
@@ -42,6 +43,9 @@ type InsightServiceClient interface {
 	ListFailures(ctx context.Context, in *ListFailuresRequest, opts ...grpc.CallOption) (*ListFailuresResponse, error)
 	// Streams turns as they complete, until a limit is reached. The first message is empty and marks the start.
 	TraceTurns(ctx context.Context, in *TraceTurnsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[TraceTurnsResponse], error)
+	// Counts a durable actor's side effects that are due and not delivered yet. The actor's node answers from memory, so a
+	// producer can ask often and slow down.
+	GetOutbox(ctx context.Context, in *GetOutboxRequest, opts ...grpc.CallOption) (*GetOutboxResponse, error)
 }
 
 type insightServiceClient struct {
@@ -91,6 +95,16 @@ func (c *insightServiceClient) TraceTurns(ctx context.Context, in *TraceTurnsReq
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type InsightService_TraceTurnsClient = grpc.ServerStreamingClient[TraceTurnsResponse]
 
+func (c *insightServiceClient) GetOutbox(ctx context.Context, in *GetOutboxRequest, opts ...grpc.CallOption) (*GetOutboxResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetOutboxResponse)
+	err := c.cc.Invoke(ctx, InsightService_GetOutbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // InsightServiceServer is the server API for InsightService service.
 // All implementations must embed UnimplementedInsightServiceServer
 // for forward compatibility.
@@ -104,6 +118,9 @@ type InsightServiceServer interface {
 	ListFailures(context.Context, *ListFailuresRequest) (*ListFailuresResponse, error)
 	// Streams turns as they complete, until a limit is reached. The first message is empty and marks the start.
 	TraceTurns(*TraceTurnsRequest, grpc.ServerStreamingServer[TraceTurnsResponse]) error
+	// Counts a durable actor's side effects that are due and not delivered yet. The actor's node answers from memory, so a
+	// producer can ask often and slow down.
+	GetOutbox(context.Context, *GetOutboxRequest) (*GetOutboxResponse, error)
 	mustEmbedUnimplementedInsightServiceServer()
 }
 
@@ -122,6 +139,9 @@ func (UnimplementedInsightServiceServer) ListFailures(context.Context, *ListFail
 }
 func (UnimplementedInsightServiceServer) TraceTurns(*TraceTurnsRequest, grpc.ServerStreamingServer[TraceTurnsResponse]) error {
 	return status.Error(codes.Unimplemented, "method TraceTurns not implemented")
+}
+func (UnimplementedInsightServiceServer) GetOutbox(context.Context, *GetOutboxRequest) (*GetOutboxResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetOutbox not implemented")
 }
 func (UnimplementedInsightServiceServer) mustEmbedUnimplementedInsightServiceServer() {}
 func (UnimplementedInsightServiceServer) testEmbeddedByValue()                        {}
@@ -191,6 +211,24 @@ func _InsightService_TraceTurns_Handler(srv interface{}, stream grpc.ServerStrea
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type InsightService_TraceTurnsServer = grpc.ServerStreamingServer[TraceTurnsResponse]
 
+func _InsightService_GetOutbox_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetOutboxRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(InsightServiceServer).GetOutbox(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: InsightService_GetOutbox_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(InsightServiceServer).GetOutbox(ctx, req.(*GetOutboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // InsightService_ServiceDesc is the grpc.ServiceDesc for InsightService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -205,6 +243,10 @@ var InsightService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListFailures",
 			Handler:    _InsightService_ListFailures_Handler,
+		},
+		{
+			MethodName: "GetOutbox",
+			Handler:    _InsightService_GetOutbox_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

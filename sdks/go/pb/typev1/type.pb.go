@@ -657,7 +657,8 @@ func (x *ActionDefinition) GetOutputJsonSchema() string {
 }
 
 // The retry policy for a call whose caller does not wait for the reply. The call is retried after an uncaught exception
-// (CallError.crashed) or an error marked RETRY_SAFE. If the last attempt fails, the call becomes a dead letter.
+// (CallError.crashed) or an error marked RETRY_SAFE. If the last attempt fails, the call becomes a dead letter. A
+// crash whose error has the metadata entry `callboard-dead-letter` becomes a dead letter at once.
 type RetryPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The total number of attempts, at most 1,000. 0 means the default (10); 1 disables retries.

@@ -10,9 +10,41 @@ import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2
 
 /** Describes the file callboard/control/v1/insight.proto. */
 export const file_callboard_control_v1_insight: GenFile = /*@__PURE__*/ fileDesc(
-  "CiJjYWxsYm9hcmQvY29udHJvbC92MS9pbnNpZ2h0LnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byIyChJHZXRBY3Rpdml0eVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkihAEKE0dldEFjdGl2aXR5UmVzcG9uc2USMQoFdHlwZXMYASADKAsyIi5jYWxsYm9hcmQuY29udHJvbC52MS5UeXBlQWN0aXZpdHkSFQoNYm91bmRzX21pY3JvcxgCIAMoBBINCgVhdF9tcxgDIAEoAxIUCgxzaWxlbnRfbm9kZXMYBCADKAQizwEKDFR5cGVBY3Rpdml0eRIOCgZzeXN0ZW0YASABKAkSDAoEdHlwZRgCIAEoCRIOCgZhY3RpdmUYAyABKAQSDAoEYnVzeRgEIAEoBBINCgVzdHVjaxgFIAEoBBIVCg1tYWlsYm94X2NhbGxzGAYgASgEEhQKDHN0b3JlZF9jYWxscxgHIAEoBBIQCghzZXNzaW9ucxgIIAEoDRI1CgdhY3Rpb25zGAkgAygLMiQuY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0aW9uQWN0aXZpdHkinQIKDkFjdGlvbkFjdGl2aXR5Eg4KBmFjdGlvbhgBIAEoCRIqCgR3YWl0GAIgASgLMhwuY2FsbGJvYXJkLmNvbnRyb2wudjEuVGltaW5nEioKBGhvc3QYAyABKAsyHC5jYWxsYm9hcmQuY29udHJvbC52MS5UaW1pbmcSLAoGY29tbWl0GAQgASgLMhwuY2FsbGJvYXJkLmNvbnRyb2wudjEuVGltaW5nEkQKCGZhaWx1cmVzGAUgAygLMjIuY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0aW9uQWN0aXZpdHkuRmFpbHVyZXNFbnRyeRovCg1GYWlsdXJlc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoBDoCOAEiPAoGVGltaW5nEg0KBWNvdW50GAEgASgEEhIKCnN1bV9taWNyb3MYAiABKAQSDwoHYnVja2V0cxgDIAMoBCJjChNMaXN0RmFpbHVyZXNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCRINCgVsaW1pdBgEIAEoDRISCgpyZXF1ZXN0X2lkGAUgASgJIl8KFExpc3RGYWlsdXJlc1Jlc3BvbnNlEjEKCGZhaWx1cmVzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuRW5kZWRUdXJuEhQKDHNpbGVudF9ub2RlcxgCIAMoBCLdBAoJRW5kZWRUdXJuEikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIOCgZhY3Rpb24YAiABKAkSEgoKcmVxdWVzdF9pZBgDIAEoCRIZChFhcnJpdmVkX2F0X21pY3JvcxgEIAEoAxITCgt3YWl0X21pY3JvcxgFIAEoBBITCgtob3N0X21pY3JvcxgGIAEoBBIVCg1jb21taXRfbWljcm9zGAcgASgEEg8KB2F0dGVtcHQYCCABKA0SDwoHbm9kZV9pZBgJIAEoBBIrCgRob3N0GAogASgLMh0uY2FsbGJvYXJkLmNvbnRyb2wudjEuSG9zdFJlZhIqCgZjYWxsZXIYCyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEhAKCHRyYWNlX2lkGAwgASgJEisKBWVycm9yGA0gASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yEhMKC3N0YWNrX3RyYWNlGA4gASgJEjMKCGFyZ3VtZW50GA8gASgLMiEuY2FsbGJvYXJkLmNvbnRyb2wudjEuVHJhY2VkVmFsdWUSMAoFcmVwbHkYECABKAsyIS5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFjZWRWYWx1ZRI3CgxzdGF0ZV9iZWZvcmUYESABKAsyIS5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFjZWRWYWx1ZRI2CgtzdGF0ZV9hZnRlchgSIAEoCzIhLmNhbGxib2FyZC5jb250cm9sLnYxLlRyYWNlZFZhbHVlImgKB0hvc3RSZWYSEgoKc2Vzc2lvbl9pZBgBIAEoBBITCgtpbnN0YW5jZV9pZBgCIAEoCRILCgNzZGsYAyABKAkSFgoOcmVtb3RlX2FkZHJlc3MYBCABKAkSDwoHdmVyc2lvbhgFIAEoCSJkCgtUcmFjZWRWYWx1ZRIrCgdwYXlsb2FkGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZBINCgVieXRlcxgCIAEoBBILCgNjdXQYAyABKAgSDAoEanNvbhgEIAEoCSLOAQoRVHJhY2VUdXJuc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkSCwoDa2V5GAMgASgJEg4KBmFjdGlvbhgEIAEoCRIOCgZlcnJvcnMYBSABKAgSGgoSc2xvd2VyX3RoYW5fbWljcm9zGAYgASgEEg4KBnZhbHVlcxgHIAEoCBINCgVjb3VudBgIIAEoDRIMCgRyYXRlGAkgASgNEhAKCGxhc3RzX21zGAogASgEEhMKC3ZhbHVlX2J5dGVzGAsgASgNImsKElRyYWNlVHVybnNSZXNwb25zZRIuCgV0dXJucxgBIAMoCzIfLmNhbGxib2FyZC5jb250cm9sLnYxLkVuZGVkVHVybhIPCgdkcm9wcGVkGAIgASgEEhQKDHNpbGVudF9ub2RlcxgDIAMoBCKnAQoLUGVuZGluZ0NhbGwSDQoFdGltZXIYASABKAkSKgoGdGFyZ2V0GAIgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIOCgZhY3Rpb24YAyABKAkSDwoHY2hhbm5lbBgEIAEoCRISCgpyZXF1ZXN0X2lkGAUgASgJEhEKCWR1ZV9hdF9tcxgGIAEoAxIVCg1jcmVhdGVkX2F0X21zGAcgASgDMtACCg5JbnNpZ2h0U2VydmljZRJoCgtHZXRBY3Rpdml0eRIoLmNhbGxib2FyZC5jb250cm9sLnYxLkdldEFjdGl2aXR5UmVxdWVzdBopLmNhbGxib2FyZC5jb250cm9sLnYxLkdldEFjdGl2aXR5UmVzcG9uc2UiBKDnGAQSawoMTGlzdEZhaWx1cmVzEikuY2FsbGJvYXJkLmNvbnRyb2wudjEuTGlzdEZhaWx1cmVzUmVxdWVzdBoqLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RGYWlsdXJlc1Jlc3BvbnNlIgSg5xgEEmcKClRyYWNlVHVybnMSJy5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFjZVR1cm5zUmVxdWVzdBooLmNhbGxib2FyZC5jb250cm9sLnYxLlRyYWNlVHVybnNSZXNwb25zZSIEoOcYBDABQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
+  "CiJjYWxsYm9hcmQvY29udHJvbC92MS9pbnNpZ2h0LnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byI9ChBHZXRPdXRib3hSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZCJZChFHZXRPdXRib3hSZXNwb25zZRIOCgZtb3ZpbmcYASADKA0SDwoHc3RhbGxlZBgCIAMoDRIPCgdidXNpZXN0GAMgASgJEhIKCmluY29tcGxldGUYBCABKAgiMgoSR2V0QWN0aXZpdHlSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJIoQBChNHZXRBY3Rpdml0eVJlc3BvbnNlEjEKBXR5cGVzGAEgAygLMiIuY2FsbGJvYXJkLmNvbnRyb2wudjEuVHlwZUFjdGl2aXR5EhUKDWJvdW5kc19taWNyb3MYAiADKAQSDQoFYXRfbXMYAyABKAMSFAoMc2lsZW50X25vZGVzGAQgAygEIs8BCgxUeXBlQWN0aXZpdHkSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkSDgoGYWN0aXZlGAMgASgEEgwKBGJ1c3kYBCABKAQSDQoFc3R1Y2sYBSABKAQSFQoNbWFpbGJveF9jYWxscxgGIAEoBBIUCgxzdG9yZWRfY2FsbHMYByABKAQSEAoIc2Vzc2lvbnMYCCABKA0SNQoHYWN0aW9ucxgJIAMoCzIkLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdGlvbkFjdGl2aXR5Ip0CCg5BY3Rpb25BY3Rpdml0eRIOCgZhY3Rpb24YASABKAkSKgoEd2FpdBgCIAEoCzIcLmNhbGxib2FyZC5jb250cm9sLnYxLlRpbWluZxIqCgRob3N0GAMgASgLMhwuY2FsbGJvYXJkLmNvbnRyb2wudjEuVGltaW5nEiwKBmNvbW1pdBgEIAEoCzIcLmNhbGxib2FyZC5jb250cm9sLnYxLlRpbWluZxJECghmYWlsdXJlcxgFIAMoCzIyLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdGlvbkFjdGl2aXR5LkZhaWx1cmVzRW50cnkaLwoNRmFpbHVyZXNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAQ6AjgBIjwKBlRpbWluZxINCgVjb3VudBgBIAEoBBISCgpzdW1fbWljcm9zGAIgASgEEg8KB2J1Y2tldHMYAyADKAQiYwoTTGlzdEZhaWx1cmVzUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDAoEdHlwZRgCIAEoCRILCgNrZXkYAyABKAkSDQoFbGltaXQYBCABKA0SEgoKcmVxdWVzdF9pZBgFIAEoCSJfChRMaXN0RmFpbHVyZXNSZXNwb25zZRIxCghmYWlsdXJlcxgBIAMoCzIfLmNhbGxib2FyZC5jb250cm9sLnYxLkVuZGVkVHVybhIUCgxzaWxlbnRfbm9kZXMYAiADKAQi3QQKCUVuZGVkVHVybhIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEhIKCnJlcXVlc3RfaWQYAyABKAkSGQoRYXJyaXZlZF9hdF9taWNyb3MYBCABKAMSEwoLd2FpdF9taWNyb3MYBSABKAQSEwoLaG9zdF9taWNyb3MYBiABKAQSFQoNY29tbWl0X21pY3JvcxgHIAEoBBIPCgdhdHRlbXB0GAggASgNEg8KB25vZGVfaWQYCSABKAQSKwoEaG9zdBgKIAEoCzIdLmNhbGxib2FyZC5jb250cm9sLnYxLkhvc3RSZWYSKgoGY2FsbGVyGAsgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIQCgh0cmFjZV9pZBgMIAEoCRIrCgVlcnJvchgNIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvchITCgtzdGFja190cmFjZRgOIAEoCRIzCghhcmd1bWVudBgPIAEoCzIhLmNhbGxib2FyZC5jb250cm9sLnYxLlRyYWNlZFZhbHVlEjAKBXJlcGx5GBAgASgLMiEuY2FsbGJvYXJkLmNvbnRyb2wudjEuVHJhY2VkVmFsdWUSNwoMc3RhdGVfYmVmb3JlGBEgASgLMiEuY2FsbGJvYXJkLmNvbnRyb2wudjEuVHJhY2VkVmFsdWUSNgoLc3RhdGVfYWZ0ZXIYEiABKAsyIS5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFjZWRWYWx1ZSJoCgdIb3N0UmVmEhIKCnNlc3Npb25faWQYASABKAQSEwoLaW5zdGFuY2VfaWQYAiABKAkSCwoDc2RrGAMgASgJEhYKDnJlbW90ZV9hZGRyZXNzGAQgASgJEg8KB3ZlcnNpb24YBSABKAkiZAoLVHJhY2VkVmFsdWUSKwoHcGF5bG9hZBgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSDQoFYnl0ZXMYAiABKAQSCwoDY3V0GAMgASgIEgwKBGpzb24YBCABKAkizgEKEVRyYWNlVHVybnNSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCRIOCgZhY3Rpb24YBCABKAkSDgoGZXJyb3JzGAUgASgIEhoKEnNsb3dlcl90aGFuX21pY3JvcxgGIAEoBBIOCgZ2YWx1ZXMYByABKAgSDQoFY291bnQYCCABKA0SDAoEcmF0ZRgJIAEoDRIQCghsYXN0c19tcxgKIAEoBBITCgt2YWx1ZV9ieXRlcxgLIAEoDSJrChJUcmFjZVR1cm5zUmVzcG9uc2USLgoFdHVybnMYASADKAsyHy5jYWxsYm9hcmQuY29udHJvbC52MS5FbmRlZFR1cm4SDwoHZHJvcHBlZBgCIAEoBBIUCgxzaWxlbnRfbm9kZXMYAyADKAQipwEKC1BlbmRpbmdDYWxsEg0KBXRpbWVyGAEgASgJEioKBnRhcmdldBgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDgoGYWN0aW9uGAMgASgJEg8KB2NoYW5uZWwYBCABKAkSEgoKcmVxdWVzdF9pZBgFIAEoCRIRCglkdWVfYXRfbXMYBiABKAMSFQoNY3JlYXRlZF9hdF9tcxgHIAEoAzK0AwoOSW5zaWdodFNlcnZpY2USaAoLR2V0QWN0aXZpdHkSKC5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRBY3Rpdml0eVJlcXVlc3QaKS5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRBY3Rpdml0eVJlc3BvbnNlIgSg5xgEEmsKDExpc3RGYWlsdXJlcxIpLmNhbGxib2FyZC5jb250cm9sLnYxLkxpc3RGYWlsdXJlc1JlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5MaXN0RmFpbHVyZXNSZXNwb25zZSIEoOcYBBJnCgpUcmFjZVR1cm5zEicuY2FsbGJvYXJkLmNvbnRyb2wudjEuVHJhY2VUdXJuc1JlcXVlc3QaKC5jYWxsYm9hcmQuY29udHJvbC52MS5UcmFjZVR1cm5zUmVzcG9uc2UiBKDnGAQwARJiCglHZXRPdXRib3gSJi5jYWxsYm9hcmQuY29udHJvbC52MS5HZXRPdXRib3hSZXF1ZXN0GicuY2FsbGJvYXJkLmNvbnRyb2wudjEuR2V0T3V0Ym94UmVzcG9uc2UiBKDnGARCGwoXaW8uY2FsbGJvYXJkLmNvbnRyb2wudjFQAWIGcHJvdG8z",
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
+
+/** The request for GetOutbox. */
+export type GetOutboxRequest = Message<"callboard.control.v1.GetOutboxRequest"> & {
+  /** The sending actor. */
+  actor?: ActorId | undefined;
+};
+
+/** Describes the message callboard.control.v1.GetOutboxRequest. Use `create(GetOutboxRequestSchema)` to create one. */
+export const GetOutboxRequestSchema: GenMessage<GetOutboxRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_insight, 0);
+
+/**
+ * The undelivered side effects of an actor, with one number for each target. The numbers are estimates while the node
+ * reads the outbox from the store.
+ */
+export type GetOutboxResponse = Message<"callboard.control.v1.GetOutboxResponse"> & {
+  /** The numbers of side effects for the targets that are making progress. */
+  moving: number[];
+
+  /** The numbers for the targets whose oldest side effect has failed, or has been running for more than a second. */
+  stalled: number[];
+
+  /** The target with the most side effects, as TYPE/KEY or #CHANNEL. */
+  busiest: string;
+
+  /** True if the store may have side effects that the node has not counted yet. */
+  incomplete: boolean;
+};
+
+/** Describes the message callboard.control.v1.GetOutboxResponse. Use `create(GetOutboxResponseSchema)` to create one. */
+export const GetOutboxResponseSchema: GenMessage<GetOutboxResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_insight, 1);
 
 /** The request for GetActivity. */
 export type GetActivityRequest = Message<"callboard.control.v1.GetActivityRequest"> & {
@@ -25,7 +57,7 @@ export type GetActivityRequest = Message<"callboard.control.v1.GetActivityReques
 
 /** Describes the message callboard.control.v1.GetActivityRequest. Use `create(GetActivityRequestSchema)` to create one. */
 export const GetActivityRequestSchema: GenMessage<GetActivityRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 0);
+  messageDesc(file_callboard_control_v1_insight, 2);
 
 /** Counters of the whole cluster. */
 export type GetActivityResponse = Message<"callboard.control.v1.GetActivityResponse"> & {
@@ -47,7 +79,7 @@ export type GetActivityResponse = Message<"callboard.control.v1.GetActivityRespo
 
 /** Describes the message callboard.control.v1.GetActivityResponse. Use `create(GetActivityResponseSchema)` to create one. */
 export const GetActivityResponseSchema: GenMessage<GetActivityResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 1);
+  messageDesc(file_callboard_control_v1_insight, 3);
 
 /** The activity of one type's actors. */
 export type TypeActivity = Message<"callboard.control.v1.TypeActivity"> & {
@@ -81,7 +113,7 @@ export type TypeActivity = Message<"callboard.control.v1.TypeActivity"> & {
 
 /** Describes the message callboard.control.v1.TypeActivity. Use `create(TypeActivitySchema)` to create one. */
 export const TypeActivitySchema: GenMessage<TypeActivity> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 2);
+  messageDesc(file_callboard_control_v1_insight, 4);
 
 /** The turn statistics of one action. */
 export type ActionActivity = Message<"callboard.control.v1.ActionActivity"> & {
@@ -106,7 +138,7 @@ export type ActionActivity = Message<"callboard.control.v1.ActionActivity"> & {
 
 /** Describes the message callboard.control.v1.ActionActivity. Use `create(ActionActivitySchema)` to create one. */
 export const ActionActivitySchema: GenMessage<ActionActivity> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 3);
+  messageDesc(file_callboard_control_v1_insight, 5);
 
 /** A histogram of durations. */
 export type Timing = Message<"callboard.control.v1.Timing"> & {
@@ -122,7 +154,7 @@ export type Timing = Message<"callboard.control.v1.Timing"> & {
 
 /** Describes the message callboard.control.v1.Timing. Use `create(TimingSchema)` to create one. */
 export const TimingSchema: GenMessage<Timing> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 4);
+  messageDesc(file_callboard_control_v1_insight, 6);
 
 /** The request for ListFailures. */
 export type ListFailuresRequest = Message<"callboard.control.v1.ListFailuresRequest"> & {
@@ -144,7 +176,7 @@ export type ListFailuresRequest = Message<"callboard.control.v1.ListFailuresRequ
 
 /** Describes the message callboard.control.v1.ListFailuresRequest. Use `create(ListFailuresRequestSchema)` to create one. */
 export const ListFailuresRequestSchema: GenMessage<ListFailuresRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 5);
+  messageDesc(file_callboard_control_v1_insight, 7);
 
 /** Recent failed turns. */
 export type ListFailuresResponse = Message<"callboard.control.v1.ListFailuresResponse"> & {
@@ -157,7 +189,7 @@ export type ListFailuresResponse = Message<"callboard.control.v1.ListFailuresRes
 
 /** Describes the message callboard.control.v1.ListFailuresResponse. Use `create(ListFailuresResponseSchema)` to create one. */
 export const ListFailuresResponseSchema: GenMessage<ListFailuresResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 6);
+  messageDesc(file_callboard_control_v1_insight, 8);
 
 /** A turn that has ended. */
 export type EndedTurn = Message<"callboard.control.v1.EndedTurn"> & {
@@ -221,7 +253,7 @@ export type EndedTurn = Message<"callboard.control.v1.EndedTurn"> & {
 
 /** Describes the message callboard.control.v1.EndedTurn. Use `create(EndedTurnSchema)` to create one. */
 export const EndedTurnSchema: GenMessage<EndedTurn> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 7);
+  messageDesc(file_callboard_control_v1_insight, 9);
 
 /** Names a host. */
 export type HostRef = Message<"callboard.control.v1.HostRef"> & {
@@ -243,7 +275,7 @@ export type HostRef = Message<"callboard.control.v1.HostRef"> & {
 
 /** Describes the message callboard.control.v1.HostRef. Use `create(HostRefSchema)` to create one. */
 export const HostRefSchema: GenMessage<HostRef> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 8);
+  messageDesc(file_callboard_control_v1_insight, 10);
 
 /** An argument, a reply or a state. */
 export type TracedValue = Message<"callboard.control.v1.TracedValue"> & {
@@ -265,7 +297,7 @@ export type TracedValue = Message<"callboard.control.v1.TracedValue"> & {
 
 /** Describes the message callboard.control.v1.TracedValue. Use `create(TracedValueSchema)` to create one. */
 export const TracedValueSchema: GenMessage<TracedValue> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 9);
+  messageDesc(file_callboard_control_v1_insight, 11);
 
 /** Requests a live trace. Each limit has a default and a maximum, and is enforced by the nodes that own the actors. */
 export type TraceTurnsRequest = Message<"callboard.control.v1.TraceTurnsRequest"> & {
@@ -308,7 +340,7 @@ export type TraceTurnsRequest = Message<"callboard.control.v1.TraceTurnsRequest"
 
 /** Describes the message callboard.control.v1.TraceTurnsRequest. Use `create(TraceTurnsRequestSchema)` to create one. */
 export const TraceTurnsRequestSchema: GenMessage<TraceTurnsRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 10);
+  messageDesc(file_callboard_control_v1_insight, 12);
 
 /** Turns that have ended. */
 export type TraceTurnsResponse = Message<"callboard.control.v1.TraceTurnsResponse"> & {
@@ -324,7 +356,7 @@ export type TraceTurnsResponse = Message<"callboard.control.v1.TraceTurnsRespons
 
 /** Describes the message callboard.control.v1.TraceTurnsResponse. Use `create(TraceTurnsResponseSchema)` to create one. */
 export const TraceTurnsResponseSchema: GenMessage<TraceTurnsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 11);
+  messageDesc(file_callboard_control_v1_insight, 13);
 
 /** A named timer, a tell or a broadcast that a turn has committed and that is not delivered yet. */
 export type PendingCall = Message<"callboard.control.v1.PendingCall"> & {
@@ -352,7 +384,7 @@ export type PendingCall = Message<"callboard.control.v1.PendingCall"> & {
 
 /** Describes the message callboard.control.v1.PendingCall. Use `create(PendingCallSchema)` to create one. */
 export const PendingCallSchema: GenMessage<PendingCall> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_insight, 12);
+  messageDesc(file_callboard_control_v1_insight, 14);
 
 /** Turn statistics, recent failures and live traces. */
 export const InsightService: GenService<{
@@ -376,6 +408,15 @@ export const InsightService: GenService<{
     methodKind: "server_streaming";
     input: typeof TraceTurnsRequestSchema;
     output: typeof TraceTurnsResponseSchema;
+  };
+  /**
+   * Counts a durable actor's side effects that are due and not delivered yet. The actor's node answers from memory, so a
+   * producer can ask often and slow down.
+   */
+  getOutbox: {
+    methodKind: "unary";
+    input: typeof GetOutboxRequestSchema;
+    output: typeof GetOutboxResponseSchema;
   };
 }> = /*@__PURE__*/
   serviceDesc(file_callboard_control_v1_insight, 0);

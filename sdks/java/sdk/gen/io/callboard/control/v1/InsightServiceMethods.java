@@ -42,5 +42,17 @@ public final class InsightServiceMethods {
           .setResponseMarshaller(ProtoUtils.marshaller(TraceTurnsResponse.getDefaultInstance()))
           .build();
 
+  /**
+   * Counts a durable actor's side effects that are due and not delivered yet. The actor's node answers from memory, so a
+   * producer can ask often and slow down.
+   */
+  public static final MethodDescriptor<GetOutboxRequest, GetOutboxResponse> GET_OUTBOX =
+      MethodDescriptor.<GetOutboxRequest, GetOutboxResponse>newBuilder()
+          .setType(MethodDescriptor.MethodType.UNARY)
+          .setFullMethodName("callboard.control.v1.InsightService/GetOutbox")
+          .setRequestMarshaller(ProtoUtils.marshaller(GetOutboxRequest.getDefaultInstance()))
+          .setResponseMarshaller(ProtoUtils.marshaller(GetOutboxResponse.getDefaultInstance()))
+          .build();
+
   private InsightServiceMethods() {}
 }

@@ -31,6 +31,7 @@ class DeadLetter(_message.Message):
     CREATED_AT_MS_FIELD_NUMBER: _typing.Literal[9]
     DIED_AT_MS_FIELD_NUMBER: _typing.Literal[10]
     CHANNEL_FIELD_NUMBER: _typing.Literal[11]
+    METADATA_FIELD_NUMBER: _typing.Literal[12]
     id: _builtins.str
     """The dead letter's id."""
     @_builtins.property
@@ -61,6 +62,12 @@ class DeadLetter(_message.Message):
     """When it became a dead letter, in Unix milliseconds."""
     channel: _builtins.str
     """The channel that the message was for; empty for effects and calls."""
+    @_builtins.property
+    def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The metadata entries whose names start with `event-`, which give the origin of a connector's event. Other entries
+        are omitted, because they may contain a caller's credentials.
+        """
+        ...
     def __init__(
         self,
         *,
@@ -75,6 +82,7 @@ class DeadLetter(_message.Message):
         created_at_ms: _builtins.int | None = ...,
         died_at_ms: _builtins.int | None = ...,
         channel: _builtins.str | None = ...,
+        metadata: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["source", "target", "payload", "error"]) -> _builtins.bool: ...
 

@@ -17,6 +17,53 @@ from ...type.v1 import type_pb2 as _callboard_type_v1_type_pb2
 DESCRIPTOR: _descriptor.FileDescriptor
 
 
+class GetOutboxRequest(_message.Message):
+    """The request for GetOutbox."""
+    DESCRIPTOR: _descriptor.Descriptor
+    ACTOR_FIELD_NUMBER: _typing.Literal[1]
+    @_builtins.property
+    def actor(self) -> _callboard_type_v1_type_pb2.ActorId:
+        """The sending actor."""
+        ...
+    def __init__(
+        self,
+        *,
+        actor: _callboard_type_v1_type_pb2.ActorId | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["actor"]) -> _builtins.bool: ...
+
+
+class GetOutboxResponse(_message.Message):
+    """The undelivered side effects of an actor, with one number for each target. The numbers are estimates while the node
+    reads the outbox from the store.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    MOVING_FIELD_NUMBER: _typing.Literal[1]
+    STALLED_FIELD_NUMBER: _typing.Literal[2]
+    BUSIEST_FIELD_NUMBER: _typing.Literal[3]
+    INCOMPLETE_FIELD_NUMBER: _typing.Literal[4]
+    @_builtins.property
+    def moving(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The numbers of side effects for the targets that are making progress."""
+        ...
+    @_builtins.property
+    def stalled(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The numbers for the targets whose oldest side effect has failed, or has been running for more than a second."""
+        ...
+    busiest: _builtins.str
+    """The target with the most side effects, as TYPE/KEY or #CHANNEL."""
+    incomplete: _builtins.bool
+    """True if the store may have side effects that the node has not counted yet."""
+    def __init__(
+        self,
+        *,
+        moving: _abc.Iterable[_builtins.int] | None = ...,
+        stalled: _abc.Iterable[_builtins.int] | None = ...,
+        busiest: _builtins.str | None = ...,
+        incomplete: _builtins.bool | None = ...,
+    ) -> None: ...
+
+
 class GetActivityRequest(_message.Message):
     """The request for GetActivity."""
     DESCRIPTOR: _descriptor.Descriptor

@@ -14,6 +14,8 @@ from callboard.rpc import (
 from .insight_pb2 import (
     GetActivityRequest,
     GetActivityResponse,
+    GetOutboxRequest,
+    GetOutboxResponse,
     ListFailuresRequest,
     ListFailuresResponse,
     TraceTurnsRequest,
@@ -31,3 +33,7 @@ class InsightService:
     """
     TRACE_TURNS = StreamRpc("/callboard.control.v1.InsightService/TraceTurns", TraceTurnsRequest, TraceTurnsResponse)
     """Streams turns as they complete, until a limit is reached. The first message is empty and marks the start."""
+    GET_OUTBOX = Rpc("/callboard.control.v1.InsightService/GetOutbox", GetOutboxRequest, GetOutboxResponse)
+    """Counts a durable actor's side effects that are due and not delivered yet. The actor's node answers from memory, so a
+    producer can ask often and slow down.
+    """

@@ -269,7 +269,8 @@ class ActionDefinition(_message.Message):
 
 class RetryPolicy(_message.Message):
     """The retry policy for a call whose caller does not wait for the reply. The call is retried after an uncaught exception
-    (CallError.crashed) or an error marked RETRY_SAFE. If the last attempt fails, the call becomes a dead letter.
+    (CallError.crashed) or an error marked RETRY_SAFE. If the last attempt fails, the call becomes a dead letter. A
+    crash whose error has the metadata entry `callboard-dead-letter` becomes a dead letter at once.
     """
     DESCRIPTOR: _descriptor.Descriptor
     ATTEMPTS_MAX_FIELD_NUMBER: _typing.Literal[1]
