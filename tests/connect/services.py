@@ -16,7 +16,7 @@ _reservations = []
 def free_port():
     """Returns a port that stays free while its server restarts.
 
-    It is below the ports of outgoing connections, and a UDP socket reserves it against other suites.
+    It is below the ports of outgoing connections. A UDP socket reserves it against other suites.
     """
     while True:
         address = ("127.0.0.1", random.randrange(12_000, 30_000))

@@ -55,13 +55,18 @@ class Manifest:
         return [suite for suite in self.suites.values() if suite.group == group]
 
     def named(self, names: Iterable[str]) -> list[Job]:
-        """Looks up suites by name. Names can be separated by commas or spaces."""
-        wanted = dict.fromkeys(" ".join(names).replace(",", " ").split())
-        for name in wanted:
-            if name not in self.suites:
+        """Looks up suites by name. Names can be separated by commas or spaces.
+
+        A name that is not a suite selects all suites that start with it and an underscore.
+        """
+        found: dict[str, Job] = {}
+        for name in " ".join(names).replace(",", " ").split():
+            family = [it for it in self.suites if it.startswith(f"{name}_")]
+            if name not in self.suites and not family:
                 known = ", ".join(self.suites)
                 raise ManifestError(f'there is no suite "{name}". The suites are: {known}')
-        return [self.suites[name] for name in wanted]
+            found |= {it: self.suites[it] for it in ([name] if name in self.suites else family)}
+        return list(found.values())
 
 
 def parse(text: str) -> Manifest:

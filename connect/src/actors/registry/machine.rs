@@ -114,3 +114,39 @@ pub(super) fn resolve(registry: &mut Registry, answer: Resolved) -> bool {
     }
     true
 }
+
+#[cfg(test)]
+mod tests {
+    use callboard_connect_api::Position;
+
+    use super::*;
+
+    /// A registry in format 1, which must stay readable.
+    const STORED: &str = r#"{"version": 4, "connectors": {"in": {"kind": "source", "uid": "u", "broker": "kafka",
+        "system": "shop", "definition": {}, "generation": 4, "paused": true, "log": "orders", "seek_error": null,
+        "seek": {"serial": 4, "to": "latest", "partition": 0}, "starts": {"0": {"serial": 0, "log_id": "t", "offset": 7}}}}}"#;
+
+    #[test]
+    fn a_seek_survives_an_update_and_is_resolved_once() {
+        let registry: &mut Registry = &mut serde_json::from_str(STORED).unwrap();
+        let start = Some(Seek { serial: 0, to: Position::Earliest, partition: None });
+        let new = Connector {
+            definition: 1.into(),
+            paused: false,
+            seek: start,
+            ..find(registry, "in").unwrap()
+        };
+        assert!(
+            apply(registry, "in", Connector { system: "other".into(), ..new.clone() }).is_err()
+        );
+        assert_eq!(apply(registry, "in", new).unwrap().generation, 5);
+        let stored = &registry.connectors["in"];
+        assert_eq!((stored.paused, stored.seek.unwrap().to), (true, Position::Latest));
+
+        for (generation, offset) in [(4, 10), (5, 11), (5, 12)] {
+            let starts = Ok([(0, Start { serial: 4, log_id: "t".into(), offset })].into());
+            resolve(registry, Resolved { name: "in".into(), generation, starts });
+        }
+        assert_eq!(registry.connectors["in"].starts[&0].offset, 11);
+    }
+}

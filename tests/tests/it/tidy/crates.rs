@@ -7,7 +7,12 @@ use serde_json::Value;
 use super::{report, root};
 
 /// Restricted libraries, each with the only crates that may depend on it.
-const QUARANTINED: [(&str, &[&str]); 7] = [
+const QUARANTINED: [(&str, &[&str]); 12] = [
+    ("async-nats", &["callboard-connect"]),
+    ("aws-sdk-sqs", &["callboard-connect"]),
+    ("gcloud-googleapis", &["callboard-connect"]),
+    ("krafka", &["callboard-connect"]),
+    ("lapin", &["callboard-connect"]),
     ("sea-orm", &["callboard-statestore-sql", "callboard-migrations"]),
     ("sea-orm-migration", &["callboard-statestore-sql", "callboard-migrations"]),
     ("sqlx", &["callboard-statestore-sql", "callboard-migrations"]),
@@ -19,11 +24,16 @@ const QUARANTINED: [(&str, &[&str]); 7] = [
 
 /// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
 /// restricted.
-const MAY_USE: [(&str, &[&str]); 13] = [
+const MAY_USE: [(&str, &[&str]); 15] = [
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
     ("callboard-host", &["callboard-proto"]),
     ("callboard-sdk", &["callboard-proto"]),
+    ("callboard-connect-api", &[]),
+    (
+        "callboard-connect",
+        &["callboard-connect-api", "callboard-proto", "callboard-schema", "callboard-sdk"],
+    ),
     ("callboard-proxy", &["callboard-proto", "callboard-sdk"]),
     ("callboard-transport", &["callboard-proto", "callboard-types"]),
     ("callboard-schema", &["callboard-proto", "callboard-types"]),
