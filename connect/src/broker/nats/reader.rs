@@ -63,7 +63,14 @@ impl Log for StreamLog {
 
     async fn read(&self, partition: &Partition, offset: u64) -> Result<Box<dyn LogReader>> {
         let log_id = partition.log_id.clone();
-        let mut reader = Reader { log: self.clone(), log_id, next: offset, consumer: None };
+        let mut reader = Reader {
+            log: self.clone(),
+            log_id,
+            next: offset,
+            start: 0,
+            rest: None,
+            consumer: None,
+        };
         reader.consumer = Some(reader.create_consumer().await?);
         Ok(Box::new(reader))
     }
@@ -73,6 +80,10 @@ struct Reader {
     log: StreamLog,
     log_id: String,
     next: u64,
+    /// The stream's start when a gap was last seen. Gaps before it have expired, and later ones are filtered or deleted.
+    start: u64,
+    /// The part of the last pull that has not been returned yet.
+    rest: Option<Fetched>,
     consumer: Option<Consumer>,
 }
 
@@ -120,20 +131,7 @@ impl Reader {
         Ok(fetched)
     }
 
-    /// Counts the skipped offsets that are before the stream's start.
-    async fn count_expired(&self, fetched: &Fetched) -> Result<u64> {
-        if fetched.next - self.next == fetched.events.len() as u64 {
-            return Ok(0);
-        }
-        let start = self.extent().await?.start.clamp(self.next, fetched.next);
-        let read = fetched.events.partition_point(|(offset, _)| *offset < start);
-        Ok(start - self.next - read as u64)
-    }
-}
-
-#[async_trait]
-impl LogReader for Reader {
-    async fn fetch(&mut self) -> Result<Fetched> {
+    async fn pull(&mut self) -> Result<Fetched> {
         // The consumer is put back only at the end, so a fetch that fails or is cancelled loses no message.
         let mut consumer = match self.consumer.take() {
             Some(consumer) if consumer.used.elapsed() < CONSUMER_LIFETIME / 2 => consumer,
@@ -153,12 +151,31 @@ impl LogReader for Reader {
                 fetched
             }
         };
-        if self.count_expired(&fetched).await? > 0 {
-            return Err(failed("messages expired before they were read"));
+        if fetched.next - self.next > fetched.events.len() as u64 {
+            self.start = self.extent().await?.start;
         }
-        self.next = fetched.next;
         self.consumer = keep.then_some(consumer);
         Ok(fetched)
+    }
+}
+
+#[async_trait]
+impl LogReader for Reader {
+    async fn fetch(&mut self) -> Result<Fetched> {
+        let Fetched { mut events, mut next, .. } = match self.rest.take() {
+            Some(rest) => rest,
+            None => self.pull().await?,
+        };
+        // A result can report expired offsets only before its first event, so it ends at the next such gap.
+        let gap = events.windows(2).position(|pair| pair[0].0 + 1 < pair[1].0.min(self.start));
+        if let Some(index) = gap {
+            self.rest = Some(Fetched { events: events.split_off(index + 1), next, expired: 0 });
+            next = events[index].0 + 1;
+        }
+        let first = events.first().map_or(next, |(offset, _)| *offset);
+        let expired = first.min(self.start).saturating_sub(self.next);
+        self.next = next;
+        Ok(Fetched { events, next, expired })
     }
 }
 
