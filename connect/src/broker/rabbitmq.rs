@@ -1,15 +1,68 @@
-//! The rabbitmq adapter.
+//! The settings of RabbitMQ sources and sinks.
 
-pub(super) fn source(
-    _: &serde_json::Value,
-    _: super::Context<'_>,
-) -> crate::error::Result<super::Source> {
-    Err(super::not_built())
+mod connection;
+mod consumer;
+mod endpoint;
+mod properties;
+mod publisher;
+
+use std::num::NonZeroU16;
+
+use lapin::types::ShortString;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use self::{consumer::Consumer, endpoint::Endpoint, publisher::Publisher};
+use super::{Connect, Context, Sink, Source};
+use crate::{
+    error::{Error, Result},
+    settings,
+    template::Template,
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SourceSettings {
+    queue: ShortString,
+    prefetch: Option<NonZeroU16>,
+    exclusive: Option<bool>,
 }
 
-pub(super) fn sink(
-    _: &serde_json::Value,
-    _: super::Context<'_>,
-) -> crate::error::Result<super::Connect<dyn super::Sink>> {
-    Err(super::not_built())
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SinkSettings {
+    #[serde(default)]
+    exchange: ShortString,
+    routing_key: Option<Template>,
+}
+
+pub(super) fn source(section: &Value, cx: Context<'_>) -> Result<Source> {
+    let (endpoint, settings) = parse::<SourceSettings>(section, cx)?;
+    if settings.queue.is_empty() {
+        return Err(Error::Definition("queue: the name must not be empty".into()));
+    }
+    Ok(Source::Queue(Box::pin(async move {
+        Ok(Box::new(Consumer::open(&endpoint, settings).await?) as _)
+    })))
+}
+
+pub(super) fn sink(section: &Value, cx: Context<'_>) -> Result<Connect<dyn Sink>> {
+    let (endpoint, settings) = parse::<SinkSettings>(section, cx)?;
+    if settings.exchange.is_empty() && settings.routing_key.is_none() {
+        return Err(Error::Definition(
+            "specify an `exchange`, or the name of a queue as `routing_key`".into(),
+        ));
+    }
+    Ok(Box::pin(async move { Ok(Box::new(Publisher::open(&endpoint, settings).await?) as _) }))
+}
+
+/// Parses the connection's settings and the remaining ones separately, because serde's `flatten` loses field names.
+fn parse<T: DeserializeOwned>(section: &Value, cx: Context<'_>) -> Result<(Endpoint, T)> {
+    let (own, common) =
+        settings::parse::<serde_json::Map<_, _>>(section)?.into_iter().partition(|(name, _)| {
+            ["queue", "prefetch", "exclusive", "exchange", "routing_key"].contains(&name.as_str())
+        });
+    let common = settings::parse(&Value::Object(common))?;
+    let own = settings::parse(&Value::Object(own))?;
+    Ok((Endpoint::new(common, cx)?, own))
 }

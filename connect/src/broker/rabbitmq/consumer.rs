@@ -1,0 +1,231 @@
+//! Consumes a classic or quorum queue, as its only consumer.
+//!
+//! A second consumer would overtake the messages that a frozen process holds. Quorum queues ignore the `exclusive` flag of
+//! a consumer, so an empty exclusive queue serves as a lock. The broker deletes it when its connection ends.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use async_trait::async_trait;
+use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use lapin::{
+    Channel,
+    message::Delivery,
+    options::{BasicAckOptions, QueueDeclareOptions},
+    types::{AMQPValue, FieldTable, ShortString},
+};
+use parking_lot::Mutex;
+use ring::digest::{SHA256, digest};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    SourceSettings,
+    connection::{Connection, REPLY_SUCCESS, RESOURCE_LOCKED, reply_code},
+    endpoint::Endpoint,
+    properties,
+};
+use crate::{
+    broker::Queue,
+    error::{Error, Result},
+    event::Event,
+};
+
+const DEFAULT_PREFETCH: u16 = 256;
+const RECEIVE_WAIT: Duration = Duration::from_secs(1);
+/// The broker releases the lock of a frozen process well within this time.
+const HANDOVER_MAX: Duration = Duration::from_secs(45);
+/// The time for the broker to remove the consumer of a connection that has ended.
+const CLEANUP_MAX: Duration = Duration::from_secs(5);
+const CLEANUP_POLL: Duration = Duration::from_millis(100);
+
+/// The sources whose queue has a message on which the client disconnects. They fetch one message at a time, so that the
+/// following attempts do not use up the delivery limit of other messages.
+static UNREADABLE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+
+pub(super) struct Consumer {
+    name: String,
+    connection: Connection,
+    channel: Channel,
+    queue: ShortString,
+    prefetch: u16,
+    /// The number of messages that are still to be fetched one at a time.
+    fetch_singly: Option<usize>,
+    /// When the wait for the lock began, or `None` if this process may consume.
+    waiting_since: Option<Instant>,
+    deliveries: Option<lapin::Consumer>,
+    /// The delivery tag of the last returned message, until it is acknowledged.
+    unacknowledged: Option<u64>,
+}
+
+impl Consumer {
+    pub(super) async fn open(endpoint: &Endpoint, settings: SourceSettings) -> Result<Self> {
+        let (name, connection) = (endpoint.client_name.clone(), endpoint.connect().await?);
+        let channel = connection.run(connection.client.create_channel()).await?;
+        let prefetch = settings.prefetch.map_or(DEFAULT_PREFETCH, Into::into);
+        let fetch_singly = UNREADABLE.lock().contains(&name).then_some(prefetch.into());
+        let waiting_since = settings.exclusive.unwrap_or(true).then(Instant::now);
+        let mut consumer = Self {
+            name,
+            connection,
+            channel,
+            queue: settings.queue,
+            prefetch,
+            fetch_singly,
+            waiting_since,
+            deliveries: None,
+            unacknowledged: None,
+        };
+        consumer.counts().await?;
+        consumer.may_consume().await?;
+        Ok(consumer)
+    }
+
+    async fn counts(&self) -> Result<lapin::Queue> {
+        let passive = QueueDeclareOptions { passive: true, ..Default::default() };
+        self.connection
+            .run(self.channel.queue_declare(self.queue.clone(), passive, FieldTable::default()))
+            .await
+    }
+
+    async fn may_consume(&mut self) -> Result<bool> {
+        let Some(since) = self.waiting_since else { return Ok(true) };
+        if !self.connection.run(self.try_lock()).await? {
+            return if since.elapsed() < HANDOVER_MAX { Ok(false) } else { Err(self.in_use()) };
+        }
+        // The broker may release the lock before it has put back the messages of the previous consumer.
+        let locked = Instant::now();
+        while self.counts().await?.consumer_count() > 0 {
+            if locked.elapsed() > CLEANUP_MAX {
+                return Err(self.in_use());
+            }
+            sleep(CLEANUP_POLL).await;
+        }
+        self.waiting_since = None;
+        Ok(true)
+    }
+
+    async fn try_lock(&self) -> lapin::Result<bool> {
+        // The hash keeps the name within the length limit.
+        let hash = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, self.queue.as_str().as_bytes()));
+        let exclusive = QueueDeclareOptions { exclusive: true, ..Default::default() };
+        // The virtual host may have another default type, which cannot be exclusive.
+        let classic = argument("x-queue-type", AMQPValue::LongString("classic".into()));
+        let channel = self.connection.client.create_channel().await?;
+        match channel
+            .queue_declare(format!("callboard.lock.{hash}").into(), exclusive, classic)
+            .await
+        {
+            Err(error) if reply_code(&error) == Some(RESOURCE_LOCKED) => Ok(false),
+            result => result.map(|_| true),
+        }
+    }
+
+    fn in_use(&self) -> Error {
+        self.problem(
+            "has another consumer; stop it, or set `exclusive: false` if order does not matter",
+        )
+    }
+
+    fn problem(&self, text: &str) -> Error {
+        Error::Broker(format!("the RabbitMQ queue {:?} {text}", self.queue.as_str()))
+    }
+
+    async fn consume(&mut self) -> Result<lapin::Consumer> {
+        // The client discards a delivery that arrives after a cancellation. On the same channel, the next acknowledgement
+        // would cover that message too. Closing the channel returns it to the queue.
+        self.connection.run(self.channel.close(REPLY_SUCCESS, "".into())).await?;
+        self.channel = self.connection.run(self.connection.client.create_channel()).await?;
+        self.unacknowledged = None;
+
+        let prefetch = if self.fetch_singly.is_some() { 1 } else { self.prefetch };
+        self.connection.run(self.channel.basic_qos(prefetch, Default::default())).await?;
+        // A stream would silently start at its end. Only streams reject this argument, which has its default value.
+        let priority = argument("x-priority", AMQPValue::LongInt(0));
+        let request =
+            self.channel.basic_consume(self.queue.clone(), "".into(), Default::default(), priority);
+        match self.connection.run(request).await {
+            Err(Error::Broker(text)) if text.contains("rabbit_stream_queue") => {
+                Err(self
+                    .problem("is a stream, which is not supported; use a quorum or classic queue"))
+            }
+            result => result,
+        }
+    }
+
+    fn events(&mut self, deliveries: Vec<Delivery>) -> Vec<Event> {
+        self.unacknowledged = deliveries.last().map(|it| it.delivery_tag).or(self.unacknowledged);
+        self.fetch_singly = self.fetch_singly.map(|count| count.saturating_sub(deliveries.len()));
+        deliveries.into_iter().map(properties::to_event).collect()
+    }
+}
+
+impl Drop for Consumer {
+    fn drop(&mut self) {
+        if self.connection.failed_on_unreadable_message() {
+            UNREADABLE.lock().insert(self.name.clone());
+        }
+    }
+}
+
+fn argument(name: &str, value: AMQPValue) -> FieldTable {
+    let mut table = FieldTable::default();
+    table.insert(name.into(), value);
+    table
+}
+
+/// Waits briefly for deliveries. Returns `None` if the broker has cancelled the consumer.
+async fn next_batch(deliveries: &mut lapin::Consumer) -> lapin::Result<Option<Vec<Delivery>>> {
+    let mut batch = Vec::new();
+    let mut ready = timeout(RECEIVE_WAIT, deliveries.next()).await.ok();
+    while let Some(next) = ready {
+        let Some(delivery) = next else { return Ok(None) };
+        batch.push(delivery?);
+        ready = deliveries.next().now_or_never();
+    }
+    Ok(Some(batch))
+}
+
+#[async_trait]
+impl Queue for Consumer {
+    async fn receive(&mut self) -> Result<Vec<Event>> {
+        if self.fetch_singly.take_if(|count| *count == 0).is_some() {
+            UNREADABLE.lock().remove(&self.name);
+            return self.suspend().await;
+        }
+        if self.deliveries.is_none() && self.may_consume().await? {
+            self.deliveries = Some(self.consume().await?);
+        }
+        let Some(deliveries) = &mut self.deliveries else {
+            sleep(RECEIVE_WAIT).await;
+            return Ok(Vec::new());
+        };
+        let batch = self.connection.run(next_batch(deliveries)).await?;
+        let batch = batch.ok_or_else(|| self.problem("was deleted or is unavailable"))?;
+        Ok(self.events(batch))
+    }
+
+    async fn acknowledge(&mut self) -> Result<()> {
+        let Some(tag) = self.unacknowledged.take() else { return Ok(()) };
+        self.connection.run(self.channel.basic_ack(tag, BasicAckOptions { multiple: true })).await
+    }
+
+    async fn suspend(&mut self) -> Result<Vec<Event>> {
+        let Some(deliveries) = self.deliveries.take() else { return Ok(Vec::new()) };
+        self.connection
+            .run(self.channel.basic_cancel(deliveries.tag(), Default::default()))
+            .await?;
+        let rest = self.connection.run(deliveries.try_collect()).await?;
+        Ok(self.events(rest))
+    }
+
+    async fn backlog(&mut self) -> Result<Option<u64>> {
+        Ok(Some(self.counts().await?.message_count().into()))
+    }
+
+    async fn close(&mut self) -> Result<()> {
+        // The broker closes a channel only after it has processed the channel's acknowledgements.
+        self.connection.run(self.channel.close(REPLY_SUCCESS, "".into())).await?;
+        let _ = self.connection.client.close(REPLY_SUCCESS, "".into()).await;
+        Ok(())
+    }
+}
