@@ -4,6 +4,7 @@
   import { tick } from "svelte";
 
   import { api } from "./lib/api";
+  import { CONNECT_SYSTEM } from "./lib/connectors";
   import { moment, plain } from "./lib/format";
   import { poll, setCatalog } from "./lib/live.svelte";
   import { link, route } from "./lib/route.svelte";
@@ -39,7 +40,8 @@
   let chosen = false;
 
   $effect(() => {
-    if (!chosen && names[0] && !route.get("system") && !names.includes("default")) route.amend({ system: names[0] });
+    const first = names.find((name) => name !== CONNECT_SYSTEM);
+    if (!chosen && first && !route.get("system") && !names.includes("default")) route.amend({ system: first });
     chosen ||= names.length > 0;
   });
   $effect(() => {

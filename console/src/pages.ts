@@ -3,6 +3,8 @@ import Actor from "./pages/Actor.svelte";
 import Actors from "./pages/Actors.svelte";
 import Channels from "./pages/Channels.svelte";
 import Cluster from "./pages/Cluster.svelte";
+import Connector from "./pages/Connector.svelte";
+import Connectors from "./pages/Connectors.svelte";
 import DeadLetters from "./pages/DeadLetters.svelte";
 import Hosts from "./pages/Hosts.svelte";
 import Overview from "./pages/Overview.svelte";
@@ -20,6 +22,7 @@ export const PAGES = [
   { path: "traces", title: "Calls", letter: "l", view: Traces, icon: "M4 6h7M8 12h9M14 18h6" },
   { path: "schedules", title: "Schedules", letter: "s", view: Schedules, icon: "M4 6h16v14H4zM4 11h16M8 3v4M16 3v4" },
   { path: "channels", title: "Channels", letter: "c", view: Channels, icon: "M5 5a14 14 0 0 1 14 14M5 11a8 8 0 0 1 8 8M5 18v1h1z" },
+  { path: "connectors", title: "Connectors", letter: "n", view: Connectors, icon: "M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0zM12 17v4" },
   { path: "dead-letters", title: "Dead letters", letter: "d", view: DeadLetters, icon: "M3 6h18v13H3zM3 7l9 7 9-7" },
   { path: "hosts", title: "Hosts", letter: "h", view: Hosts, icon: "M4 4h16v7H4zM4 14h16v7H4zM8 7.5h1M8 17.5h1" },
   { path: "playground", title: "Playground", letter: "p", view: Playground, icon: "M7 4l13 8-13 8z" },
@@ -29,4 +32,5 @@ export const PAGES = [
 export const DETAILS = [
   { path: "type", under: "types", view: Type },
   { path: "actor", under: "actors", view: Actor },
+  { path: "connector", under: "connectors", view: Connector },
 ];

@@ -85,6 +85,7 @@ const PAGES: [path: string, params: Record<string, string>, shows: (page: Page) 
     await choose(rows(panel(page, "Messages"), '"cart": "guest-').nth(2).getByRole("button"));
     await sees(panel(page, "Message"), '"items"');
   }],
+  ["connectors", {}, (page) => sees(page, "No connectors.")],
   ["dead-letters", {}, async (page) => {
     await counts(rows(panel(page, "Dead letters")), 3);
     await rows(panel(page, "Dead letters"), "bob@").getByRole("button").first().click();

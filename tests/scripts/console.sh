@@ -21,8 +21,11 @@ mode=${1:-test}
 [ "$mode" != build ] || exit 0
 
 [ "$mode" = test ] || export CALLBOARD_CONSOLE_FROM_DISK=1
-[ "$mode" != test ] && [ -x "$target/debug/callboard" ] || cargo build --quiet --locked --bin callboard
+[ "$mode" != test ] && [ -x "$target/debug/callboard" ] && [ -x "$target/debug/callboard-connect" ] ||
+  cargo build --quiet --locked --bin callboard --bin callboard-connect
 command -v chromium >/dev/null || "$tools" debian chromium
+NATS_SERVER=$("$tools" nats)
+export NATS_SERVER
 # Installs PostgreSQL, which must not count against a test's time.
 tests/scripts/postgres.sh programs >/dev/null
 # The tests run the playground's code snippets, which need these tools.

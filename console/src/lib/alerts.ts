@@ -3,9 +3,10 @@ import { type GetClusterStatusResponse, NodeState } from "../gen/callboard/contr
 import type { ListDeadLettersResponse } from "../gen/callboard/control/v1/dead_letters_pb";
 import type { EndedTurn, GetActivityResponse, ListFailuresResponse } from "../gen/callboard/control/v1/insight_pb";
 import { backlogOf } from "./activity.svelte";
+import type { Connectors } from "./connectors";
 import { counted, gist, unresponsiveNote } from "./format";
 import type { Polled } from "./live.svelte";
-import { link } from "./route.svelte";
+import { link, route } from "./route.svelte";
 
 export interface Alert {
   level: "bad" | "warn";
@@ -19,6 +20,7 @@ export interface Sources {
   activity: Polled<GetActivityResponse>;
   failures: Polled<ListFailuresResponse>;
   letters: Polled<ListDeadLettersResponse>;
+  connectors: Polled<Connectors>;
 }
 
 /**
@@ -49,8 +51,8 @@ function recentFailures({ activity, failures }: Sources): EndedTurn[] {
 
 /** Describes the checks that were incomplete. If there are any, an empty alert list does not mean that all is well. */
 export function gapsOf(sources: Sources): string[] {
-  const { cluster, activity, failures, letters } = sources;
-  const named = Object.entries({ Nodes: cluster, Types: activity, Failures: failures, "Dead letters": letters });
+  const { cluster, activity, failures, letters, connectors } = sources;
+  const named = Object.entries({ Nodes: cluster, Types: activity, Failures: failures, "Dead letters": letters, Connectors: connectors });
   return [
     ...named.map(([name, { problem }]) => problem && `${name} were not checked. ${problem.reason}: ${problem.message}`),
     failures.data?.silentNodes.length && `Failures were only partly checked. ${unresponsiveNote(failures.data.silentNodes)}`,
@@ -85,13 +87,22 @@ export function alertsOf(sources: Sources): Alert[] {
     const title = `${type}.${action} ${refused ? "refused an argument" : "fails"}`;
     add(refused ? "warn" : "bad", title, gist(error), link("type", { type, action }));
   }
+  const connectors = sources.connectors.data?.all.filter(({ system }) => system === route.system) ?? [];
   for (const it of activity?.types ?? []) {
     const { type } = it;
+    // A sink has no host while it is paused or failing. Its connector's alert has the cause.
+    if (!it.sessions && connectors.some(({ name }) => type === `sink.${name}`)) continue;
     const waiting = `${counted(backlogOf(it), "call")} waiting`;
     const where = activity?.silentNodes.length ? " on the nodes that answered" : "";
     if (!it.sessions) add(backlogOf(it) ? "bad" : "warn", `${type} has no host${where}`, waiting, link("hosts"));
     if (it.stuck) add("bad", `${type} is stuck`, `${counted(it.stuck, "actor")}, ${waiting}`, link("actors", { type, only: "stuck" }));
     if (it.storedCalls) add("warn", `${type} has more calls than fit in memory`, waiting, link("actors", { type, order: "mailbox" }));
+  }
+  for (const { name, state, status } of connectors) {
+    const href = link("connector", { key: name });
+    if (state === "stopped") add("bad", "No connector process is running", "Start callboard-connect.", link("connectors"));
+    if (state === "failing") add("bad", `Connector ${name} is failing`, status?.cause ?? "", href);
+    if (state === "waiting") add("warn", `Connector ${name} is waiting`, status?.cause ?? "", href);
   }
   if (sources.letters.data?.letters.length) add("bad", "There are dead letters", "Some calls or messages failed permanently.", link("dead-letters"));
   // Sort by title within a level, so that the order is stable.

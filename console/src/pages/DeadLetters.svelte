@@ -94,6 +94,10 @@
         <div class="stack"><Code text={chosen.error?.message ?? ""} colours={false} /></div>
         <h3>{chosen.channel ? "Message" : "Argument"}</h3>
         <Value payload={chosen.payload} />
+        {#if Object.keys(chosen.metadata).length}
+          <h3>Metadata</h3>
+          <Code text={JSON.stringify(chosen.metadata, Object.keys(chosen.metadata).sort(), 2)} />
+        {/if}
       {:else}
         <p class="empty">Select a dead letter to see its details.</p>
       {/if}

@@ -3,6 +3,7 @@
   import { watchActivity } from "../lib/activity.svelte";
   import { alertsOf, FAILURES_MAX, gapsOf, isUnconfirmed } from "../lib/alerts";
   import { api } from "../lib/api";
+  import { readVisibleConnectors } from "../lib/connectors";
   import { counted, micros, rate } from "../lib/format";
   import { poll } from "../lib/live.svelte";
   import { link, route } from "../lib/route.svelte";
@@ -18,10 +19,11 @@
   const cluster = poll(() => ({}), api.cluster.getClusterStatus, 5_000);
   const failures = poll(() => ({ system, limit: FAILURES_MAX }), api.insight.listFailures, 5_000);
   const letters = poll(() => ({ system, pageSize: 1 }), api.deadLetters.listDeadLetters, 15_000);
+  const connectors = poll(() => true, (_, options) => readVisibleConnectors(options), ({ denied }) => (denied ? 0 : 5_000));
 
   const reading = $derived(activity.polled.data);
   const points = $derived(activity.pointsOf(""));
-  const sources = { cluster, activity: activity.polled, failures, letters };
+  const sources = { cluster, activity: activity.polled, failures, letters, connectors };
   const alerts = $derived(alertsOf(sources));
   const gaps = $derived(gapsOf(sources));
   const complete = $derived(!gaps.length && !session.staleSince && Object.values(sources).every(({ data }) => data));
