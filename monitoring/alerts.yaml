@@ -3,11 +3,19 @@
 # Each cluster is one job whose name begins with "callboard". The `look_at` label names the component to investigate: `hosts`
 # is your code and its processes, `nodes` is Callboard, and `store` is the database or the disk. The `action` annotation
 # lists the commands to run.
+#
+# A cluster's connector processes are a second job, named like the first with "-connect" appended. Their alerts have
+# `look_at: connectors`.
 groups:
   - name: callboard-actors
     rules:
+      # The type of a sink has no host while the sink is paused or failing. The connectors' own alerts cover that.
       - alert: CallboardTypeWithoutHost
-        expr: max by (job, system, type) (callboard_type_host_sessions) == 0
+        expr: |
+          max by (job, system, type) (callboard_type_host_sessions) == 0
+          unless on (job, type) label_replace(
+            label_replace(callboard_connect_state, "type", "sink.$1", "connector", "(.*)"), "job", "$1", "job", "(.*)-connect"
+          )
         for: 5m
         labels: { severity: critical, look_at: hosts }
         annotations:
@@ -125,7 +133,7 @@ groups:
   - name: callboard-nodes
     rules:
       - alert: CallboardNodeDown
-        expr: up{job=~"callboard.*"} == 0
+        expr: up{job=~"callboard.*", job!~".*-connect"} == 0
         for: 2m
         labels: { severity: critical, look_at: nodes }
         annotations:
@@ -264,3 +272,108 @@ groups:
           action: >-
             Rotate the key as "State at rest" in docs/security.md describes. `callboard config view` on a node shows
             store.encryption_keys_file.
+
+  - name: callboard-connectors
+    rules:
+      # The range also finds a job whose last target has left service discovery.
+      - alert: CallboardNoConnectorProcess
+        expr: max by (job) (max_over_time(up{job=~"callboard.*-connect"}[1d])) unless on (job) up == 1
+        for: 2m
+        labels: { severity: critical, look_at: connectors }
+        annotations:
+          summary: No connector process of {{ $labels.job }} is running
+          description: Sources and sinks have stopped, and webhooks are not answered.
+          action: >-
+            `callboard connectors list` shows the affected connectors. Start callboard-connect and check its log.
+
+      - alert: CallboardConnectorDisconnected
+        expr: callboard_connect_cluster_connected == 0
+        for: 2m
+        labels: { severity: critical, look_at: connectors }
+        annotations:
+          summary: The connector process {{ $labels.instance }} cannot reach the cluster
+          description: The process can neither store events nor receive the events of sinks.
+          action: >-
+            `callboard health` shows whether the nodes are serving. Check the log of the process, its CALLBOARD_SERVER and
+            its API key.
+
+      # The average ignores the moments in which a failing connector connects again.
+      - alert: CallboardConnectorFailing
+        expr: max by (job, connector) (avg_over_time(callboard_connect_state{state="failing"}[3m])) > 0.5
+        for: 2m
+        labels: { severity: critical, look_at: connectors }
+        annotations:
+          summary: The connector {{ $labels.connector }} is failing
+          description: An error stops the connector, which keeps retrying.
+          action: >-
+            `callboard connectors describe {{ $labels.connector }}` shows the cause.
+
+      - alert: CallboardConnectorWaiting
+        expr: max by (job, connector) (callboard_connect_state{state=~"waiting|starting"}) == 1
+        for: 10m
+        labels: { severity: warning, look_at: connectors }
+        annotations:
+          summary: The connector {{ $labels.connector }} is waiting
+          description: >-
+            Nothing is fetched, because the actors have no host or no capacity, or the connector has not finished starting.
+          action: >-
+            `callboard connectors describe {{ $labels.connector }}` shows the cause.
+
+      - alert: CallboardConnectorStalled
+        expr: |
+          max by (job, connector, partition) (callboard_connect_stalled_seconds) > 300
+          unless on (job, connector) callboard_connect_state{state="paused"} == 1
+        for: 1m
+        labels: { severity: warning, look_at: connectors }
+        annotations:
+          summary: Partition {{ $labels.partition }} of the connector {{ $labels.connector }} is stalled
+          description: Events are waiting in the broker, and none was read for {{ $value | humanizeDuration }}.
+          action: >-
+            `callboard connectors describe {{ $labels.connector }}` shows each partition and its process.
+
+      - alert: CallboardConnectorLagGrows
+        expr: |
+          sum by (job, connector) (callboard_connect_lag_events) > 10000
+          and sum by (job, connector) (callboard_connect_lag_events)
+            > sum by (job, connector) (callboard_connect_lag_events offset 10m)
+          unless on (job, connector) callboard_connect_state{state="paused"} == 1
+        for: 15m
+        labels: { severity: warning, look_at: connectors }
+        annotations:
+          summary: The connector {{ $labels.connector }} is falling behind
+          description: >-
+            {{ $value | humanize }} events are waiting in the broker, and the number is rising.
+          action: >-
+            `callboard connectors describe {{ $labels.connector }}` shows the pending events. If there are many, `callboard
+            top` shows the slow actions. Otherwise, add partitions and connector processes.
+
+      - alert: CallboardConnectorErrors
+        expr: sum by (job, connector) (increase(callboard_connect_errors_total[5m])) > 0
+        for: 15m
+        labels: { severity: warning, look_at: connectors }
+        annotations:
+          summary: The connector {{ $labels.connector }} keeps having errors
+          description: The connector retries, so events may be delayed.
+          action: >-
+            `callboard connectors describe {{ $labels.connector }}` shows the last error.
+
+      - alert: CallboardConnectorMissedEvents
+        expr: sum by (job, connector) (increase(callboard_connect_events_total{result="missed"}[15m])) > 0
+        for: 1m
+        labels: { severity: critical, look_at: connectors }
+        annotations:
+          summary: The connector {{ $labels.connector }} has missed events
+          description: Events expired or were dropped before the connector could read them.
+          action: >-
+            `callboard connectors describe {{ $labels.connector }}` shows the number. Publish the events again if you can,
+            and increase the broker's retention.
+
+      - alert: CallboardConnectorDeadLetters
+        expr: sum by (job, connector) (increase(callboard_connect_events_total{result="dead_letter"}[15m])) > 0
+        for: 2m
+        labels: { severity: warning, look_at: connectors }
+        annotations:
+          summary: Events of the connector {{ $labels.connector }} became dead letters
+          description: A source could not route the events, or the broker of a sink rejected them.
+          action: >-
+            `callboard dead-letters list`, in the connector's system, shows each event's origin and error.

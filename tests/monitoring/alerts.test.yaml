@@ -242,3 +242,123 @@ tests:
         eval_time: 30m
         exp_samples:
           - { labels: '{alertname="CallboardStateNearLimit", job="callboard", system="shop", type="Cart"}', value: 1 }
+
+  - name: the last connector process is down or gone, and is not taken for a node
+    interval: 1m
+    input_series:
+      - { series: 'up{job="callboard-connect", instance="a"}', values: 1 0x39 }
+      - { series: 'up{job="callboard-gone-connect", instance="a"}', values: 1 1 stale }
+      - { series: 'up{job="callboard-two-connect", instance="a"}', values: 0x40 }
+      - { series: 'up{job="callboard-two-connect", instance="b"}', values: 1x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardNoConnectorProcess", job="callboard-connect"}', value: 1 }
+          - { labels: '{alertname="CallboardNoConnectorProcess", job="callboard-gone-connect"}', value: 1 }
+
+  - name: a connector process stays disconnected
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_cluster_connected{job="callboard-connect", instance="a"}', values: 0x40 }
+      - { series: 'callboard_connect_cluster_connected{job="callboard-connect", instance="b"}', values: 1x39 0 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorDisconnected", job="callboard-connect", instance="a"}', value: 1 }
+
+  - name: a connector keeps failing, even if it connects in between
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="bad", state="failing"}', values: 1x38 0 1 }
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="brief", state="failing"}', values: 0x37 1 0 0 }
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="good", state="running"}', values: 1x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorFailing", job="callboard-connect", connector="bad"}', value: 1 }
+
+  - name: a connector waits for longer than a deployment
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="bad", state="waiting"}', values: 1x40 }
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="brief", state="waiting"}', values: 0x35 1x4 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorWaiting", job="callboard-connect", connector="bad"}', value: 1 }
+
+  - name: a partition is stalled, and was not paused
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_stalled_seconds{job="callboard-connect", connector="bad", partition="0"}', values: 0+60x40 }
+      - { series: 'callboard_connect_stalled_seconds{job="callboard-connect", connector="bad", partition="1"}', values: 5x40 }
+      - { series: 'callboard_connect_stalled_seconds{job="callboard-connect", connector="off", partition="0"}', values: 0+60x40 }
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="off", state="paused"}', values: 1x40 }
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="bad", state="paused"}', values: 0x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorStalled", job="callboard-connect", connector="bad", partition="0"}', value: 1 }
+
+  - name: lag grows, unlike a backlog that drains
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_lag_events{job="callboard-connect", connector="bad", partition="0"}', values: 20000+100x40 }
+      - { series: 'callboard_connect_lag_events{job="callboard-connect", connector="drains", partition="0"}', values: 90000-100x40 }
+      - { series: 'callboard_connect_lag_events{job="callboard-connect", connector="small", partition="0"}', values: 0+10x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorLagGrows", job="callboard-connect", connector="bad"}', value: 1 }
+
+  - name: errors of a connector recur
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_errors_total{job="callboard-connect", connector="bad"}', values: 0+1x40 }
+      - { series: 'callboard_connect_errors_total{job="callboard-connect", connector="once"}', values: 0x36 9x3 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorErrors", job="callboard-connect", connector="bad"}', value: 1 }
+
+  - name: events were missed recently
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_events_total{job="callboard-connect", connector="bad", result="missed"}', values: 0x35 3x4 }
+      - { series: 'callboard_connect_events_total{job="callboard-connect", connector="old", result="missed"}', values: 3x40 }
+      - { series: 'callboard_connect_events_total{job="callboard-connect", connector="old", result="filtered"}', values: 0+9x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorMissedEvents", job="callboard-connect", connector="bad"}', value: 1 }
+
+  - name: events became dead letters recently
+    interval: 1m
+    input_series:
+      - { series: 'callboard_connect_events_total{job="callboard-connect", connector="bad", result="dead_letter"}', values: 0x35 3x4 }
+      - { series: 'callboard_connect_events_total{job="callboard-connect", connector="old", result="dead_letter"}', values: 3x40 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="CallboardConnectorDeadLetters", job="callboard-connect", connector="bad"}', value: 1 }
+
+  - name: the type of a deleted sink has no host, unlike that of a paused one
+    interval: 1m
+    input_series:
+      - { series: 'callboard_type_host_sessions{job="callboard", system="s", type="sink.gone"}', values: 0x10 }
+      - { series: 'callboard_type_host_sessions{job="callboard", system="s", type="sink.off"}', values: 0x10 }
+      - { series: 'callboard_connect_state{job="callboard-connect", connector="off", state="paused"}', values: 1x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="CallboardTypeWithoutHost", job="callboard", system="s", type="sink.gone"}', value: 1 }

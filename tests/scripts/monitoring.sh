@@ -47,10 +47,11 @@ build_java() {
 
 names=("$@")
 [ $# -gt 0 ] || names=(rules prometheus otlp story)
-export PYTHONPATH=$root/sdks/python/src MONITORING_PYTHON MONITORING_CLASSPATH
+export PYTHONPATH=$root/sdks/python/src MONITORING_PYTHON MONITORING_CLASSPATH NATS_SERVER
 
-cargo build --quiet --locked --bin callboard
+cargo build --quiet --locked --bin callboard --bin callboard-connect
 command -v prometheus >/dev/null && command -v promtool >/dev/null || tests/scripts/tools.sh debian prometheus
+[[ " ${names[*]} " != *" prometheus "* ]] || NATS_SERVER=$(tests/scripts/tools.sh nats)
 tests/scripts/tools.sh node "$tests"
 [[ " ${names[*]} " != *" otlp "* && " ${names[*]} " != *" story "* ]] || build_python
 if [[ " ${names[*]} " == *" story "* ]]; then

@@ -7,6 +7,7 @@ import { after, test } from "node:test";
 
 import { defineActor } from "@callboard/sdk";
 
+import { startConnector } from "./connector.js";
 import { startPrometheus } from "./prometheus.js";
 import { commandsOf, dashboard, found, queries, rules, seriesOf } from "./shipped.js";
 import { Counter, type Environment, eventually, host, run, startNode } from "./fixture.js";
@@ -24,9 +25,11 @@ const ELSEWHERE = new Set([
 
 const node = await startNode();
 const counters = await host(node, [Counter]);
-const prometheus = await startPrometheus(node.adminAddress);
+const connector = await startConnector(node);
+const prometheus = await startPrometheus(node.adminAddress, connector.adminAddress);
 after(async () => {
   await prometheus.stop();
+  await connector.stop();
   await counters.stop({ permanent: true });
   await node.stop();
 });
@@ -113,13 +116,17 @@ test("every query of the dashboard is accepted, and has numbers and the labels o
 });
 
 test("the dashboard offers the cluster, the system and the type to choose from", async () => {
-  const expected: Environment = { job: "callboard", system: "default", type: "Counter" };
+  const expected: Record<string, string[]> = {
+    job: ["callboard"],
+    system: ["callboard.connect", "default"],
+    type: ["Counter", "Registry", "Status", "callboard.connect.Cursor", "callboard.connect.Segment"],
+  };
   const variables = dashboard.templating.list.filter(({ type }) => type === "query");
   assert.deepEqual(variables.map(({ name }) => name), Object.keys(expected));
   for (const { name, query } of variables) {
     const [, series = "", label] = /^label_values\((.*), (\w+)\)$/.exec(filled(query)) ?? [];
     const values = () => prometheus.ask(`label/${label}/values`, { "match[]": series });
-    await eventually(async () => assert.deepEqual(await values(), [expected[name]]));
+    await eventually(async () => assert.deepEqual(await values(), expected[name]));
   }
 });
 
@@ -155,4 +162,14 @@ test("an action that hangs raises an alert whose advice names the actor, and so 
     assert.doesNotMatch(await followAdvice("CallboardTypeWithoutHost", { type: "Gate" }), /Gate/);
     assert.deepEqual(await raised("CallboardTypeWithoutHost", { type: "Counter" }), []);
   });
+});
+
+test("a lost broker raises an alert whose advice shows the error, and so does the end of the last connector process", async () => {
+  const input = await (await fetch(`http://${connector.adminAddress}/metrics`)).text();
+  assert.equal(spawnSync("promtool", ["check", "metrics"], { input, encoding: "utf8" }).stderr, "");
+  await connector.stopBroker();
+  await eventually(async () => assert.match(await followAdvice("CallboardConnectorErrors", { connector: "orders" }), /NATS/));
+  await connector.stop();
+  assert.match(await followAdvice("CallboardNoConnectorProcess", { job: "callboard-connect" }), /orders/);
+  assert.deepEqual(await raised("CallboardNodeDown", { job: "callboard-connect" }), []);
 });

@@ -1,4 +1,4 @@
-// Runs Prometheus against one node, with the alert rules from monitoring/.
+// Runs Prometheus against one node and one connector process, with the alert rules from monitoring/.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -22,12 +22,15 @@ export interface Prometheus {
   stop(): Promise<void>;
 }
 
-export async function startPrometheus(target: string): Promise<Prometheus> {
+export async function startPrometheus(node: string, connector: string): Promise<Prometheus> {
   const folder = mkdtempSync(join(tmpdir(), "callboard-prometheus-"));
   const config = {
     global: { scrape_interval: "2s", evaluation_interval: "2s" },
     rule_files: [rulesFile],
-    scrape_configs: [{ job_name: "callboard", static_configs: [{ targets: [target] }] }],
+    scrape_configs: [
+      { job_name: "callboard", static_configs: [{ targets: [node] }] },
+      { job_name: "callboard-connect", static_configs: [{ targets: [connector] }] },
+    ],
   };
   writeFileSync(join(folder, "config.yaml"), JSON.stringify(config));
   const words = ["--config.file=config.yaml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0", "--log.format=json"];
