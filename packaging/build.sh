@@ -3,6 +3,7 @@
 #
 #   packaging/build.sh [--binary FILE] [--out FOLDER] [--fast] [npm] [pypi] [maven] [go] [rust] [elixir] [dotnet] [deb] [image]
 #
+# --binary names a built `callboard`, and `callboard-connect` must be in the same folder.
 # Without --binary, compiles the `dist` profile. --fast uses light compression. If no package is named, builds all of
 # them, but skips those whose tool is missing: dpkg, dotnet or a running Docker engine. The build runs in a copy of the
 # repository, so the SDK directories are not modified.
@@ -31,16 +32,21 @@ fill() {
 find_binary() {
   [ "$(uname -s)" = Linux ] || fail "the program is packaged for Linux only; elsewhere use cargo install"
   if [ -z "$binary" ]; then
-    (cd "$root" && cargo build --profile dist --locked --bin callboard)
+    # Build them separately, so that the brokers' clients do not turn on features of the node's dependencies.
+    (cd "$root" && cargo build --profile dist --locked -p callboard-cli)
+    (cd "$root" && cargo build --profile dist --locked -p callboard-connect)
     binary=$(cd "$root" && realpath "$target/dist/callboard")
   fi
   [ "$("$binary" --version)" = "callboard $version" ] || fail "$binary is not callboard $version"
-  # Record the glibc version that the binary needs, so that installers can reject older systems.
-  glibc=$(objdump -p "$binary" | grep -oE 'GLIBC_2\.[0-9]+' | cut -d_ -f2 | sort -V | tail -n 1) ||
+  connect=$(dirname "$binary")/callboard-connect
+  [ -x "$connect" ] || fail "$connect is missing; build it with cargo build -p callboard-connect"
+  [ "$("$connect" --version)" = "callboard-connect $version" ] || fail "$connect is not callboard-connect $version"
+  # Record the glibc version that the binaries need, so that installers can reject older systems.
+  glibc=$(objdump -p "$binary" "$connect" | grep -oE 'GLIBC_2\.[0-9]+' | cut -d_ -f2 | sort -V | tail -n 1) ||
     fail "could not determine with objdump which glibc version $binary needs"
 }
 
-# Writes the third-party notices, which ship in every package that contains the binary.
+# Writes the third-party notices, which ship in every package that contains the binaries.
 write_notices() {
   notices=$work/THIRD-PARTY-NOTICES
   python3 "$root/packaging/notices.py" >"$notices"
@@ -59,10 +65,11 @@ part_npm() {
   local folder=$work/npm cpu
   cpu=$(node --print process.arch)
   install -D "$binary" "$folder/package/bin/callboard"
+  install "$connect" "$folder/package/bin/"
   cp "$root/LICENSE" "$notices" "$folder/package/"
   fill npm/package.json.in "VERSION=$version" "CPU=$cpu" >"$folder/package/package.json"
   # Use tar because npm pack supports only the slowest compression level.
-  tar --create --directory "$folder" --owner 0 --group 0 package/{package.json,LICENSE,THIRD-PARTY-NOTICES,bin/callboard} |
+  tar --create --directory "$folder" --owner 0 --group 0 package/{package.json,LICENSE,THIRD-PARTY-NOTICES,bin/callboard{,-connect}} |
     gzip "-$level" >"$made/callboard-$version-linux-$cpu.tgz"
 }
 
@@ -74,7 +81,7 @@ part_pypi() {
     fail "$(cat "$work/pypi.log")"
   { cat "$root/LICENSE" && echo && cat "$notices"; } >"$work/LICENSE"
   python3 "$root/packaging/pypi/node_wheel.py" --binary "$binary" --licence "$work/LICENSE" --version "$version" \
-    --glibc "$glibc" --level "$level" --out "$made"
+    --connect "$connect" --glibc "$glibc" --level "$level" --out "$made"
 }
 
 # Writes the artifacts in Maven repository layout, without installing them into the local repository.
@@ -102,8 +109,12 @@ part_deb() {
   local maintainer="${DEBFULLNAME:-The Callboard maintainers} <${DEBEMAIL:-maintainers@callboard.invalid}>"
   architecture=$(dpkg --print-architecture)
   install -D "$binary" "$tree/usr/bin/callboard"
-  install -D -m 644 -t "$tree/usr/lib/systemd/system" "$own/callboard.service"
+  install "$connect" "$tree/usr/bin/"
+  install -D -m 644 -t "$tree/usr/lib/systemd/system" "$own"/callboard{,-connect}.service
   install -D -m 644 -t "$tree/etc/callboard" "$own/callboard.toml"
+  install -d -m 750 "$tree/etc/callboard-connect"
+  install -d "$tree/etc/callboard-connect/secrets"
+  install -m 644 "$own/environment" "$tree/etc/callboard-connect/"
   install -D -m 644 -t "$share/doc/callboard" "$own/copyright"
   # Append the notices to `copyright`, which is kept even on systems that exclude documentation.
   { echo && cat "$notices"; } >>"$share/doc/callboard/copyright"
@@ -126,6 +137,7 @@ part_deb() {
 part_image() {
   local context=$work/image image=callboard:$version
   install -D "$binary" "$context/target/docker/callboard"
+  install "$connect" "$context/target/docker/"
   cp -R "$source/docker" "$context/"
   # This image is distributed, unlike the one from `make up`, so it must include the licences.
   cp "$root/LICENSE" "$notices" "$context/"
@@ -133,8 +145,8 @@ part_image() {
   DOCKER_BUILDKIT=1 docker build --quiet --file "$context/docker/Dockerfile" --tag "$image" --build-arg BINARY=given \
     ${CALLBOARD_BASE:+--build-arg "BASE=$CALLBOARD_BASE"} --build-arg "CERTIFICATES_BASE=${CALLBOARD_CERTIFICATES_BASE:-}" \
     "$context" >/dev/null
-  docker run --rm "$image" --version >/dev/null ||
-    fail "the binary does not run in the image: set CALLBOARD_BASE to a base image with glibc $glibc or later"
+  docker run --rm "$image" --version >/dev/null && docker run --rm --entrypoint callboard-connect "$image" --version >/dev/null ||
+    fail "a binary does not run in the image: set CALLBOARD_BASE to a base image with glibc $glibc or later"
   docker save --output "$made/callboard-image-$version.tar" "$image"
 }
 

@@ -1,4 +1,4 @@
-"""Prints the licences of the third-party code in the `callboard` binary.
+"""Prints the licences of the third-party code in `callboard` and `callboard-connect`.
 
 The licences are read from the crate sources, which cargo has on disk after any build.
 """
@@ -13,13 +13,14 @@ from pathlib import Path
 import tomllib
 
 ROOT = Path(__file__).resolve().parents[1]
-PROGRAM = "callboard-cli"
+PROGRAMS = {"callboard-cli", "callboard-connect"}
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 PREAMBLE = """Third-party notices
 
-The program callboard includes Rust's standard library (MIT OR Apache-2.0, Copyright The Rust
-Project Contributors), and the libraries that are listed here. The Rust crates are unchanged: the
-source of each is published under its name and version, and in its repository."""
+The programs callboard and callboard-connect include Rust's standard library (MIT OR Apache-2.0,
+Copyright The Rust Project Contributors), and the libraries that are listed here. The Rust crates
+are unchanged: the source of each is published under its name and version, and in its
+repository."""
 
 
 def tree() -> str:
@@ -35,19 +36,19 @@ def tree() -> str:
 
 
 def crates() -> list[str]:
-    """Returns the third-party crates that the binary depends on, each as NAME-VERSION."""
+    """Returns the third-party crates that the binaries depend on, each as NAME-VERSION."""
     below: dict[str, set[str]] = defaultdict(set)
     own: set[str] = set()
     path: list[str] = []
     for depth, name, version, rest in re.findall(r"^(\d+)(\S+) v(\S+)(.*)", tree(), re.MULTILINE):
-        crate = name if name == PROGRAM else f"{name}-{version}"
+        crate = name if name in PROGRAMS else f"{name}-{version}"
         path[int(depth) :] = [crate]
         if len(path) > 1:
             below[path[-2]].add(crate)
         if "(/" in rest:
             own.add(crate)
     found: set[str] = set()
-    new = {PROGRAM}
+    new = set(PROGRAMS)
     while new:
         found |= new
         new = {child for crate in new for child in below[crate]} - found

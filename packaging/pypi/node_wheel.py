@@ -1,6 +1,6 @@
-"""Builds the `callboard-node` wheel, which puts the `callboard` binary on an environment's PATH.
+"""Builds the `callboard-node` wheel, which puts `callboard` and `callboard-connect` on the PATH.
 
-The binary is installed as the wheel's script, with no wrapper, so it receives signals directly.
+Each binary is installed as a wheel's script, with no wrapper, so it receives signals directly.
 """
 
 import argparse
@@ -22,6 +22,7 @@ def record_line(name: str, content: bytes) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", type=Path, required=True)
+    parser.add_argument("--connect", type=Path, required=True)
     parser.add_argument("--licence", type=Path, required=True)
     parser.add_argument("--version", required=True)
     parser.add_argument("--glibc", required=True, help="oldest supported glibc, such as 2.34")
@@ -31,9 +32,12 @@ def main() -> None:
 
     name = f"callboard_node-{given.version}"
     tag = f"py3-none-manylinux_{given.glibc.replace('.', '_')}_{platform.machine()}"
-    program, info = f"{name}.data/scripts/callboard", f"{name}.dist-info"
-    files = {
-        program: given.binary.read_bytes(),
+    info = f"{name}.dist-info"
+    programs = {
+        f"{name}.data/scripts/callboard": given.binary.read_bytes(),
+        f"{name}.data/scripts/callboard-connect": given.connect.read_bytes(),
+    }
+    files = programs | {
         f"{info}/licenses/LICENSE": given.licence.read_bytes(),
         f"{info}/METADATA": (
             f"Metadata-Version: 2.4\nName: callboard-node\nVersion: {given.version}\n"
@@ -49,7 +53,7 @@ def main() -> None:
     with zipfile.ZipFile(given.out / f"{name}-{tag}.whl", "w") as wheel:
         for path, content in files.items():
             entry = zipfile.ZipInfo(path)
-            entry.external_attr = (stat.S_IFREG | (0o755 if path == program else 0o644)) << 16
+            entry.external_attr = (stat.S_IFREG | (0o755 if path in programs else 0o644)) << 16
             wheel.writestr(entry, content, zipfile.ZIP_DEFLATED, given.level)
 
 

@@ -21,6 +21,7 @@ trap 'rm -rf "$scratch"' EXIT
 PACKAGES=$(realpath -m "${CALLBOARD_PACKAGES:-$scratch/packages}")
 # Avoid the default ports, because other suites run nodes concurrently.
 export CALLBOARD__LISTEN__GATEWAY=127.0.0.1:0 CALLBOARD__LISTEN__ADMIN=127.0.0.1:0
+export CALLBOARD_CONNECT_LISTEN=127.0.0.1:0 CALLBOARD_CONNECT_ADMIN_LISTEN=127.0.0.1:0
 export npm_config_audit=false npm_config_fund=false PIP_DISABLE_PIP_VERSION_CHECK=1
 export MAVEN_OPTS="-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
 
@@ -32,10 +33,11 @@ fail() {
 # Not grep -q, which may close the pipe before its writer is done.
 has() { grep -F -- "$1" >/dev/null || fail "missing: $1"; }
 
-# Checks that a notices file credits a crate's licence, a crate's authors, bundled C code, and the console's libraries.
+# Checks that a notices file credits a crate's licence, a crate's authors, bundled C code, the console's libraries, and a
+# broker's client.
 has_notices() {
   local text
-  for text in 'Third-party notices' ': MPL-2.0' 'Tokio Contributors' 'Microsoft Corporation, Daan Leijen' 'Svelte Contributors'; do
+  for text in 'Third-party notices' ': MPL-2.0' 'Tokio Contributors' 'Microsoft Corporation, Daan Leijen' 'Svelte Contributors' aws-sdk-sqs-; do
     has "$text" <"$1"
   done
 }
@@ -71,7 +73,10 @@ node_listens() { CALLBOARD_SERVER=$(sed -nE 's/.*(OpenAPI +http:..|serves at )(1
 
 host_is_there() { callboard types list -o jsonl -q | grep -E '"name":"Counter".*"hosts":1' >/dev/null; }
 
-# Starts a node and, optionally, a separate host. Calls the counter twice, then stops both gracefully.
+connector_is_there() { callboard types list --system callboard.connect -o jsonl -q 2>/dev/null | grep -E '"name":"Registry".*"hosts":1' >/dev/null; }
+
+# Starts a node and, optionally, a separate host. Calls the counter twice, then stops everything gracefully. If CONNECT is
+# set, that command must also run a connector.
 main_job() {
   local node=$1 host=${2:-} call=${3:-"callboard invoke Counter/u1 add -d '{\"amount\": 2}'"} index
   : >programs.log
@@ -82,6 +87,12 @@ main_job() {
   wait_until host_is_there
   eval "$call --timeout ${WAIT_SECONDS_MAX}s" | has '"total": 2'
   eval "$call --timeout ${WAIT_SECONDS_MAX}s" | has '"total": 4'
+  if [ -n "${CONNECT:-}" ]; then
+    CALLBOARD_SECRET_HOOK=0123456789abcdef0123456789abcdef start "$CONNECT"
+    wait_until connector_is_there
+    callboard connectors apply "$root/packaging/checks/connectors.yaml" --timeout ${WAIT_SECONDS_MAX}s
+    callboard connectors list | has running
+  fi
   for ((index = ${#started[@]} - 1; index >= 0; index--)); do
     kill -TERM "${started[index]}"
     wait "${started[index]}" || fail "a program exited with code $?"
@@ -118,10 +129,11 @@ use_program() {
 # === the checks; each runs in a folder of its own ===
 
 check_build() {
-  (cd "$root" && cargo build --quiet --locked --bin callboard)
+  (cd "$root" && cargo build --quiet --locked --bin callboard --bin callboard-connect)
   strip -o callboard "$target/debug/callboard"
+  strip -o callboard-connect "$target/debug/callboard-connect"
   make --no-print-directory -C "$root" packages BINARY="$PWD/callboard" OUT="$PACKAGES" FAST=1 PARTS="npm pypi maven go rust elixir deb"
-  rm callboard
+  rm callboard callboard-connect
 }
 
 check_npm() {
@@ -130,8 +142,9 @@ check_npm() {
   has_notices node_modules/callboard/THIRD-PARTY-NOTICES
   npm_config_offline=true npm_config_yes=false npx callboard dev --ephemeral -- callboard health --timeout ${WAIT_SECONDS_MAX}s
   use_program "$PWD/node_modules/.bin"
+  local connect=$PWD/node_modules/.bin/callboard-connect
   new_project typescript callboard
-  main_job "$dev_command" "" "$call_command"
+  CONNECT=$connect main_job "$dev_command" "" "$call_command"
 }
 
 # Tests the installed SDK as an ES module and as CommonJS. The arguments are passed to tsc.
@@ -168,7 +181,7 @@ check_pypi() {
   # The `node` extra must pull in the binary's package, at this version.
   .venv/bin/pip install --no-index --find-links "$PACKAGES" "$sdk[node]"
   use_program "$PWD/.venv/bin"
-  main_job "$dev_command" "" "$call_command"
+  CONNECT=.venv/bin/callboard-connect main_job "$dev_command" "" "$call_command"
   cmp "$root/LICENSE" .venv/lib/python*/site-packages/"callboard-$version.dist-info/licenses/LICENSE"
   has_notices .venv/lib/python*/site-packages/"callboard_node-$version.dist-info/licenses/LICENSE"
   ls .venv/lib/python*/site-packages/callboard/py.typed
@@ -222,15 +235,25 @@ check_deb() {
 
   # systemd is not running, so verify the unit statically and run its command directly. Unknown lines only cause
   # warnings.
-  sed -E "/^ExecStart=/s#([= ])/#\1$system/#g" "$unit" >callboard.service
-  systemd-analyze verify --man=no ./callboard.service >verify.log 2>&1 || fail "$(cat verify.log)"
-  if grep -F callboard.service verify.log; then fail "systemd-analyze reported warnings for the unit"; fi
+  local name
+  for name in callboard{,-connect}.service; do
+    sed -E "/^ExecStart=/s#([= ])/#\1$system/#g" "${unit%/*}/$name" >"$name"
+    systemd-analyze verify --man=no "./$name" >verify.log 2>&1 || fail "$(cat verify.log)"
+    if grep -F "$name" verify.log; then fail "systemd-analyze reported warnings for $name"; fi
+  done
+  [ -z "$(find "$system" -name '*.wants')" ] || fail "the package enables a service"
+  has "$(sed -n 's/^User=//p' callboard-connect.service):" <"$system/etc/passwd"
+  has CALLBOARD_SERVER= <"$system$(sed -n 's/^EnvironmentFile=//p' callboard-connect.service)"
+  [ "$(stat -c %a "$system/etc/callboard-connect")" = 750 ] || fail "the connectors' directory does not have mode 750"
+  # Fakeroot does not keep owners.
+  [ "$(id -u)" -ne 0 ] || has "callboard-connect:x:$(stat -c %g "$system/etc/callboard-connect"):" <"$system/etc/group"
   command=$(sed -n 's/^ExecStart=//p' callboard.service)
   callboard config view --config "$system/etc/callboard/callboard.toml" | has "/var/lib/$(sed -n 's/^StateDirectory=//p' "$unit")"
   callboard new python my-shop
   local venv
   venv=$(cd "$root" && tests/scripts/tools.sh venv python sdks/python)
-  CALLBOARD__NODE__DATA=$system/var/lib/callboard main_job "$command" "$venv/bin/python my-shop/main.py"
+  CONNECT=$(sed -n 's/^ExecStart=//p' callboard-connect.service) \
+    CALLBOARD__NODE__DATA=$system/var/lib/callboard main_job "$command" "$venv/bin/python my-shop/main.py"
 
   # `systemctl reload` sends SIGHUP: a process without a handler ends with 128 + 1. Under `nohup` it would ignore the signal.
   local reload code=0
