@@ -129,10 +129,12 @@ class Security:
                 "scope": "orders",
             }
 
-            def section(**changes):
-                return broker.source(name, "TLS", tls=TRUST, sasl=sasl | changes, lag_group=False)
+            def section(lag_group=None, **changes):
+                return broker.source(
+                    name, "TLS", tls=TRUST, sasl=sasl | changes, lag_group=lag_group
+                )
 
-            app.apply(sources={"in": section() | LEDGER})
+            app.apply(sources={"in": section(lag_group=False) | LEDGER})
             app.try_apply(sinks={"id": section(client_id="x"), "scope": section(scope="other")})
             assert "401" in cause(app, "id")
             assert "credentials" in cause(app, "scope")
@@ -172,7 +174,7 @@ class Security:
         assert "lack the permission" in cause(app, "in")
         allow_guest(broker, topic, admin.AclOperation.READ)
         broker.publish(topic, numbered([0]))
-        app.emit("out", {"n": 1})
+        app.emit("out", {"n": 1}, key="k0")
         eventually(lambda: "cannot publish" in last_error(app, "out"))
         eventually(lambda: "lag_group" in last_error(app, "in"))
         allow_guest(broker, topic, admin.AclOperation.WRITE)

@@ -30,7 +30,11 @@ def topic(app, broker, name):
 
 
 class TestKafka(contract.Contract):
-    pass
+    @pytest.fixture
+    def topic(self, app, broker, name):
+        broker.create(name, 4)
+        app.add_connector(broker)
+        return name
 
 
 class TestRecords(kafka_source.Records):

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use krafka::{
     CloseOptions, KrafkaError, Record,
     error::ErrorCode,
-    producer::{Acks, Producer, murmur2},
+    producer::{Acks, Producer, RecordMetadata, murmur2},
 };
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::RwLock};
 
 use super::cluster::{Cluster, REQUEST_TIMEOUT, RETRY_TIMEOUT};
 use crate::{
@@ -23,6 +23,8 @@ const BUFFER_BYTES_MAX: usize = 32 << 20;
 pub(super) struct KafkaSink {
     cluster: Arc<Cluster>,
     producer: Arc<Producer>,
+    /// Events that hold the read lock may share a batch.
+    batching: RwLock<()>,
 }
 
 impl KafkaSink {
@@ -39,7 +41,15 @@ impl KafkaSink {
             .metrics_push(false);
         let producer =
             builder.build().await.map_err(|error| cluster.explain("publish to", &error))?;
-        Ok(Self { cluster, producer: Arc::new(producer) })
+        Ok(Self { cluster, producer: Arc::new(producer), batching: RwLock::default() })
+    }
+
+    /// Kafka rejects a whole batch. Only a batch of one event shows whether that event is the cause.
+    async fn send_alone(&self, event: &Outgoing) -> krafka::Result<RecordMetadata> {
+        let _exclusive = self.batching.write().await;
+        // The records of cancelled calls may still be queued.
+        self.producer.flush().await?;
+        self.producer.send(self.record(event)).await
     }
 
     fn record(&self, event: &Outgoing) -> Record {
@@ -60,21 +70,30 @@ impl KafkaSink {
     }
 }
 
+fn is_rejection(error: &KrafkaError) -> bool {
+    use ErrorCode::{InvalidRecord, MessageTooLarge, RecordListTooLarge};
+    matches!(
+        error,
+        KrafkaError::Broker { code: InvalidRecord | MessageTooLarge | RecordListTooLarge, .. }
+    )
+}
+
 #[async_trait]
 impl Sink for KafkaSink {
     async fn send(&self, event: &Outgoing) -> Result<(), SendError> {
-        let Err(error) = self.producer.send(self.record(event)).await else { return Ok(()) };
-        let text = self.cluster.explain("publish to", &error).to_string();
-        let KrafkaError::Broker { code, .. } = error else {
-            return Err(SendError::Disconnected(text));
-        };
-        Err(match code {
-            // The producer splits a batch that is too large, so this event is the cause.
-            ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge => SendError::Rejected(text),
-            ErrorCode::InvalidRecord if event.key.is_empty() => SendError::Rejected(text),
-            // Another record in the same batch may be the cause.
-            ErrorCode::InvalidRecord => SendError::Retry(text, None),
-            _ => SendError::Disconnected(text),
+        let shared = self.batching.read().await;
+        let mut result = self.producer.send(self.record(event)).await;
+        drop(shared);
+        if result.as_ref().is_err_and(is_rejection) {
+            result = self.send_alone(event).await;
+        }
+        result.map(drop).map_err(|error| {
+            let text = self.cluster.explain("publish to", &error).to_string();
+            if is_rejection(&error) {
+                SendError::Rejected(text)
+            } else {
+                SendError::Disconnected(text)
+            }
         })
     }
 
