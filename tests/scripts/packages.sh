@@ -246,7 +246,7 @@ check_deb() {
   has CALLBOARD_SERVER= <"$system$(sed -n 's/^EnvironmentFile=//p' callboard-connect.service)"
   [ "$(stat -c %a "$system/etc/callboard-connect")" = 750 ] || fail "the connectors' directory does not have mode 750"
   # Fakeroot does not keep owners.
-  [ "$(id -u)" -ne 0 ] || has "callboard-connect:x:$(stat -c %g "$system/etc/callboard-connect"):" <"$system/etc/group"
+  [ "$(id -u)" -ne 0 ] || grep "^callboard-connect:[^:]*:$(stat -c %g "$system/etc/callboard-connect"):" "$system/etc/group"
   command=$(sed -n 's/^ExecStart=//p' callboard.service)
   callboard config view --config "$system/etc/callboard/callboard.toml" | has "/var/lib/$(sed -n 's/^StateDirectory=//p' "$unit")"
   callboard new python my-shop
