@@ -36,8 +36,10 @@ def post_batch(connector, numbers):
     common = {"specversion": "1.0", "source": "/s", "type": "t"}
     events = [common | {"id": str(n), "subject": f"k{n % 50}", "data": {"n": n}} for n in numbers]
     headers = {"content-type": "application/cloudevents-batch+json"}
-    url, body = f"{connector.url}/webhooks/in", json.dumps(events).encode()
-    eventually(lambda: request(url, body, headers)[0] == 202)
+    url = f"{connector.url}/webhooks/in"
+    for start in range(0, len(events), 1000):
+        body = json.dumps(events[start : start + 1000]).encode()
+        eventually(lambda body=body: request(url, body, headers)[0] == 202)
 
 
 def test_a_failing_actor_holds_up_other_keys_only_at_the_limit(app, broker, topic):

@@ -92,7 +92,7 @@ class Deployment:
         }
 
     def close(self):
-        for service in self.services:
+        for service in reversed(self.services):
             service.kill()
             print(f"--- {service.log_file}\n{service.log()[-4000:]}")
 

@@ -2,14 +2,17 @@
 
 import contextlib
 import json
+import os
 import re
 import signal
+import subprocess
+from pathlib import Path
 
 import pytest
 
 from contract import INBOX, LEDGER, numbered
 from nats_broker import JetStream
-from processes import ROOT, TIMEOUT, eventually, request
+from processes import CALLBOARD, ROOT, TIMEOUT, eventually, request
 from services import Message
 
 WEBHOOK = {"webhook": {"unauthenticated": True}} | INBOX
@@ -65,7 +68,7 @@ def test_only_admins_define_connectors(app, broker, topic):
     for command in (
         ["connectors", "pause", "in"],
         ["invoke", f"callboard.connect.Cursor/{cursor}", "commit"],
-        ["actors", "delete", "Registry", "--yes", *reserved],
+        ["actors", "delete", "Registry", *reserved],
     ):
         assert app.attempt(*command, token=operator).returncode == 7, command
     app.run("access", "allow", "key:ops", "caller", "Registry", "--action", "pause", *reserved)
@@ -98,12 +101,13 @@ def test_a_bad_definition_is_explained_and_nothing_is_stored(app, broker, topic)
     assert "no host has registered the type Later" in result.stderr
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_toml_file_from_windows_is_applied(app, encoding):
+def test_a_toml_file_from_windows_is_applied(app):
     app.add_connector()
     file = app.folder / "my connectors.TOML"
     text = "[sources.in]\nchannel = 'żółć'\nwebhook.unauthenticated = true\n"
-    file.write_text(text, encoding, newline="\r\n")
+    file.write_text(text, "utf-16")
+    assert "save it as UTF-8" in app.attempt("connectors", "apply", file).stderr
+    file.write_text(text, "utf-8-sig", newline="\r\n")
     app.run("connectors", "apply", "-f", file)
     assert describe(app)["definition"]["channel"] == "żółć"
 
@@ -153,3 +157,15 @@ def test_the_definitions_in_the_manual_are_valid(app):
         # A dry run opens no connection.
         app.run("connectors", "apply", "--dry-run", file)
     assert app.run("connectors", "list", "-o", "name") == ""
+
+
+def test_the_commands_in_the_manual_work(app, broker, topic):
+    definitions = {"sources": {"orders": broker.source(topic) | LEDGER}}
+    (app.folder / "connectors.yaml").write_text(json.dumps(definitions))
+    blocks = re.findall(r"```sh\n([^`]*)", (ROOT / "docs/connectors/operations.md").read_text())
+    path = {"PATH": f"{Path(CALLBOARD).parent}:{os.environ['PATH']}"}
+    output = subprocess.check_output(
+        ["sh", "-ec", "".join(blocks)], cwd=app.folder, env=app.connection(app.admin_key) | path
+    )
+    assert b"deleted" in output
+    assert "group:on-call" in app.run("access", "rules")

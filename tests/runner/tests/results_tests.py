@@ -101,6 +101,11 @@ def test_a_core_suite_cannot_install_a_system_package(project):
     assert "a core suite may not use the Debian packages bash" in project.runner("core", code=1)
 
 
+def test_the_start_of_a_name_selects_a_family_of_suites(project):
+    project.manifest(web_a={}, web_b={}, webby={"command": "check c false"})
+    assert project.run("make", "test", "TIER=web").endswith("\n2 passed, 0 failed, 0 skipped\n")
+
+
 def test_make_selects_suites_by_name_and_lists_them_after_a_typo(project):
     project.manifest(a=core("check a true"), b={}, c={"command": "check c false"})
     assert project.run("make", "test").endswith("\n1 passed, 0 failed, 0 skipped\n")
