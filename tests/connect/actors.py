@@ -25,7 +25,8 @@ class Ledger(JsonActor[Received]):
 class Inbox(JsonActor[Received], channels=[Channel("news", "record", Deliver.EVERY)]):
     @action()
     async def record(self, ctx: Context[Received], payload: Any) -> None:
-        ctx.state.items.append({"payload": payload, "metadata": dict(ctx.metadata)})
+        item = {"payload": payload, "metadata": dict(ctx.metadata), "principal": str(ctx.principal)}
+        ctx.state.items.append(item)
 
     @action()
     async def tell(self, ctx: Context[Received], call: dict[str, Any]) -> None:

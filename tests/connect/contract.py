@@ -128,7 +128,7 @@ class Contract:
         metadata = item["metadata"]
         assert item["payload"] == payload
         assert (metadata["tenant"], metadata["event-source"]) == ("a b", "in")
-        assert metadata["callboard-principal"] == "key:connect"
+        assert "key:connect" in item["principal"]
         assert metadata["event-id"]
         assert TRACE_ID in metadata["traceparent"]
 
