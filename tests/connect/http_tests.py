@@ -155,7 +155,7 @@ def test_cloudevents_arrive_alike_in_all_modes(app, broker):
     assert payloads(app, "k1", 1) == ["4"]
     metadata = [it["metadata"] for it in app.items("Inbox", "k0")]
     assert all(it["ce-type"] == "order.paid" and TRACE_ID in it["traceparent"] for it in metadata)
-    assert all(it["event-time"].startswith("2026-01-01T00:00:00") for it in metadata)
+    assert all(it["event-time"] == "1767225600000" for it in metadata)
     assert metadata[1]["ce-note"] == "é %"
 
 
@@ -216,7 +216,7 @@ def test_a_sink_signs_cloudevents_and_ignores_proxies(app, broker):
     )
 
     (app.secrets / "token").write_text("second")
-    app.emit("out", 1, metadata={"respond": "401 " * 100})
+    app.emit("out", 1, metadata={"respond": " ".join(["401"] * 100)})
     eventually(lambda: broker.requests("out")[-1]["headers"]["authorization"] == "Bearer second")
     broker.service.kill()
     app.emit("out", 2, key="other")

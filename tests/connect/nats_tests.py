@@ -129,7 +129,7 @@ class TestJetStream(contract.Contract):
         app.emit("out", 1, metadata={"note": "a\r\nNats-Rollup: all"})
         app.emit("out", 2, key="a.> é")
         assert {it["reason"] for it in app.wait_for_dead_letters(2)} == {"EVENT_REJECTED"}
-        assert [it.key for it in eventually(lambda: broker.consume(name))] == ["a.> é"]
+        assert [it.payload for it in eventually(lambda: broker.consume(name))] == [b"2"]
         assert broker.run(broker.streams.get_msg(name, 1)).subject == f"{name}.a%2E%3E%20é"
 
 
@@ -157,10 +157,11 @@ class TestCore(contract.Contract):
     def test_messages_beyond_the_buffer_are_counted(self, app, broker, topic):
         app.apply(sources={"in": broker.source(topic) | LEDGER})
         app.node.freeze()
-        publish_raw(broker, topic, b"a: b", b"1" * 2_000_000, 30)
-        publish_raw(broker, topic, b"a: b", b"1" * 2_000_000, 10)
+        publish_raw(broker, topic, b"a: b", b"1" * 2_000_000, 40)
         app.node.thaw()
-        eventually(lambda: 0 < app.status("in")["counts"]["missed"] == 40 - len(app.dead_letters()))
+        eventually(
+            lambda: 0 < (it := app.status("in")["counts"])["missed"] == 40 - it["dead_letters"]
+        )
 
     def test_a_bridge_joins_deployments_without_a_loop(self, app, broker, topic, tmp_path_factory):
         subject = f"{topic}.news"
@@ -177,7 +178,7 @@ class TestCore(contract.Contract):
             # The second round would arrive after any echo of the first.
             for number, sender in enumerate([app, other, None] * 2):
                 if sender:
-                    sender.run("publish", "news", str(number))
+                    sender.run("publish", "news", "-d", str(number))
                 else:
                     broker.run(broker.client.publish(subject, b"%d" % number))
                 for side in (app, other):

@@ -32,6 +32,8 @@ use crate::{
 
 const DEFAULT_PREFETCH: u16 = 256;
 const RECEIVE_WAIT: Duration = Duration::from_secs(1);
+const SUSPEND_WAIT_MAX: Duration = Duration::from_secs(3);
+const CANCELLED: &str = "was deleted or is unavailable";
 /// The broker releases the lock of a frozen process well within this time.
 const HANDOVER_MAX: Duration = Duration::from_secs(45);
 /// The time for the broker to remove the consumer of a connection that has ended.
@@ -137,8 +139,7 @@ impl Consumer {
         self.channel = self.connection.run(self.connection.client.create_channel()).await?;
         self.unacknowledged = None;
 
-        let prefetch = if self.fetch_singly.is_some() { 1 } else { self.prefetch };
-        self.connection.run(self.channel.basic_qos(prefetch, Default::default())).await?;
+        self.connection.run(self.channel.basic_qos(self.window(), Default::default())).await?;
         // A stream would silently start at its end. Only streams reject this argument, which has its default value.
         let priority = argument("x-priority", AMQPValue::LongInt(0));
         let request =
@@ -150,6 +151,25 @@ impl Consumer {
             }
             result => result,
         }
+    }
+
+    fn window(&self) -> u16 {
+        if self.fetch_singly.is_some() { 1 } else { self.prefetch }
+    }
+
+    /// Receives until the broker has nothing more to send. A quorum queue takes back the messages that are under way at a
+    /// cancellation, and counts that as a delivery.
+    async fn await_deliveries(&self, deliveries: &mut lapin::Consumer) -> Result<Vec<Delivery>> {
+        let (mut held, start) = (Vec::new(), Instant::now());
+        while held.len() < self.window().into() && start.elapsed() < SUSPEND_WAIT_MAX {
+            let was_empty = self.counts().await?.message_count() == 0;
+            let batch = self.connection.run(next_batch(deliveries)).await?;
+            match batch.ok_or_else(|| self.problem(CANCELLED))? {
+                batch if batch.is_empty() && was_empty => break,
+                batch => held.extend(batch),
+            }
+        }
+        Ok(held)
     }
 
     fn events(&mut self, deliveries: Vec<Delivery>) -> Vec<Event> {
@@ -188,9 +208,11 @@ async fn next_batch(deliveries: &mut lapin::Consumer) -> lapin::Result<Option<Ve
 #[async_trait]
 impl Queue for Consumer {
     async fn receive(&mut self) -> Result<Vec<Event>> {
-        if self.fetch_singly.take_if(|count| *count == 0).is_some() {
+        if self.fetch_singly == Some(0) {
             UNREADABLE.lock().remove(&self.name);
-            return self.suspend().await;
+            let events = self.suspend().await?;
+            self.fetch_singly = None;
+            return Ok(events);
         }
         if self.deliveries.is_none() && self.may_consume().await? {
             self.deliveries = Some(self.consume().await?);
@@ -200,7 +222,7 @@ impl Queue for Consumer {
             return Ok(Vec::new());
         };
         let batch = self.connection.run(next_batch(deliveries)).await?;
-        let batch = batch.ok_or_else(|| self.problem("was deleted or is unavailable"))?;
+        let batch = batch.ok_or_else(|| self.problem(CANCELLED))?;
         Ok(self.events(batch))
     }
 
@@ -210,12 +232,13 @@ impl Queue for Consumer {
     }
 
     async fn suspend(&mut self) -> Result<Vec<Event>> {
-        let Some(deliveries) = self.deliveries.take() else { return Ok(Vec::new()) };
+        let Some(mut deliveries) = self.deliveries.take() else { return Ok(Vec::new()) };
+        let mut held = self.await_deliveries(&mut deliveries).await?;
         self.connection
             .run(self.channel.basic_cancel(deliveries.tag(), Default::default()))
             .await?;
-        let rest = self.connection.run(deliveries.try_collect()).await?;
-        Ok(self.events(rest))
+        held.append(&mut self.connection.run(deliveries.try_collect()).await?);
+        Ok(self.events(held))
     }
 
     async fn backlog(&mut self) -> Result<Option<u64>> {
