@@ -44,7 +44,8 @@ def publish_raw(broker, subject, header, payload, count=1):
 
 class TestJetStream(contract.Contract):
     @pytest.fixture(scope="class")
-    def broker(self, tmp_path_factory):
+    @classmethod
+    def broker(cls, tmp_path_factory):
         with contextlib.closing(JetStream(tmp_path_factory.mktemp("nats"))) as broker:
             yield broker
 
@@ -135,7 +136,8 @@ class TestJetStream(contract.Contract):
 
 class TestCore(contract.Contract):
     @pytest.fixture(scope="class")
-    def broker(self, tmp_path_factory):
+    @classmethod
+    def broker(cls, tmp_path_factory):
         with contextlib.closing(CoreNats(tmp_path_factory.mktemp("nats"))) as broker:
             yield broker
 
@@ -157,10 +159,10 @@ class TestCore(contract.Contract):
     def test_messages_beyond_the_buffer_are_counted(self, app, broker, topic):
         app.apply(sources={"in": broker.source(topic) | LEDGER})
         app.node.freeze()
-        publish_raw(broker, topic, b"a: b", b"1" * 2_000_000, 40)
+        publish_raw(broker, topic, b"a: b", b"x" * 1_000_000, 75)
         app.node.thaw()
         eventually(
-            lambda: 0 < (it := app.status("in")["counts"])["missed"] == 40 - it["dead_letters"]
+            lambda: 0 < (it := app.status("in")["counts"])["missed"] == 75 - it["dead_letters"]
         )
 
     def test_a_bridge_joins_deployments_without_a_loop(self, app, broker, topic, tmp_path_factory):

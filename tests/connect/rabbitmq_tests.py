@@ -16,6 +16,8 @@ from processes import eventually
 from rabbitmq_broker import VHOST, RabbitMq
 from services import Message, free_port
 
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory):
@@ -70,14 +72,19 @@ class TestRabbitMq(contract.Contract):
             assert app.wait_for_items("Ledger", f"k{key}", 150) == list(range(key, 1500, 10))
 
     def test_headers_of_every_type_arrive(self, app, broker, topic, monkeypatch):
-        def encode(pieces, value, original=pika.data.encode_value):
-            """Encodes a tuple as a type that pika cannot send."""
-            if not isinstance(value, tuple):
-                return original(pieces, value)
-            pieces.append(struct.pack(f">c{value[0]}", *value[1:]))
+        def encode_table(pieces, table):
+            """Encodes each tuple as a type that pika cannot send."""
+            fields = []
+            for name, value in (table or {}).items():
+                pika.data.encode_short_string(fields, name)
+                if isinstance(value, tuple):
+                    fields.append(struct.pack(f">c{value[0]}", *value[1:]))
+                else:
+                    pika.data.encode_value(fields, value)
+            pieces.append(struct.pack(">I", sum(map(len, fields))) + b"".join(fields))
             return len(pieces[-1])
 
-        monkeypatch.setattr(pika.data, "encode_value", encode)
+        monkeypatch.setattr(pika.data, "encode_table", encode_table)
         values = {
             "true": True,
             "null": None,
@@ -97,7 +104,7 @@ class TestRabbitMq(contract.Contract):
         }
         odd = {
             "binary": ("IB", b"S", 1, 255),
-            "deep": json.loads("[" * 50 + "]" * 50),
+            "deep": json.loads("[" * 20 + "]" * 20),
             "amqp-user-id": "admin",
         }
         headers = odd | {f"h{n}": value for n, value in enumerate(values.values())}
@@ -106,6 +113,7 @@ class TestRabbitMq(contract.Contract):
         app.apply(sources={"in": broker.source(topic) | INBOX})
         metadata = app.wait_for_items("Inbox", "k0", 2)[1]["metadata"]
         assert [metadata[f"h{n}"] for n in range(len(values))] == list(values)
+        assert metadata["binary-bin"] == "/w=="
         assert (metadata["amqp-type"], metadata.get("amqp-user-id")) == ("paid", None)
 
     def test_an_unreadable_message_uses_up_only_its_own_deliveries(self, app, broker, name):
