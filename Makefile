@@ -49,7 +49,7 @@ gen: ## Regenerate all generated code
 	tests/scripts/gen.sh
 
 bench: ## Measure throughput, latency and memory in a release build: ARGS="--quick", or "--only ROW,ROW"
-	cargo build --release --locked --bin callboard --bin callboard-bench --bin callboard-sdk-conformance
+	cargo build --release --locked --bin callboard --bin callboard-bench --bin callboard-connect --bin callboard-sdk-conformance
 	$(or $(CARGO_TARGET_DIR),target)/release/callboard-bench run $(ARGS)
 
 sim: ## Simulate SEEDS=20000 clusters under faults, or a single cluster with ARGS="--seed N --trace"

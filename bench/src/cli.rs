@@ -69,7 +69,7 @@ pub(crate) struct RunArgs {
     /// Override the duration of each throughput row.
     #[arg(long, value_name = "SECONDS")]
     pub(crate) seconds: Option<u64>,
-    /// Override the number of actors in the cold and idle rows, and the number of pending schedules.
+    /// Override the number of actors in the cold and idle rows, of pending schedules, and of events in a backlog.
     #[arg(long, value_name = "COUNT")]
     pub(crate) actors: Option<u64>,
 }

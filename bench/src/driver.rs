@@ -47,7 +47,7 @@ struct Scale {
     paced: u64,
     /// The number of actors in the rows that measure cold activation and the memory use of idle actors.
     actors: u64,
-    /// The number of pending schedules.
+    /// The number of pending schedules, and of events in the backlog of a connector.
     pending: u64,
 }
 

@@ -1,6 +1,7 @@
 //! The rows of the table, in groups that share processes. Each row's target is defined next to its measurement.
 
 mod cluster;
+mod connectors;
 mod data;
 mod databases;
 mod durable;
@@ -54,6 +55,7 @@ enum Kind {
     Insight,
     Schedules,
     ClusterSchedules,
+    Connectors,
 }
 
 /// Every group, in the order of the table.
@@ -88,6 +90,7 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["cluster-losses"], kind: Kind::Losses },
     Group { rows: &["cluster-joins"], kind: Kind::Joins },
     Group { rows: &["sdk-hosts"], kind: Kind::Sdk },
+    Group { rows: connectors::ROWS, kind: Kind::Connectors },
 ];
 
 impl Group {
@@ -122,6 +125,7 @@ impl Group {
             Kind::ClusterSchedules => schedules::measure_cluster(bench).await,
             Kind::Losses => cluster::measure_losses(bench).await,
             Kind::Joins => joins::measure(bench).await,
+            Kind::Connectors => connectors::measure(bench, wanted).await,
         }
     }
 }
