@@ -25,6 +25,7 @@ use crate::{
 };
 
 pub use claims::{Claim, Claims};
+pub use connectors::is_connector_type;
 pub use pattern::Pattern;
 pub use rule::{Effect, Permission, Role, Rule};
 pub use target::{OwnedTarget, Part, Target};

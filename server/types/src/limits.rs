@@ -227,7 +227,7 @@ pub const DELIVERY_AGE_MAX_MS: i64 = 3 * 24 * 3_600 * 1_000;
 /// only if the sender never confirms that it has removed the side effect from its outbox.
 pub const DELIVERED_WINDOW_MS: i64 = 7 * 24 * 3_600 * 1_000;
 /// Maximum number of dead letters that one shard creates. The count restarts when the shard changes owner. Beyond the
-/// limit, failed deliveries stay in the outbox and are retried.
+/// limit, failed deliveries stay in the outbox and are retried. The limit does not apply to the events of sources.
 pub const DEAD_LETTERS_MAX: usize = 10_000;
 
 /// Maximum number of shards that one channel message goes to, summed over all subscribed types. A message that would go

@@ -107,6 +107,8 @@ pub struct Deliveries {
     scans: u64,
     /// When the shards must next be checked for due scans.
     next_check: Tick,
+    /// The earliest time at which stalled queues are shortened again.
+    next_trim: Tick,
     paused: bool,
     closing: bool,
 }
@@ -128,6 +130,7 @@ impl Default for Deliveries {
             tickets: 0,
             scans: 0,
             next_check: Tick::NEVER,
+            next_trim: Tick::default(),
             paused: false,
             closing: false,
         }
@@ -445,7 +448,7 @@ impl Deliveries {
 
     /// Returns true if a shard has reached the limit on dead letters, so failed rows must stay in the outbox.
     pub(super) fn dead_letters_full(&self, place: TypeShard) -> bool {
-        self.shards.get(&place).is_some_and(|shard| shard.dead >= limits::DEAD_LETTERS_MAX)
+        self.shards.get(&place).is_some_and(Shard::has_too_many_dead_letters)
     }
 
     /// Completes the head of a queue. `error` is set if the delivery was abandoned.

@@ -27,7 +27,7 @@ pub enum DeliveryResult {
     /// The delivery can never succeed and becomes a dead letter.
     Dead,
     /// The host has asked for a dead letter. The limit on dead letters does not apply, because it would stop a
-    /// connector's source after a fixed number of bad events.
+    /// connector's sink after a fixed number of bad events.
     Rejected,
 }
 

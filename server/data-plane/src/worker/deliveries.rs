@@ -167,10 +167,11 @@ impl DeliveryRunner {
 
     /// Replies with the number of an actor's undelivered side effects.
     pub(super) fn count(&self, cx: &mut Context, shard: TypeShard, actor: &ActorId, to: ReplyTo) {
-        let OutboxDepth { moving, stalled, busiest, incomplete } =
+        let OutboxDepth { moving, stalled, busiest, failing, incomplete } =
             OutboxDepth::of(&self.machine, shard, &actor.key, now(cx).tick);
-        let payload =
-            octets(GetOutboxResponse { moving, stalled, busiest, incomplete }.encode_to_vec());
+        let payload = octets(
+            GetOutboxResponse { moving, stalled, busiest, failing, incomplete }.encode_to_vec(),
+        );
         cx.out.reply(to, Ok(Reply { payload, ..Reply::default() }));
     }
 

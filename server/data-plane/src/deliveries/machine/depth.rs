@@ -3,11 +3,8 @@
 use callboard_types::Tick;
 use hashbrown::HashMap;
 
-use super::{Deliveries, QueueKey, State};
+use super::{Deliveries, QueueKey};
 use crate::catalog::TypeShard;
-
-/// How long an attempt may run before its target counts as stalled, in milliseconds.
-const STALLED_AFTER_MS: u64 = 1_000;
 
 /// The due outbox rows of one actor. `GetOutboxResponse` describes the fields.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -15,6 +12,7 @@ pub struct OutboxDepth {
     pub(crate) moving: Vec<u32>,
     pub(crate) stalled: Vec<u32>,
     pub(crate) busiest: String,
+    pub(crate) failing: String,
     pub(crate) incomplete: bool,
 }
 
@@ -26,10 +24,12 @@ impl OutboxDepth {
             return Self { incomplete: true, ..Self::default() };
         };
         let mut targets: HashMap<&QueueKey, (usize, bool)> = HashMap::new();
+        let mut failing = String::new();
         for queue in deliveries.queues.iter().filter(|queue| queue.key.is_from(place, actor)) {
-            let is_slow = matches!(queue.state, State::InFlight(_))
-                && now.millis_after(queue.sent_at) > STALLED_AFTER_MS;
-            targets.insert(&queue.key, (queue.rows.len(), is_slow || queue.attempts > 0));
+            targets.insert(&queue.key, (queue.rows.len(), queue.is_stalled(now)));
+            if queue.failures > 0 && failing.is_empty() {
+                failing = queue.key.target_name();
+            }
         }
         for (key, rows) in shard.unqueued_rows().filter(|(key, _)| key.is_from(place, actor)) {
             targets.entry(key).or_default().0 += rows;
@@ -37,6 +37,7 @@ impl OutboxDepth {
         let busiest = targets.iter().max_by_key(|(_, (rows, _))| *rows);
         let mut depth = Self {
             busiest: busiest.map(|(key, _)| key.target_name()).unwrap_or_default(),
+            failing,
             incomplete: shard.has_uncounted_rows(),
             ..Self::default()
         };

@@ -3,13 +3,13 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use callboard_types::{ActorId, Epoch, Millis, Tick};
+use callboard_types::{ActorId, Epoch, Millis, Tick, access::is_connector_type, limits};
 use hashbrown::{HashMap, HashSet};
 
 use super::{
     Deliveries, Effect, FailedDelivery, MEMORY_BYTES_MAX, Now, Page, QUEUE_ROWS_MAX,
-    ROWS_BYTES_MAX, ROWS_HELD_MAX, Row, State, StoredRow, due_tick, target_queues::QueueKey,
-    undecodable,
+    ROWS_BYTES_MAX, ROWS_HELD_MAX, Row, State, StoredRow, TargetQueue, due_tick,
+    target_queues::QueueKey, undecodable,
 };
 use crate::{
     catalog::TypeShard,
@@ -88,6 +88,11 @@ impl Shard {
         if deleted && self.scan.is_some() {
             self.deleted.insert(sequence);
         }
+    }
+
+    /// The limit does not apply to a connector's cursors, because it would stop a source after a fixed number of bad events.
+    pub(super) fn has_too_many_dead_letters(&self) -> bool {
+        self.dead >= limits::DEAD_LETTERS_MAX && !is_connector_type(&self.actor_type)
     }
 
     pub(super) fn is_scanning(&self) -> bool {
@@ -207,11 +212,19 @@ impl Deliveries {
     /// Adds a row to its queue and returns true. Returns false if memory is full, or if an earlier row of the queue is
     /// only in the store.
     fn admit(&mut self, place: TypeShard, key: QueueKey, row: Row, now: Now) -> bool {
-        let full = self.stored.rows >= ROWS_HELD_MAX || self.stored.bytes >= self.bytes_max.0;
-        let long = self.queues.find(&key).is_some_and(|queue| queue.rows.len() >= QUEUE_ROWS_MAX);
-        let has_capacity = !long && (!full || self.evict_paused_queue(&key, now));
+        let is_long = |queue: &TargetQueue| {
+            queue.rows.len() >= QUEUE_ROWS_MAX
+                || (self.is_memory_at(50) && queue.is_stalled(now.tick))
+        };
+        let is_blocked = self.queues.find(&key).is_some_and(is_long)
+            || self.shards.get(&place).is_none_or(|shard| shard.absent.contains_key(&key));
+        if !is_blocked && self.is_memory_at(100) {
+            self.trim_stalled_queues(now);
+        }
+        let has_capacity =
+            !is_blocked && (!self.is_memory_at(100) || self.evict_paused_queue(&key, now));
         let Some(shard) = self.shards.get_mut(&place) else { return false };
-        if !has_capacity || shard.absent.contains_key(&key) {
+        if !has_capacity {
             *shard.absent.entry(key).or_default() += 1;
             let at = now.tick.plus_millis(shard.pause_ms);
             shard.again_at = shard.again_at.min(at);
@@ -242,14 +255,37 @@ impl Deliveries {
             )
         };
         self.drop_queue(queue);
-        if let Some(shard) = self.shards.get_mut(&key.place) {
-            rows.iter().for_each(|sequence| shard.forget(*sequence, false));
-            let at = now.tick.plus_millis(shard.pause_ms);
-            shard.again_at = shard.again_at.min(at);
-            *shard.absent.entry(key).or_default() += rows.len();
-            self.schedule_check(at, now);
-        }
+        self.leave_in_store(key, &rows, now);
         true
+    }
+
+    /// Frees the rows that wait behind stalled heads, so that a few slow targets cannot keep all others out of memory.
+    fn trim_stalled_queues(&mut self, now: Now) {
+        if now.tick < self.next_trim {
+            return;
+        }
+        self.next_trim = now.tick.plus_millis(SCAN_PAUSE_MS.0);
+        for (key, rows) in self.queues.take_stalled_tails(now.tick) {
+            self.stored.rows -= rows.len();
+            self.stored.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
+            let rows: Vec<u64> = rows.iter().filter_map(|row| row.sequence).collect();
+            self.leave_in_store(key, &rows, now);
+        }
+    }
+
+    /// Records that rows of a queue have left memory, and schedules the scan that reads them again.
+    fn leave_in_store(&mut self, key: QueueKey, rows: &[u64], now: Now) {
+        let Some(shard) = self.shards.get_mut(&key.place) else { return };
+        rows.iter().for_each(|sequence| shard.forget(*sequence, false));
+        let at = now.tick.plus_millis(shard.pause_ms);
+        shard.again_at = shard.again_at.min(at);
+        *shard.absent.entry(key).or_default() += rows.len();
+        self.schedule_check(at, now);
+    }
+
+    fn is_memory_at(&self, percent: usize) -> bool {
+        self.stored.rows * 100 >= ROWS_HELD_MAX * percent
+            || self.stored.bytes * 100 >= self.bytes_max.0 * percent
     }
 
     /// Removes an empty queue. If it has more rows in the store, they are read immediately.
@@ -295,7 +331,10 @@ impl Deliveries {
             Ok(item) => {
                 let row = Row::new(Some(sequence), due_at, item);
                 let queue = QueueKey::new(place, &source, true, &row.item);
+                // Replacing one waiting queue with another is no progress, so the scans still slow down.
+                let fits = !self.is_memory_at(100);
                 if self.admit(place, queue, row, now)
+                    && fits
                     && let Some(scan) =
                         self.shards.get_mut(&place).and_then(|shard| shard.scan.as_mut())
                 {

@@ -8,6 +8,9 @@ use slab::Slab;
 
 use crate::{catalog::TypeShard, deliveries::Item};
 
+/// How long an attempt may run before its queue counts as stalled, in milliseconds.
+const STALLED_AFTER_MS: u64 = 1_000;
+
 /// Identifies a target queue.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct QueueKey {
@@ -101,6 +104,12 @@ impl TargetQueue {
         self.key.source.clone()
     }
 
+    /// Returns true if the head has needed a retry, or its attempt is slow.
+    pub(super) fn is_stalled(&self, now: Tick) -> bool {
+        let is_running = matches!(self.state, State::InFlight(_));
+        self.attempts > 0 || (is_running && now.millis_after(self.sent_at) > STALLED_AFTER_MS)
+    }
+
     /// Returns true if the head is the row with this shard and sequence number.
     pub(super) fn has_head(&self, place: TypeShard, sequence: u64) -> bool {
         self.key.place == place
@@ -148,6 +157,15 @@ impl TargetQueues {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &TargetQueue> {
         self.all.iter().map(|(_, queue)| queue)
+    }
+
+    /// Removes all outbox rows except the head from the stalled queues, and returns them.
+    pub(super) fn take_stalled_tails(&mut self, now: Tick) -> Vec<(QueueKey, VecDeque<Row>)> {
+        let queues = self.all.iter_mut().map(|(_, queue)| queue);
+        queues
+            .filter(|queue| queue.key.stored && queue.rows.len() > 1 && queue.is_stalled(now))
+            .map(|queue| (queue.key.clone(), queue.rows.split_off(1)))
+            .collect()
     }
 
     pub(super) fn get(&self, queue: usize) -> &TargetQueue {

@@ -1,5 +1,6 @@
 //! Tests of the delivery machine's ordering, limits and retries, and their shared fixture.
 
+mod back_pressure;
 mod confirmations;
 mod crashes;
 
@@ -414,24 +415,4 @@ fn messages_of_one_channel_keep_their_order_and_need_no_confirmation() {
     stage.done(ticket);
     assert_eq!(stage.ids(), ["2"]);
     assert!(stage.fx.is_empty());
-}
-
-#[test]
-fn the_depth_of_an_outbox_includes_rows_that_are_only_in_the_store() {
-    let mut stage = Fixture::new();
-    let many = (0..QUEUE_ROWS_MAX + 44).map(|number| call("slow", &format!("s{number}")));
-    stage.fresh("cursor", Some(1), many.collect());
-    stage.sent();
-    stage.advance(1_001);
-    stage.fresh("cursor", Some(1_000), vec![call("fast", "f")]);
-    stage.fresh("other", Some(2_000), vec![call("fast", "o")]);
-    let depth = |stage: &Fixture| OutboxDepth::of(&stage.machine, SHARD, "cursor", stage.now.tick);
-    let busiest = "Counter/slow".to_owned();
-    let expected = OutboxDepth { moving: vec![1], stalled: vec![300], busiest, incomplete: false };
-    assert_eq!(depth(&stage), expected);
-    stage.sent();
-    assert_eq!((stage.reads().len(), depth(&stage)), (1, expected), "also during a scan");
-    stage.machine.close(SHARD);
-    stage.open();
-    assert!(depth(&stage).incomplete, "a new owner has not counted the rows yet");
 }

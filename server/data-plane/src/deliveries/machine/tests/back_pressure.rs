@@ -1,0 +1,67 @@
+//! Tests of outboxes whose targets are slow or failing.
+
+use super::*;
+
+#[test]
+fn the_depth_of_an_outbox_includes_rows_that_are_only_in_the_store() {
+    let mut stage = Fixture::new();
+    let many = (0..QUEUE_ROWS_MAX + 44).map(|number| call("slow", &format!("s{number}")));
+    stage.fresh("cursor", Some(1), many.collect());
+    stage.sent();
+    stage.advance(1_001);
+    stage.fresh("cursor", Some(1_000), vec![call("fast", "f")]);
+    stage.fresh("other", Some(2_000), vec![call("fast", "o")]);
+    let depth = |stage: &Fixture| OutboxDepth::of(&stage.machine, SHARD, "cursor", stage.now.tick);
+    let busiest = "Counter/slow".to_owned();
+    let expected =
+        OutboxDepth { moving: vec![1], stalled: vec![300], busiest, ..OutboxDepth::default() };
+    assert_eq!(depth(&stage), expected);
+    stage.sent();
+    assert_eq!((stage.reads().len(), depth(&stage)), (1, expected), "also during a scan");
+    stage.machine.close(SHARD);
+    stage.open();
+    assert!(depth(&stage).incomplete, "a new owner has not counted the rows yet");
+}
+
+#[test]
+fn targets_that_hang_do_not_keep_other_rows_out_of_memory() {
+    let mut stage = Fixture::new();
+    let rows =
+        (0..ROWS_HELD_MAX).map(|n| call(&format!("hung{}", n / QUEUE_ROWS_MAX), &format!("r{n}")));
+    stage.fresh("a", Some(1), rows.collect());
+    let (first, _) = stage.sent()[0];
+    stage.advance(1_001);
+    stage.fresh("b", Some(100_000), vec![call("healthy", "other")]);
+    assert_eq!(stage.sent().into_iter().map(|(_, id)| id).collect::<Vec<_>>(), ["other"]);
+
+    stage.machine.on_result(first, &ok(), stage.now, &mut stage.fx);
+    stage.fresh("a", Some(100_001), vec![call("hung0", "newest")]);
+    assert!(stage.sent().is_empty(), "a new row does not overtake those in the store");
+    assert_eq!(stage.reads().len(), 1);
+}
+
+#[test]
+fn a_cursor_continues_beyond_the_limit_on_dead_letters() {
+    for (actor_type, continues) in [("Counter", false), ("callboard.connect.Cursor", true)] {
+        let mut stage = Fixture::new();
+        stage.machine.open(
+            SHARD,
+            Epoch(2),
+            ("default".into(), actor_type.into()),
+            stage.now,
+            &mut stage.fx,
+        );
+        let number = stage.reads()[0];
+        stage.read(Page { number, ..Page::default() });
+        stage.machine.shards.get_mut(&SHARD).expect("it is open").dead = limits::DEAD_LETTERS_MAX;
+        stage.fresh("a", Some(1), vec![call("b", "bad"), call("b", "good")]);
+        let (ticket, _) = stage.sent()[0];
+        stage.machine.on_result(
+            ticket,
+            &error(ErrorKind::InvalidArgument),
+            stage.now,
+            &mut stage.fx,
+        );
+        assert_eq!(stage.sent().iter().any(|(_, id)| id == "good"), continues, "{actor_type}");
+    }
+}
