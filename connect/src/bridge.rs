@@ -35,7 +35,7 @@ impl Bridge {
         else {
             return Ok(());
         };
-        if !task.is_owner() {
+        if !task.should_connect() {
             self.resume_token.clear();
             return source::stand_by(task).await;
         }
@@ -82,7 +82,7 @@ impl Bridge {
                 }
                 Item::Message(mut message) => {
                     let token = std::mem::take(&mut message.resume_token);
-                    if !message.metadata.contains_key(BRIDGE) {
+                    if task.is_owner() && !message.metadata.contains_key(BRIDGE) {
                         publish(task, message, sink).await?;
                     }
                     self.resume_token = token;

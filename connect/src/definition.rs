@@ -118,14 +118,14 @@ impl Definition {
         let is_known = |name: &str| match kind {
             Kind::Source => true,
             Kind::Sink => false,
-            Kind::Bridge => name == "channel",
+            Kind::Bridge => ["channel", "format"].contains(&name),
         };
         if let Some(name) = fields.keys().find(|name| !is_known(name)) {
             return invalid(format!(
                 "a {kind} has no setting {name:?} outside its {broker} section"
             ));
         }
-        if kind == Kind::Bridge && (broker != "nats" || fields.is_empty()) {
+        if kind == Kind::Bridge && (broker != "nats" || !fields.contains_key("channel")) {
             return invalid("a bridge needs a `channel` and a `nats` section");
         }
         if let Some(single) = fields.get_mut("filter").filter(|filter| filter.is_object()) {

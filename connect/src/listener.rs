@@ -91,10 +91,20 @@ async fn handshake(stream: TcpStream, tls: Option<TlsAcceptor>) -> Option<Stream
     timeout(READ_TIMEOUT, tls.accept(stream)).await.ok()?.ok().map(Either::Right)
 }
 
-/// Reads a whole body, or returns the response that refuses it. The permit accounts for the body's memory.
-pub(crate) async fn read_body(
-    mut body: Incoming,
-) -> Result<(Bytes, SemaphorePermit<'static>), Response<Bytes>> {
+/// A body that counts against [`BODY_BYTES`] for as long as any event refers to it.
+struct CountedBody {
+    data: Vec<u8>,
+    _permit: SemaphorePermit<'static>,
+}
+
+impl AsRef<[u8]> for CountedBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+/// Reads a whole body, or returns the response that refuses it.
+pub(crate) async fn read_body(mut body: Incoming) -> Result<Bytes, Response<Bytes>> {
     let reserve = |bytes: usize| BODY_BYTES.try_acquire_many(bytes.try_into().ok()?).ok();
     let read = async {
         let (mut data, mut permit) = (Vec::new(), reserve(0).ok_or_else(unavailable)?);
@@ -115,7 +125,7 @@ pub(crate) async fn read_body(
             permit.merge(reserve(chunk.len()).ok_or_else(unavailable)?);
             data.extend_from_slice(&chunk);
         }
-        Ok((data.into(), permit))
+        Ok(Bytes::from_owner(CountedBody { data, _permit: permit }))
     };
     match timeout(READ_TIMEOUT, read).await {
         Ok(result) => result,

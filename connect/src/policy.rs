@@ -22,7 +22,7 @@ pub(crate) struct Policy {
         value_delimiter = ','
     )]
     hosts: Vec<HostPattern>,
-    /// A directory with one file per secret; the variables CALLBOARD_SECRET_NAME are secrets too
+    /// A directory with one file per secret. Secrets also come from the variables CALLBOARD_SECRET_*
     #[arg(long, env = "CALLBOARD_CONNECT_SECRETS_DIR", value_name = "DIRECTORY")]
     secrets_dir: Option<PathBuf>,
     /// Let connectors use this process's own AWS or Google Cloud identity, which may come from a metadata service

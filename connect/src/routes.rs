@@ -28,7 +28,7 @@ pub(crate) async fn public(process: Arc<Process>, request: Request<Incoming>) ->
         );
     };
     match read_body(body).await {
-        Ok((body, _permit)) => webhook::respond(&handle, &Request::from_parts(head, body)).await,
+        Ok(body) => webhook::respond(&handle, &Request::from_parts(head, body)).await,
         Err(response) => {
             handle.monitor.error(&format!("a request was refused with HTTP {}", response.status()));
             response

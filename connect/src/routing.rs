@@ -79,7 +79,9 @@ impl Router {
             return Ok(None);
         }
         let body = Body::decode(event, settings.format, self.input.as_ref());
-        let id = settings.id.as_ref().and_then(|id| id.select(event, body.as_ref().ok()));
+        // An unset protobuf number reads as 0, which would make all such events duplicates.
+        let id = settings.id.as_ref().filter(|id| id.exists(event, body.as_ref().ok()));
+        let id = id.and_then(|id| id.select(event, body.as_ref().ok()));
         if let Some(id) = id.filter(|id| !id.is_empty()) {
             event.id = Some(String::from_utf8(id.to_vec()).unwrap_or_else(|_| selector::hex(&id)));
         }

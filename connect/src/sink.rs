@@ -3,7 +3,10 @@
 //! The type is a pool, because a pool has no keys, and so all events of one actor share one queue. The process hosts the
 //! type only while the broker is connected. Events then wait for a host, without using up their attempts.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use callboard::{
     Code, Host, Metadata,
@@ -13,6 +16,7 @@ use callboard_connect_api::{Counts, SINK_TYPE_PREFIX, State};
 use callboard_proto::types::v1::{
     ActionDefinition, ActorId, ActorTypeDefinition, Durability, Kind, Payload, RetryPolicy,
 };
+use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -32,6 +36,8 @@ use crate::{
 const ACTION: &str = "emit";
 /// The maximum number of events that one sink sends concurrently. A pool's size cannot change after its registration.
 const CONCURRENCY: u32 = 128;
+/// The events that may wait at each instance. Each one occupies a delivery slot of a node, which other actors need too.
+const MAILBOX_LIMIT: u32 = 6;
 /// The number of attempts for an event that the broker keeps refusing, and the longest pause. Together they last 16 hours.
 const ATTEMPTS_MAX: u32 = 1_000;
 const PAUSE_MAX_MS: u64 = 60_000;
@@ -48,13 +54,19 @@ pub(crate) async fn run(task: &Arc<Task>, definition: &Definition) -> Result<()>
         return Ok(());
     };
     let (disconnected, mut causes) = mpsc::channel(1);
-    let emitter = Emitter { task: Arc::clone(task), sink: Arc::clone(&sink), disconnected };
-    let host = serve(task, Arc::new(emitter)).await?;
+    let emitter = Arc::new(Emitter {
+        task: Arc::clone(task),
+        sink: Arc::clone(&sink),
+        disconnected,
+        retry_due: Mutex::default(),
+    });
+    let host = serve(task, emitter.clone()).await?;
     task.monitor().set_state(State::Running, None);
     let result = tokio::select! {
         () = task.stop.cancelled() => Ok(()),
         Some(cause) = causes.recv() => Err(Error::Broker(cause)),
         result = keep_checking(&*sink) => result,
+        () = emitter.expire_failures() => Ok(()),
     };
     if let Err(error) = &result {
         task.monitor().set_state(State::Failing, Some(&error.to_string()));
@@ -93,6 +105,7 @@ async fn serve(task: &Task, handler: Arc<dyn Handler>) -> Result<Host> {
     let pool = ActorTypeDefinition {
         durability: Durability::Volatile.into(),
         pool_max: CONCURRENCY,
+        mailbox_limit: MAILBOX_LIMIT,
         ..actors::actor_type(&type_name(task), Kind::Pooled, vec![emit])
     };
     let registration = Registration {
@@ -156,6 +169,8 @@ struct Emitter {
     sink: Arc<dyn Sink>,
     /// Carries the first error that requires a new connection.
     disconnected: mpsc::Sender<String>,
+    /// The time by which the last refused event will have been retried.
+    retry_due: Mutex<Option<Instant>>,
 }
 
 impl Handler for Emitter {
@@ -172,6 +187,16 @@ impl Handler for Emitter {
 }
 
 impl Emitter {
+    /// Ends the state `failing` if no retry has come. Another process has then sent the event.
+    async fn expire_failures(&self) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if self.retry_due.lock().take_if(|due| due.elapsed() > CHECK_INTERVAL).is_some() {
+                self.task.monitor().set_state(State::Running, None);
+            }
+        }
+    }
+
     async fn emit(&self, handle: &TurnHandle) -> callboard::Result<()> {
         let (turn, monitor) = (handle.turn().clone(), self.task.monitor());
         let event =
@@ -197,9 +222,11 @@ impl Emitter {
                 Err(dead_letter::error("EVENT_REJECTED", cause))
             }
             Err(SendError::Retry(cause, delay)) => {
+                let delay = delay.unwrap_or_default().min(RETRY_AFTER_MAX);
+                *self.retry_due.lock() =
+                    Some(Instant::now() + delay.max(Duration::from_millis(PAUSE_MAX_MS)));
                 monitor.fail(&cause);
-                Err(unavailable(&cause)
-                    .retryable_after(delay.unwrap_or_default().min(RETRY_AFTER_MAX)))
+                Err(unavailable(&cause).retryable_after(delay))
             }
             Err(SendError::Disconnected(cause)) => {
                 // If the channel is full, another turn has already reported the failure.

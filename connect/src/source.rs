@@ -28,7 +28,9 @@ pub(crate) async fn run(task: &Arc<Task>, definition: &Definition) -> Result<()>
         Source::Log { name, connect } => {
             task.unless_stopped(Box::pin(log::run(target, &name, connect))).await.map(drop)
         }
-        Source::Queue(connect) if task.is_owner() => Box::pin(queue::run(target, connect)).await,
+        Source::Queue(connect) if task.should_connect() => {
+            Box::pin(queue::run(target, connect)).await
+        }
         Source::Queue(_) => stand_by(task).await,
         Source::Webhook(_) => Box::pin(webhook::run(target, definition)).await,
     }

@@ -63,7 +63,9 @@ impl Supervisor {
                 }
             };
             if let Some(share) = share {
-                self.process.share.send_if_modified(|old| std::mem::replace(old, share) != share);
+                self.process
+                    .share
+                    .send_if_modified(|old| std::mem::replace(old, share.clone()) != share);
             }
             sleep(REPORT_INTERVAL.0).await;
             let _ = timeout(REPORT_INTERVAL.1 - REPORT_INTERVAL.0, self.process.changed.notified())

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    actors::status::cannot_connect,
     bridge::Bridge,
     broker::Context,
     definition::Definition,
@@ -65,6 +66,12 @@ impl Task {
     /// Returns true while this process should read a source that has no partitions.
     pub(crate) fn is_owner(&self) -> bool {
         !self.stop.is_cancelled() && self.process.share.borrow().owns(&self.name, 0)
+    }
+
+    /// Returns true if this process should connect to such a source. After a failure, the other processes have its work
+    /// until it has shown that it can connect again.
+    pub(crate) fn should_connect(&self) -> bool {
+        self.is_owner() || cannot_connect(&self.monitor().status(""))
     }
 
     /// Waits until [`is_owner`](Self::is_owner) has this value, or the task must stop.

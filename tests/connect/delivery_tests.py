@@ -48,6 +48,8 @@ def test_a_failing_actor_holds_up_other_keys_only_at_the_limit(app, broker, topi
     app.apply(sources={"in": broker.source(topic) | LEDGER | {"max_pending": 4000}})
     eventually(lambda: faults_in(ledgers(app, 10), 500) == NO_FAULTS)
 
+    eventually(lambda: "failed for Ledger/stuck" in app.run("connectors", "list"))
+
     broker.publish(topic, failing)
     assert "Ledger/stuck" in app.wait_for("in", state="waiting", pending=4000)["cause"]
     eventually(lambda: app.status("in")["partitions"]["0"]["stalled_seconds"] > 0)
@@ -139,6 +141,19 @@ def test_a_frozen_process_is_replaced_and_repeats_nothing(app, broker, topic):
     frozen.thaw()
     eventually(lambda: reader() == before)
     assert_each_once(app, 50, 5000)
+
+
+def test_a_process_that_cannot_connect_hands_its_sources_over(app, broker, topic):
+    log, queue = broker.source(topic), {"nats": broker.login | {"subject": f"{topic}.events"}}
+    sources = {"a": log, "b": log, "c": queue, "d": queue}
+    app.apply(sources={k: it | LEDGER | {"key": {"constant": k}} for k, it in sources.items()})
+    app.add_connector()
+    for source in sources:
+        assert "--allow-host" in app.wait_for(source, state="failing")["cause"]
+    for source in sources:
+        eventually(
+            lambda key=source: broker.publish(topic, [Message(None, b'{"n": 1}')]) or app.items("Ledger", key)
+        )
 
 
 @pytest.fixture

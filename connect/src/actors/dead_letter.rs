@@ -101,6 +101,10 @@ pub(crate) fn calls(
     vec![call]
 }
 
+pub(crate) fn can_route_again(call: &Effect) -> bool {
+    call.metadata.contains_key(ENVELOPE)
+}
+
 fn is_json(data: &[u8]) -> bool {
     str::from_utf8(data).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
 }

@@ -57,7 +57,7 @@ impl Management {
             }
             "delete" => json(&machine::delete(&mut registry, &name()?)?),
             "seek" => json(&machine::seek(&mut registry, &json_argument(input)?)?),
-            "resolve" => json(&machine::resolve(&mut registry, json_argument(input)?)),
+            "resolve" => json(&machine::resolve(&mut registry, json_argument(input)?)?),
             _ => return Ok(no_reply()),
         };
         let mut output = TurnOutput::reply(reply);

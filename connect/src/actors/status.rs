@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use callboard::raw::{CHECK_ACTION, TurnInput, TurnOutput};
-use callboard_connect_api::{ConnectorStatus, Instance, Status};
+use callboard_connect_api::{ConnectorStatus, Instance, State, Status};
 use serde::{Deserialize, Serialize};
 
 use super::{json, json_argument, json_state, no_reply};
@@ -19,21 +19,53 @@ pub(crate) struct Report {
     pub(crate) connectors: Option<BTreeMap<String, ConnectorStatus>>,
 }
 
-/// A process's place among the running processes. The default owns nothing.
+/// A process's part of the work. The default owns nothing.
 ///
 /// Two processes may briefly both believe that they own a partition. That wastes work, but the cursor accepts each event
 /// only once.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Share {
-    index: usize,
-    count: usize,
+    usual: Place,
+    /// The places for the connectors that only some of the processes can run.
+    exceptions: BTreeMap<String, Place>,
 }
 
+/// A process's index among the processes that share a connector, and their number.
+type Place = Option<(usize, usize)>;
+
 impl Share {
-    pub(crate) fn owns(self, connector: &str, partition: u32) -> bool {
-        let first: usize = connector.bytes().map(usize::from).sum();
-        (first + partition as usize).checked_rem(self.count) == Some(self.index)
+    pub(crate) fn place(&self, connector: &str) -> Place {
+        *self.exceptions.get(connector).unwrap_or(&self.usual)
     }
+
+    pub(crate) fn owns(&self, connector: &str, partition: u32) -> bool {
+        let first: usize = connector.bytes().map(usize::from).sum();
+        self.place(connector).is_some_and(|(index, count)| {
+            (first + partition as usize).checked_rem(count) == Some(index)
+        })
+    }
+
+    fn of(instance: &str, status: &Status) -> Self {
+        let place = |among: Vec<&String>| {
+            among.iter().position(|name| *name == instance).zip(Some(among.len()))
+        };
+        let exceptions = status.connectors.keys().filter_map(|connector| {
+            let able = status
+                .instances
+                .iter()
+                .filter(|(_, it)| !it.connectors.get(connector).is_some_and(cannot_connect));
+            let able: Vec<_> = able.map(|(name, _)| name).collect();
+            (1..status.instances.len())
+                .contains(&able.len())
+                .then(|| (connector.clone(), place(able)))
+        });
+        Self { usual: place(status.instances.keys().collect()), exceptions: exceptions.collect() }
+    }
+}
+
+/// Returns true if a process cannot run a connector at all, for example because it lacks a secret or a route.
+pub(crate) fn cannot_connect(status: &ConnectorStatus) -> bool {
+    status.state == State::Failing && status.partitions.is_empty()
 }
 
 pub(super) fn turn(input: &TurnInput) -> callboard::Result<TurnOutput> {
@@ -65,9 +97,7 @@ fn record(status: &mut Status, report: Report, now_ms: i64) -> Share {
         let entry = status.connectors.entry(name.clone());
         entry.and_modify(|all| combine(all, part.clone())).or_insert_with(|| part.clone());
     }
-    let (index, count) =
-        (status.instances.keys().position(|name| *name == report.instance), status.instances.len());
-    index.map(|index| Share { index, count }).unwrap_or_default()
+    Share::of(&report.instance, status)
 }
 
 fn combine(all: &mut ConnectorStatus, newer: ConnectorStatus) {
@@ -90,7 +120,6 @@ pub(crate) fn sum_partitions(status: &mut ConnectorStatus) {
 
 #[cfg(test)]
 mod tests {
-    use callboard_connect_api::State;
 
     use super::*;
 
@@ -103,10 +132,10 @@ mod tests {
     fn a_silent_process_loses_its_partitions_and_its_part_of_the_status() {
         let mut status = Status::default();
         record(&mut status, report("a", State::Running), 0);
-        let b = record(&mut status, report("b", State::Failing), 0);
+        let b = record(&mut status, report("b", State::Waiting), 0);
         let a = record(&mut status, report("a", State::Running), 9_999);
         assert!((0..8).all(|partition| a.owns("in", partition) != b.owns("in", partition)));
-        assert_eq!(status.connectors["in"].state, State::Failing);
+        assert_eq!(status.connectors["in"].state, State::Waiting);
 
         let a = record(&mut status, report("a", State::Running), 10_000);
         assert!((0..8).all(|partition| a.owns("in", partition)));

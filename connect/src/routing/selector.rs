@@ -85,6 +85,13 @@ impl fmt::Display for Selector {
 }
 
 impl Selector {
+    pub(super) fn exists(&self, event: &Event, body: Option<&Body>) -> bool {
+        match self {
+            Self::Field(path) => body.is_some_and(|body| body.has(path)),
+            _ => self.select(event, body).is_some(),
+        }
+    }
+
     pub(super) fn select(&self, event: &Event, body: Option<&Body>) -> Option<Bytes> {
         let copy = |text: &str| Bytes::copy_from_slice(text.as_bytes());
         match self {
@@ -182,10 +189,7 @@ impl Condition {
             Test::Equals(values) => any(values, <[u8]>::eq),
             Test::NotEquals(values) => !any(values, <[u8]>::eq),
             Test::Prefix(values) => any(values, <[u8]>::starts_with),
-            Test::Exists(expected) => match (&self.selector, body) {
-                (Selector::Field(path), Some(body)) => body.has(path) == *expected,
-                _ => found.is_some() == *expected,
-            },
+            Test::Exists(expected) => self.selector.exists(event, body) == *expected,
         }
     }
 }

@@ -149,3 +149,10 @@ fn headers_cannot_replace_the_origin() {
     event.headers.push(Header::new("long", "x".repeat(8_000)));
     assert_eq!(key(&router(json!({})), event), "EVENT_TOO_LARGE");
 }
+
+#[test]
+fn an_unset_protobuf_field_is_not_an_id() {
+    let router = protobuf_router(json!({"id": {"field": "buyer.buyer_id"}}));
+    let id = |payload| route(&router, event(payload)).unwrap().metadata["event-id"].clone();
+    assert_eq!([id("\x0a\x02\x08\x05"), id("\x0a\x00")], ["5", "7"]);
+}

@@ -10,7 +10,7 @@ const SOURCE_WINDOW: u64 = 4_096;
 const PARTITION_WINDOW: (u64, u64) = (128, 2_048);
 /// The number of actors with long queues that fill the window.
 const BUSY_ACTORS: u64 = 16;
-/// The number of events per target that a node keeps in memory. All actors of the node share that memory.
+/// The number of events per target that a node keeps in memory, unless the target is stalled. All actors share that memory.
 const NODE_QUEUE_EVENTS: u64 = 256;
 const IN_MEMORY_MIN: u64 = 10 * NODE_QUEUE_EVENTS;
 const PENDING_DEFAULT: u64 = 20_000;
@@ -48,10 +48,11 @@ impl Capacity {
         let capped = |queues: &[u32], cap: u64| {
             queues.iter().map(|events| cap.min((*events).into())).sum::<u64>()
         };
-        let all = |cap| capped(&outbox.moving, cap) + capped(&outbox.stalled, cap);
-        self.pending = all(u64::MAX);
+        self.pending = outbox.moving.iter().chain(&outbox.stalled).copied().map(u64::from).sum();
         let in_window = window.saturating_sub(capped(&outbox.moving, window / BUSY_ACTORS));
-        let in_memory = IN_MEMORY_MIN.max(3 * self.window).saturating_sub(all(NODE_QUEUE_EVENTS));
+        let in_memory = IN_MEMORY_MIN.max(3 * self.window).saturating_sub(
+            capped(&outbox.moving, NODE_QUEUE_EVENTS) + outbox.stalled.len() as u64,
+        );
         let in_total = self.max_pending.div_ceil(scale).saturating_sub(self.pending);
         // Waiting for a quarter of the window keeps the batches large.
         let is_full = outbox.incomplete || in_window < window / 4;
@@ -82,7 +83,7 @@ mod tests {
     fn slow_actors_leave_capacity_for_others_until_the_limit() {
         for partitions in [1, 100] {
             let capacity = &mut Capacity::new(partitions, None);
-            assert!(is_open(capacity, &[5_000], &[2_000; 7]));
+            assert!(is_open(capacity, &[5_000], &[200; 70]));
             assert!(is_open(capacity, &[], &[1; 2_000]));
             assert!(!is_open(capacity, &[], &[20_000]));
             assert!(!is_open(capacity, &[2; 1_000], &[]), "all actors are busy");

@@ -43,7 +43,7 @@ pub(super) async fn run(target: Arc<Target>, name: &str, connect: Connect<dyn Lo
         return std::future::pending().await;
     }
     let mut shares = task.process.share.subscribe();
-    let share = *shares.borrow_and_update();
+    let share = shares.borrow_and_update().clone();
     let own = all.iter().filter(|partition| share.owns(&task.name, partition.index));
     let extents: BTreeMap<_, _> =
         own.map(|it| (it.index, watch::Sender::new(it.clone()))).collect();
@@ -71,7 +71,7 @@ pub(super) async fn run(target: Arc<Target>, name: &str, connect: Connect<dyn Lo
     tokio::select! {
         result = watch_extents(&*log, &extents, all.len()) => result,
         () = report_offsets(task, &*log) => Ok(()),
-        _ = shares.changed() => Ok(()),
+        _ = shares.wait_for(|new| new.place(&task.name) != share.place(&task.name)) => Ok(()),
         Some(_) = readers.join_next() => Err(Error::Panic),
     }
 }

@@ -19,7 +19,9 @@ pub(crate) async fn run(target: Arc<Target>, connect: Connect<dyn Queue>) -> Res
     let task = &*Arc::clone(&target.task);
     let start = async {
         let queue = in_time("connect", connect).await?;
-        Ok(Consumer { task, queue, store: Deduplicator::load(target).await?, is_fetching: false })
+        // A broker that keeps no messages delivers them from the moment of the subscription.
+        let is_fetching = !queue.keeps_messages();
+        Ok(Consumer { task, queue, store: Deduplicator::load(target).await?, is_fetching })
     };
     let Some(mut consumer) = task.unless_stopped(Box::pin(start)).await? else { return Ok(()) };
     task.monitor().assign([0]);

@@ -33,8 +33,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a request waits for its commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The events of one request. Dropping the sender tells the request that they may not be stored.
-type Submission = (Vec<Event>, oneshot::Sender<()>);
+/// The events of one request. Dropping it tells the request that they may not be stored.
+pub(crate) struct Submission {
+    events: Vec<Event>,
+    reply: oneshot::Sender<()>,
+    /// Keeps the request counted against the memory limit, even if its sender has stopped waiting.
+    _body: Bytes,
+}
 
 /// The receiver of a connector's HTTP requests.
 #[derive(Clone, Default)]
@@ -78,10 +83,11 @@ pub(super) async fn run(target: Arc<Target>, definition: &Definition) -> Result<
         if !is_open || batch.is_empty() {
             continue;
         }
-        let (events, replies): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-        let mut items = store.route(events.into_iter().flatten().collect())?;
+
+        let mut items =
+            store.route(batch.iter_mut().flat_map(|it| it.events.drain(..)).collect())?;
         store.store(&mut items).await?;
-        for reply in replies {
+        for Submission { reply, .. } in batch {
             // The sender may have disconnected.
             let _ = reply.send(());
         }
@@ -104,7 +110,7 @@ pub(crate) async fn respond(handle: &Handle, request: &Request<Bytes>) -> Respon
         }
         Received::Events(events) => {
             let (reply, stored) = oneshot::channel();
-            if sender.try_send((events, reply)).is_ok()
+            if sender.try_send(Submission { events, reply, _body: request.body().clone() }).is_ok()
                 && timeout(COMMIT_TIMEOUT, stored).await == Ok(Ok(()))
             {
                 text(StatusCode::ACCEPTED, "accepted")

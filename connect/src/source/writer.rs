@@ -34,6 +34,9 @@ const FULL_DELAY: Duration = Duration::from_millis(8);
 /// How often the outbox is measured for the status.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often a failing action is reported.
+const FAILURE_INTERVAL: Duration = Duration::from_secs(10);
+
 pub(super) struct Writer {
     pub(super) target: Arc<Target>,
     pub(super) cursor: ActorId,
@@ -42,6 +45,7 @@ pub(super) struct Writer {
     measured_at: Instant,
     full_since: Option<Instant>,
     busiest: String,
+    failure_reported_at: Option<Instant>,
     obstacle: Option<Obstacle>,
 }
 
@@ -71,6 +75,7 @@ impl Writer {
             measured_at: Instant::now(),
             full_since: None,
             busiest: String::new(),
+            failure_reported_at: None,
             obstacle: None,
         }
     }
@@ -124,6 +129,15 @@ impl Writer {
         let task = &self.target.task;
         let outbox = task.process.cluster.outbox(self.cursor.clone()).await?;
         self.capacity.measure(&outbox);
+        if !outbox.failing.is_empty()
+            && self.failure_reported_at.is_none_or(|time| time.elapsed() > FAILURE_INTERVAL)
+        {
+            self.failure_reported_at = Some(Instant::now());
+            task.monitor().error(&format!(
+                "the action failed for {}; see `callboard failures`",
+                outbox.failing
+            ));
+        }
         (self.measured_at, self.busiest) = (Instant::now(), outbox.busiest);
         task.monitor().set_pending(self.partition, self.capacity.pending);
         Ok(())
@@ -147,9 +161,11 @@ impl Writer {
             Err(rejection) => {
                 task.monitor().error(&dead_letter::describe(&task.name, &event, &rejection));
                 let calls = dead_letter::calls(&self.cursor, router, event, &rejection, is_log);
-                // The parts may be committed separately, so each needs an id of its own.
+                // The parts may be committed separately, so each needs an id of its own. The event's id stays unused unless a
+                // retry can deliver the dead letter, so that the producer can send a corrected event.
+                let can_retry = calls.iter().all(dead_letter::can_route_again);
                 let id_of = |part| {
-                    id.clone().map(|id| if part == 0 { id } else { format!("{id}\0{part}") })
+                    id.clone().map(|id| if can_retry { id } else { format!("{id}\0{part}") })
                 };
                 calls
                     .into_iter()

@@ -138,7 +138,7 @@ impl Printable for ConnectorOutput {
         let Self { accepted, filtered, duplicates, dead_letters, missed, .. } = self;
         let listed = Self::COLUMNS.iter().copied().zip(self.cells()).take(Self::COLUMNS.len() - 1);
         let events = format!(
-            "{accepted} accepted, {filtered} filtered, {duplicates} duplicates, {dead_letters} dead letters, \
+            "{accepted} accepted, {filtered} filtered, {duplicates} duplicates, {dead_letters} rejected, \
              {missed} missed"
         );
         let details = [

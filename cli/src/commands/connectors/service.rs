@@ -102,9 +102,8 @@ impl<'a> Service<'a> {
                         tokio::time::sleep(POLL_INTERVAL).await;
                         continue;
                     }
-                    Progress::Pending => {
-                        problems.push(format!("{name} has not connected within the timeout"))
-                    }
+                    Progress::Pending => problems
+                        .push(format!("{name} has not applied the change within the timeout")),
                     Progress::SeekRejected(cause) => {
                         return Err(Failure::usage(format!("{name} was not moved: {cause}")));
                     }

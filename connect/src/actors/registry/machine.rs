@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 /// The maximum number of connectors in a cluster.
 const CONNECTORS_MAX: usize = 500;
 
+/// The maximum number of partitions of all sources, for which the status must fit into an actor's state.
+const PARTITIONS_MAX: usize = 4_096;
+
 /// A process's answer to a pending seek.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Resolved {
@@ -93,7 +96,7 @@ pub(super) fn seek(registry: &mut Registry, request: &SeekRequest) -> Result<App
     let is_offset = matches!(to, callboard_connect_api::Position::Offset(_));
     if connector.seek.is_some() && (partition.is_some() || is_offset) {
         return Err(invalid(format!(
-            "{name} has not reached its previous position yet; wait until it has connected"
+            "an earlier seek or start of {name} is pending; wait until it has connected"
         )));
     }
     let seek = Some(Seek { serial: registry.version + 1, to, partition });
@@ -101,10 +104,10 @@ pub(super) fn seek(registry: &mut Registry, request: &SeekRequest) -> Result<App
 }
 
 /// Stores the first answer to a seek, so that all processes agree on where `latest` was. Returns false for later answers.
-pub(super) fn resolve(registry: &mut Registry, answer: Resolved) -> bool {
+pub(super) fn resolve(registry: &mut Registry, answer: Resolved) -> Result<bool> {
     let found = registry.connectors.get_mut(&answer.name);
     let Some(connector) = found.filter(|it| it.generation == answer.generation) else {
-        return false;
+        return Ok(false);
     };
     registry.version += 1;
     (connector.generation, connector.seek) = (registry.version, None);
@@ -112,7 +115,12 @@ pub(super) fn resolve(registry: &mut Registry, answer: Resolved) -> bool {
         Ok(starts) => connector.starts.extend(starts),
         Err(cause) => connector.seek_error = Some(cause),
     }
-    true
+    if registry.connectors.values().map(|it| it.starts.len()).sum::<usize>() > PARTITIONS_MAX {
+        return Err(invalid(format!(
+            "all sources together can have at most {PARTITIONS_MAX} partitions"
+        )));
+    }
+    Ok(true)
 }
 
 #[cfg(test)]
@@ -145,7 +153,7 @@ mod tests {
 
         for (generation, offset) in [(4, 10), (5, 11), (5, 12)] {
             let starts = Ok([(0, Start { serial: 4, log_id: "t".into(), offset })].into());
-            resolve(registry, Resolved { name: "in".into(), generation, starts });
+            resolve(registry, Resolved { name: "in".into(), generation, starts }).unwrap();
         }
         assert_eq!(registry.connectors["in"].starts[&0].offset, 11);
     }
