@@ -73,7 +73,7 @@ impl Bridge {
         while let Some(item) = messages.next().await {
             match item? {
                 Item::Subscribed(start) if self.resume_token.is_empty() => {
-                    self.resume_token = start.resume_token
+                    self.resume_token = start.resume_token;
                 }
                 Item::Subscribed(_) => {}
                 Item::Missed(gap) => {

@@ -75,6 +75,11 @@ pub(crate) trait Log: Send + Sync {
     /// Starts reading at an offset between the partition's `start` and `end`, inclusive.
     async fn read(&self, partition: &Partition, offset: u64) -> Result<Box<dyn LogReader>>;
 
+    /// Returns true if the log is still the one that had `old_id`, although the broker now reports another id.
+    async fn continues(&self, _old_id: &str) -> Result<bool> {
+        Ok(false)
+    }
+
     /// Publishes the next offsets of partitions for the broker's own lag monitors. They are never read back.
     async fn report(&self, _offsets: &[(u32, u64)]) -> Result<()> {
         Ok(())
@@ -85,7 +90,7 @@ pub(crate) trait Log: Send + Sync {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Partition {
     pub(crate) index: u32,
-    /// Changes if the log is deleted and created again, and at no other time.
+    /// Changes if the log is deleted and created again. [`Log::continues`] recognizes other changes.
     pub(crate) log_id: String,
     /// The offset of the oldest event, or `end` if the partition is empty.
     pub(crate) start: u64,

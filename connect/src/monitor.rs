@@ -3,12 +3,12 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use callboard_connect_api::{ConnectorStatus, Counts, LastError, PartitionStatus, State};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use crate::actors::status::sum_partitions;
 

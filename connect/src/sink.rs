@@ -3,10 +3,7 @@
 //! The type is a pool, because a pool has no keys, and so all events of one actor share one queue. The process hosts the
 //! type only while the broker is connected. Events then wait for a host, without using up their attempts.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use callboard::{
     Code, Host, Metadata,
@@ -19,7 +16,7 @@ use callboard_proto::types::v1::{
 use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{

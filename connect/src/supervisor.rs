@@ -1,13 +1,9 @@
 //! Keeps the connectors of this process equal to the registry, and reports their status.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use callboard_connect_api::{Connector, REGISTRY, Registry, STATUS, State};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{

@@ -1,14 +1,10 @@
 //! Runs one generation of a connector, and starts it again after every failure.
 
-use std::{
-    panic::AssertUnwindSafe,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use callboard_connect_api::{Connector, Kind};
 use futures::FutureExt as _;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -95,7 +91,7 @@ impl Task {
         while !self.stop.is_cancelled() {
             let attempt = AssertUnwindSafe(Box::pin(self.attempt(&mut bridge))).catch_unwind();
             let result = tokio::select! {
-                result = attempt => result.unwrap_or_else(|_| Err(Error::Panic)),
+                result = attempt => result.unwrap_or(Err(Error::Panic)),
                 () = self.stop.cancelled().then(|()| sleep(DRAIN_TIMEOUT)) => Err(Error::DrainTimeout),
             };
             if let Err(error) = result {

@@ -100,7 +100,7 @@ pub struct Counts {
     pub filtered: u64,
     /// Redeliveries that were recognized by their id.
     pub duplicates: u64,
-    /// Events that the connector turned into dead letters.
+    /// Dead letters that the connector has created. An oversized message of a queue has several.
     pub dead_letters: u64,
     /// Events that expired or were dropped before the connector could read them.
     pub missed: u64,

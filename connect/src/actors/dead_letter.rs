@@ -74,7 +74,7 @@ pub(crate) fn calls(
     let mut call = notice(cursor, &router.source, &event, rejection);
     match event.payload.take() {
         Some(data) if data.len() > PAYLOAD_BYTES_MAX && is_log => {
-            call.payload = Some(binary(data.slice(..SAMPLE_BYTES)))
+            call.payload = Some(binary(data.slice(..SAMPLE_BYTES)));
         }
         Some(data) if data.len() > PAYLOAD_BYTES_MAX => {
             let count = data.len().div_ceil(PAYLOAD_BYTES_MAX);

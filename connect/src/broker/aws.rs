@@ -1,5 +1,7 @@
 //! The AWS credentials that Amazon SQS and Amazon MSK share.
 
+use std::time::Duration;
+
 use aws_config::{
     BehaviorVersion, Region, default_provider::credentials::DefaultCredentialsChain,
     provider_config::ProviderConfig,
@@ -7,7 +9,10 @@ use aws_config::{
 use aws_credential_types::provider::{ProvideCredentials, SharedCredentialsProvider, future};
 use aws_smithy_http_client::tls::{Provider, rustls_provider::CryptoMode};
 use serde::Deserialize;
-use tokio::sync::OnceCell;
+use tokio::{
+    sync::{Mutex, OnceCell},
+    time::Instant,
+};
 
 use crate::{
     error::{Error, Result},
@@ -16,6 +21,9 @@ use crate::{
 
 /// The TLS implementation for requests to AWS.
 pub(super) const TLS: Provider = Provider::Rustls(CryptoMode::Ring);
+
+/// How long the process's credentials are reused. The Kafka client asks for them once per partition when it connects.
+const REUSE_TIME: Duration = Duration::from_secs(30);
 
 /// An access key.
 #[derive(Clone, Debug, Deserialize)]
@@ -43,7 +51,7 @@ pub(super) fn provider(
     let Some(credentials) = credentials else {
         policy.check_cloud_identity()?;
         let region = Region::new(region.to_owned());
-        let identity = ProcessIdentity { region, chain: OnceCell::new() };
+        let identity = ProcessIdentity { region, chain: OnceCell::new(), recent: Mutex::default() };
         return Ok(SharedCredentialsProvider::new(identity));
     };
     let token = credentials.session_token.as_ref();
@@ -72,6 +80,7 @@ fn one_word(field: &str, text: &str) -> Result<String> {
 struct ProcessIdentity {
     region: Region,
     chain: OnceCell<DefaultCredentialsChain>,
+    recent: Mutex<Option<(Instant, aws_credential_types::Credentials)>>,
 }
 
 impl ProcessIdentity {
@@ -92,7 +101,12 @@ impl ProvideCredentials for ProcessIdentity {
     {
         future::ProvideCredentials::new(async {
             let chain = self.chain.get_or_init(|| Box::pin(self.build_chain())).await;
-            chain.provide_credentials().await
+            let mut recent = self.recent.lock().await;
+            if let Some((_, keys)) = recent.as_ref().filter(|(time, _)| time.elapsed() < REUSE_TIME)
+            {
+                return Ok(keys.clone());
+            }
+            Ok(recent.insert((Instant::now(), chain.provide_credentials().await?)).1.clone())
         })
     }
 }

@@ -28,13 +28,13 @@ const RECEIVE_WAIT: Duration = Duration::from_secs(1);
 const BACKLOG_MESSAGES: usize = 10;
 /// The longest poll, in seconds. It is the limit of SQS, and lets `suspend` end within the operation timeout.
 const WAIT_SECONDS_MAX: u64 = 20;
-const WAIT_SECONDS_DEFAULT: u64 = 10;
+
 /// The time between the health checks of a sink.
 pub(super) const SINK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Validates the setting `wait_time`.
-pub(super) fn wait_time(setting: Option<Span>) -> Result<Duration> {
-    match setting.map_or(WAIT_SECONDS_DEFAULT, |Span(wait)| wait.as_secs()) {
+pub(super) fn wait_time(setting: Option<Span>, default_seconds: u64) -> Result<Duration> {
+    match setting.map_or(default_seconds, |Span(wait)| wait.as_secs()) {
         seconds @ 1..=WAIT_SECONDS_MAX => Ok(Duration::from_secs(seconds)),
         _ => Err(Error::Definition(format!("wait_time must be from 1s to {WAIT_SECONDS_MAX}s"))),
     }

@@ -98,11 +98,16 @@ impl Connection {
             Ok(Err(error)) => return Err(Status::unauthenticated(with_causes(&error))),
             _ => return Err(Status::unauthenticated("the token service did not respond")),
         };
-        // Google routes a request by this header.
-        let mut route = url::form_urlencoded::Serializer::new(String::new());
-        let route = route.append_pair(self.resource.kind, &self.resource.name).finish();
-        metadata.insert("x-goog-request-params", route.parse().expect("the text is URL-encoded"));
+
+        self.route_by(self.resource.kind, &mut metadata);
         Ok(metadata)
+    }
+
+    /// Adds the header by which Google routes a request. `field` is the request's field that names the resource.
+    fn route_by(&self, field: &str, metadata: &mut MetadataMap) {
+        let mut route = url::form_urlencoded::Serializer::new(String::new());
+        let route = route.append_pair(field, &self.resource.name).finish();
+        metadata.insert("x-goog-request-params", route.parse().expect("the text is URL-encoded"));
     }
 
     /// Checks that the resource can be used. The subscriber and publisher roles may not read it, so this tests the
@@ -126,7 +131,8 @@ impl Connection {
     async fn test_permission(&self, permission: &str) -> Result<(), Status> {
         let resource = self.resource.name.clone();
         let message = TestIamPermissionsRequest { resource, permissions: vec![permission.into()] };
-        let granted = self.call(message, |channel, request| async {
+        let granted = self.call(message, |channel, mut request| async {
+            self.route_by("resource", request.metadata_mut());
             IamPolicyClient::new(channel).test_iam_permissions(request).await
         });
         if granted.await?.permissions.is_empty() {

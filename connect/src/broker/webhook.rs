@@ -105,7 +105,7 @@ impl Endpoint {
             |cause| (StatusCode::BAD_REQUEST, format!("the CloudEvent is not valid: {cause}"));
         match media_type(text(headers, "content-type").unwrap_or_default()).as_str() {
             "application/cloudevents+json" => cloudevents::structured(&event, request.body())
-                .map(|event| vec![event])
+                .map(|event| vec![Event { id: signed_id.or(event.id), ..event }])
                 .map_err(invalid),
             "application/cloudevents-batch+json" => {
                 cloudevents::batch(&event, request.body()).map_err(invalid)

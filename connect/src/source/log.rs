@@ -69,7 +69,7 @@ pub(super) async fn run(target: Arc<Target>, name: &str, connect: Connect<dyn Lo
         );
     }
     tokio::select! {
-        result = watch_extents(&*log, &extents, all.len()) => result,
+        result = watch_extents(task, &*log, &extents, all.len()) => result,
         () = report_offsets(task, &*log) => Ok(()),
         _ = shares.wait_for(|new| new.place(&task.name) != share.place(&task.name)) => Ok(()),
         Some(_) = readers.join_next() => Err(Error::Panic),
@@ -78,13 +78,23 @@ pub(super) async fn run(target: Arc<Target>, name: &str, connect: Connect<dyn Lo
 
 /// Returns when the number of partitions has changed.
 async fn watch_extents(
+    task: &Task,
     log: &dyn Log,
     extents: &BTreeMap<u32, watch::Sender<Partition>>,
     count: usize,
 ) -> Result<()> {
     loop {
         sleep(LAG_INTERVAL).await;
-        let current = partitions(log).await?;
+        let is_reading =
+            || task.monitor().status("").partitions.values().any(|it| it.state == State::Running);
+        let current = match partitions(log).await {
+            // One partition without a leader must not stop the others. Its own reader reports the failure.
+            Err(Error::Broker(cause)) if count > 1 && is_reading() => {
+                task.monitor().error(&cause);
+                continue;
+            }
+            current => current?,
+        };
         if current.len() != count {
             return Ok(());
         }

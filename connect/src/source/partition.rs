@@ -67,23 +67,21 @@ impl PartitionReader {
             extent =
                 current.ok_or_else(|| Error::Broker("the partition no longer exists".into()))?;
         }
+        if let Some(old) = from.clone().filter(|old| old.log_id != extent.log_id)
+            && in_time("identify the log", self.log.continues(&old.log_id)).await?
+        {
+            return self.move_cursor(from, Offset { log_id: extent.log_id, ..old }).await;
+        }
         match position::plan(from.as_ref(), start, &extent, on_reset) {
             Plan::Read(offset) => self.read(offset, &extent).await,
-            Plan::Seek(to) => self
-                .writer
-                .commit(&Batch { from, to: Some(to), ..Batch::default() })
-                .await
-                .map(drop),
+            Plan::Seek(to) => self.move_cursor(from, to).await,
             Plan::Expired(to, missed) => self.skip_expired(from, to, missed).await.map(drop),
             Plan::Reset(to) => {
                 task.monitor().error(&format!(
                     "{}: the log was recreated, and is read from its start",
                     self.origin
                 ));
-                self.writer
-                    .commit(&Batch { from, to: Some(to), ..Batch::default() })
-                    .await
-                    .map(drop)
+                self.move_cursor(from, to).await
             }
             Plan::Stop(change) => {
                 task.monitor().set_lag(self.index, None, None);
@@ -95,6 +93,10 @@ impl PartitionReader {
                 )))
             }
         }
+    }
+
+    async fn move_cursor(&mut self, from: Option<Offset>, to: Offset) -> Result<()> {
+        self.writer.commit(&Batch { from, to: Some(to), ..Batch::default() }).await.map(drop)
     }
 
     /// Moves the cursor past deleted events. A dead letter in the same commit keeps a record of the loss.

@@ -1,10 +1,10 @@
 //! Reads a queue: receives messages, stores them under their ids, and only then acknowledges them.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use callboard_connect_api::Counts;
 use futures::FutureExt as _;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{IDLE_INTERVAL, LAG_INTERVAL, deduplicator::Deduplicator, target::Target};
 use crate::{
@@ -57,7 +57,10 @@ impl Consumer<'_> {
                 next_check = Instant::now() + LAG_INTERVAL;
             }
             if self.store.writer.admit(self.queue.keeps_messages()).await == 0 {
-                self.suspend().await?;
+                // Without a subscription, messages that the broker does not keep would be lost without being counted.
+                if self.queue.keeps_messages() || self.task.connector.paused {
+                    self.suspend().await?;
+                }
                 self.store.writer.report();
                 sleep(IDLE_INTERVAL).await;
                 continue;

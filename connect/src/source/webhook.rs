@@ -1,16 +1,13 @@
 //! Stores the events of HTTP requests. Every process accepts requests, and concurrent requests share a commit.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use callboard_connect_api::Connector;
 use http::{Request, Response, StatusCode};
 use tokio::{
     sync::{mpsc, oneshot},
-    time::timeout,
+    time::{Instant, timeout},
 };
 
 use super::{

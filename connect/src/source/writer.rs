@@ -1,13 +1,11 @@
 //! Routes the events of one partition, and commits them to its cursor as fast as the actors take them.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use callboard_connect_api::{Counts, State};
 use callboard_proto::types::v1::ActorId;
 use prost::Message as _;
+use tokio::time::Instant;
 
 use super::{
     IDLE_INTERVAL,
@@ -187,7 +185,7 @@ impl Writer {
             match &item.output {
                 _ if reply.duplicates.binary_search(&position).is_ok() => counts.duplicates += 1,
                 Some(Output::Call(call)) if call.target.as_ref() == Some(&self.cursor) => {
-                    counts.dead_letters += 1
+                    counts.dead_letters += 1;
                 }
                 _ => counts.accepted += 1,
             }

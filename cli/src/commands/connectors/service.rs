@@ -1,6 +1,6 @@
 //! Reads and calls the actors through which `callboard-connect` is managed.
 
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use callboard_connect_api::{Applied, Change, REGISTRY, Registry, STATUS, SYSTEM, State, Status};
 use callboard_proto::{
@@ -10,6 +10,7 @@ use callboard_proto::{
     types::v1::ActorId,
 };
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
 
 use crate::{
     args::Global,
@@ -108,10 +109,10 @@ impl<'a> Service<'a> {
                         return Err(Failure::usage(format!("{name} was not moved: {cause}")));
                     }
                     Progress::Failing(cause) if action != "pause" => {
-                        problems.push(format!("{name} is failing: {cause}"))
+                        problems.push(format!("{name} is failing: {cause}"));
                     }
                     Progress::Waiting(cause) => {
-                        self.global.reporter().warn(&format!("{name} is waiting: {cause}"))
+                        self.global.reporter().warn(&format!("{name} is waiting: {cause}"));
                     }
                     Progress::Failing(_) | Progress::Done => {}
                 }

@@ -30,7 +30,10 @@ fn meaning(code: ErrorCode) -> &'static str {
         ErrorCode::UnknownTopicOrPartition => "the topic does not exist; create it",
         ErrorCode::UnknownTopicId => "the topic was deleted or recreated",
         ErrorCode::OffsetOutOfRange => "the offset has expired, or the partition was truncated",
-        ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => {
+        ErrorCode::ClusterAuthorizationFailed => {
+            "the credentials lack a permission; a sink needs Write on the topic, and on Amazon MSK also WriteDataIdempotently"
+        }
+        ErrorCode::TopicAuthorizationFailed => {
             "the credentials lack the permission; a source needs Read on the topic, and a sink needs Write"
         }
         ErrorCode::GroupAuthorizationFailed => {

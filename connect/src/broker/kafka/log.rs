@@ -48,6 +48,11 @@ impl Log for KafkaLog {
         Ok(Box::new(Reader::new(self.cluster.clone(), partition, offset)))
     }
 
+    /// Topics get their ids when the brokers are upgraded to Kafka 2.8.
+    async fn continues(&self, old_id: &str) -> Result<bool> {
+        Ok(old_id == Layout::default().log_id())
+    }
+
     async fn report(&self, offsets: &[(u32, u64)]) -> Result<()> {
         let Some(group) = &self.group else { return Ok(()) };
         let offsets: Vec<_> =

@@ -99,7 +99,7 @@ impl Reader {
                     return Ok(batches);
                 }
                 Err(error) if error.is_retriable() && Instant::now() < deadline => {
-                    sleep(RETRY_DELAY).await
+                    sleep(RETRY_DELAY).await;
                 }
                 Err(error) => {
                     return Err(explain(&format!("fetch offset {} from Kafka", self.next), &error));

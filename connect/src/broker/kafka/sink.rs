@@ -78,6 +78,14 @@ fn is_rejection(error: &KrafkaError) -> bool {
     )
 }
 
+fn lacks_replicas(error: &KrafkaError) -> bool {
+    use ErrorCode::{NotEnoughReplicas, NotEnoughReplicasAfterAppend};
+    matches!(
+        error,
+        KrafkaError::Broker { code: NotEnoughReplicas | NotEnoughReplicasAfterAppend, .. }
+    )
+}
+
 #[async_trait]
 impl Sink for KafkaSink {
     async fn send(&self, event: &Outgoing) -> Result<(), SendError> {
@@ -91,6 +99,11 @@ impl Sink for KafkaSink {
             let text = self.cluster.explain("publish to", &error).to_string();
             if is_rejection(&error) {
                 SendError::Rejected(text)
+            } else if lacks_replicas(&error)
+                || self.cluster.layout().leaders.values().any(Option::is_none)
+            {
+                // Reconnecting would also stop the events for the healthy partitions.
+                SendError::Retry(text, None)
             } else {
                 SendError::Disconnected(text)
             }

@@ -52,6 +52,10 @@ impl Log for StreamLog {
         Ok(vec![self.stream.extent().await?])
     }
 
+    async fn continues(&self, old_id: &str) -> Result<bool> {
+        Ok(self.stream.info().await?.continues(old_id))
+    }
+
     async fn offset_at(&self, _partition: u32, time_ms: i64) -> Result<Option<u64>> {
         let time = UNIX_EPOCH + Duration::from_millis(time_ms.clamp(0, TIME_MS_MAX).unsigned_abs());
         let time = humantime::format_rfc3339_millis(time).to_string();

@@ -45,6 +45,16 @@ pub(super) struct Info {
     state: State,
 }
 
+impl Info {
+    /// Older servers can change a stream's creation time when they restart. A message from between the two times proves that
+    /// the stream was not recreated.
+    pub(super) fn continues(&self, old_created: &str) -> bool {
+        let times =
+            [old_created, &self.state.first_ts, &self.created].map(humantime::parse_rfc3339);
+        matches!(times, [Ok(old), Ok(first), Ok(new)] if self.state.messages > 0 && (old..new).contains(&first))
+    }
+}
+
 #[derive(Deserialize)]
 pub(super) struct Config {
     pub(super) retention: String,
@@ -54,6 +64,7 @@ pub(super) struct Config {
 struct State {
     messages: u64,
     first_seq: u64,
+    first_ts: String,
     last_seq: u64,
 }
 
@@ -192,6 +203,29 @@ impl Stream {
             Response::Failure { error } => {
                 Err(failed(format!("stream {:?}: {}", self.name, error.description)))
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_older_message_proves_that_a_stream_was_not_recreated() {
+        for (messages, month, expected) in [(1, 2, true), (0, 2, false), (1, 4, false)] {
+            let state = State {
+                messages,
+                first_seq: 1,
+                last_seq: 1,
+                first_ts: format!("2026-0{month}-01T00:00:00.5Z"),
+            };
+            let info = Info {
+                config: Config { retention: "limits".into() },
+                created: "2026-03-01T00:00:00Z".into(),
+                state,
+            };
+            assert_eq!(info.continues("2026-01-01T00:00:00.123456789Z"), expected);
         }
     }
 }

@@ -96,7 +96,12 @@ impl Subscription {
             && let Some(mut message) = buffer.messages.pop_front()
         {
             buffer.bytes -= message.length;
-            self.unanswered.extend(message.reply.take().filter(|_| self.sends_replies));
+            // The publisher chooses this subject. On a system subject, an empty message can be a command, such as a purge.
+            let reply = message
+                .reply
+                .take()
+                .filter(|subject| self.sends_replies && !subject.starts_with('$'));
+            self.unanswered.extend(reply);
             let event = message::to_event(message);
             let id = [MESSAGE_ID, event::ID]
                 .into_iter()

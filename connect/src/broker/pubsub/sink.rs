@@ -70,6 +70,8 @@ impl Publisher {
             [(event::ID, &*event.id), (event::KEY, key), ("content-type", &event.content_type)];
         let own = own.into_iter().filter(|(_, value)| !value.is_empty());
         let mut attributes = HashMap::from_iter(event.headers.clone());
+        // Google adds these to received messages, and an action may pass its metadata on.
+        attributes.retain(|name, _| !name.starts_with("googclient_"));
         attributes.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
         check_attributes(&attributes)?;
         let messages = vec![PubsubMessage {

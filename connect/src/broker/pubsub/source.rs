@@ -35,6 +35,8 @@ const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// The first lease is the subscription's deadline, which is at least 10 seconds.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(3);
 const EXTENSION_SECONDS: i32 = 20;
+/// The server should end an idle pull first. A message that races with our deadline waits until its lease expires.
+const WAIT_SECONDS_DEFAULT: u64 = 20;
 /// Prevents a busy loop, because a pull may end at once without messages.
 const EMPTY_PULL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -46,7 +48,7 @@ pub(in crate::broker) fn source(settings: &Value, cx: Context<'_>) -> Result<Sou
         ));
     }
     let subscription = Resource::parse("subscription", settings.subscription.as_deref())?;
-    let wait = polling::wait_time(settings.wait_time)?;
+    let wait = polling::wait_time(settings.wait_time, WAIT_SECONDS_DEFAULT)?;
     let access = Access::new(&settings, cx.policy)?;
     Ok(Source::Queue(Box::pin(async move {
         Polling::connect(Subscriber { connection: access.open(subscription)?, wait }, wait).await

@@ -22,6 +22,7 @@ use crate::{
 
 /// The most messages that SQS allows in a request or response.
 const BATCH_MAX: i32 = 10;
+const WAIT_SECONDS_DEFAULT: u64 = 10;
 const VISIBILITY_DEFAULT: Duration = Duration::from_secs(30);
 const VISIBILITY_SECONDS: RangeInclusive<u64> = 3..=3600;
 
@@ -32,7 +33,7 @@ pub(in crate::broker) fn source(settings: &Value, cx: Context<'_>) -> Result<Sou
             "`base64` is a setting of a sink; a source decodes messages that have content-transfer-encoding: base64",
         ));
     }
-    let wait = polling::wait_time(settings.wait_time)?;
+    let wait = polling::wait_time(settings.wait_time, WAIT_SECONDS_DEFAULT)?;
     let visibility = settings.visibility_timeout.map_or(VISIBILITY_DEFAULT, |Span(time)| time);
     if !VISIBILITY_SECONDS.contains(&visibility.as_secs()) {
         return Err(invalid("visibility_timeout must be from 3s to 1h"));
@@ -53,6 +54,10 @@ impl Service for Receiver {
 
     async fn poll(&self) -> Result<Vec<(String, Event)>> {
         let request = (self.queue.client.receive_message().queue_url(&self.queue.url))
+            // With this id, the retry of a lost response returns the same messages instead of leaving their groups blocked.
+            .set_receive_request_attempt_id(
+                self.queue.name.ends_with(".fifo").then(callboard::raw::request_id),
+            )
             .max_number_of_messages(BATCH_MAX)
             .wait_time_seconds(self.wait.as_secs() as i32)
             .visibility_timeout(self.visibility.as_secs() as i32)

@@ -148,6 +148,12 @@ impl Authenticator {
             |name: &str| text(headers, name).ok_or_else(|| format!("the header {name} is missing"));
         match self {
             Self::Standard(keys, tolerance) => {
+                // Svix sends the same headers with its own prefix.
+                let required = |name: &str| {
+                    required(name).or_else(|error| {
+                        required(&name.replace("webhook-", "svix-")).or(Err(error))
+                    })
+                };
                 let (id, time) = (required(standard::ID)?, required(standard::TIMESTAMP)?);
                 let sent = required(standard::SIGNATURE)?
                     .split(' ')
