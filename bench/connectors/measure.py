@@ -9,12 +9,16 @@ import secrets
 import statistics
 import sys
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from kafka_broker import Kafka, install
 from processes import TIMEOUT, eventually
-from services import Message
+from services import Message, Service
 from systems import RESTATE_VERSION, Callboard, Restate, install_restate
+
+Measured = Callboard | Restate
+Watch = Callable[[int], None]
 
 KEYS = 1000
 PAYLOAD = json.dumps({"text": "x" * 88}).encode()
@@ -28,16 +32,16 @@ IDLE_MS_MAX = 50
 GROWTH_MAX = 1.2
 
 
-def row(name, measured, target=None):
+def row(name: str, measured: str, target: tuple[str, bool] | None = None) -> None:
     print(json.dumps({"name": name, "measured": measured, "target": target}), flush=True)
     print(f"  {name}: {measured}", file=sys.stderr)
 
 
-def random_key():
+def random_key() -> str:
     return f"k{random.randrange(KEYS)}"
 
 
-def topic_with(kafka, count):
+def topic_with(kafka: Kafka, count: int) -> str:
     name = f"t{secrets.token_hex(5)}"
     kafka.create(name)
     for start in range(0, count, PUBLISH_CHUNK):
@@ -46,7 +50,12 @@ def topic_with(kafka, count):
     return name
 
 
-def applied_rate(system, load, count, watch=lambda applied: None):
+def applied_rate(
+    system: Measured,
+    load: contextlib.AbstractContextManager[None],
+    count: int,
+    watch: Watch = lambda _: None,
+) -> float:
     """Runs a load. Returns the actions per second, from the first that is seen to the last."""
     last = system.tally()
     before, first, progress_at = last["count"], None, time.monotonic()
@@ -57,14 +66,15 @@ def applied_rate(system, load, count, watch=lambda applied: None):
             time.sleep(POLL_SECONDS)
             if (tally := system.tally()) != last:
                 first, last, progress_at = first or tally, tally, time.monotonic()
+    assert first, "no action was applied"
     return (last["count"] - first["count"]) * 1000 / max(last["last_ms"] - first["last_ms"], 1)
 
 
-def kafka_rate(system, count, **options):
+def kafka_rate(system: Measured, count: int, **options: Watch) -> float:
     return applied_rate(system, system.reading(topic_with(system.kafka, count)), count, **options)
 
 
-def idle_delays(system):
+def idle_delays(system: Measured) -> tuple[float, float]:
     """Returns the median and the 99th percentile in milliseconds."""
     topic, delays = topic_with(system.kafka, 0), []
     producer = system.kafka.producer({"linger.ms": 0, "socket.nagle.disable": True})
@@ -86,24 +96,24 @@ def idle_delays(system):
     return percentiles[49], percentiles[98]
 
 
-def resident_mib(service):
+def resident_mib(service: Service) -> int:
     pages = int(Path(f"/proc/{service.process.pid}/statm").read_text().split()[1])
     return pages * os.sysconf("SC_PAGE_SIZE") >> 20
 
 
-def cpu_seconds(service):
+def cpu_seconds(service: Service) -> float:
     fields = Path(f"/proc/{service.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-def spread(rates):
+def spread(rates: Sequence[float]) -> str:
     return f"{statistics.median(rates):,.0f}/s ({min(rates):,.0f} to {max(rates):,.0f})"
 
 
-def rate(kafka, args):
+def rate(kafka: Kafka, args: argparse.Namespace) -> None:
     with Callboard(kafka) as system:
 
-        def both(count):
+        def both(count: int) -> tuple[float, float]:
             return applied_rate(system, system.telling(count), count), kafka_rate(system, count)
 
         both(args.events // 4)
@@ -114,18 +124,18 @@ def rate(kafka, args):
     row("  Kafka over tells", f"{ratio:.2f} x", (f"≥ {RATIO_MIN} x", ratio >= RATIO_MIN))
 
 
-def idle(kafka, _):
+def idle(kafka: Kafka, _: argparse.Namespace) -> None:
     with Callboard(kafka) as system:
         p50, p99 = idle_delays(system)
     target = (f"p99 ≤ {IDLE_MS_MAX} ms", p99 <= IDLE_MS_MAX)
     row("idle Kafka event, produce to action", f"p50 {p50:.0f} ms, p99 {p99:.0f} ms", target)
 
 
-def backlog(kafka, args):
-    peaks = {"node": {}, "connector": {}}
+def backlog(kafka: Kafka, args: argparse.Namespace) -> None:
+    peaks: dict[str, dict[int, int]] = {"node": {}, "connector": {}}
     with Callboard(kafka) as system:
 
-        def watch(applied):
+        def watch(applied: int) -> None:
             tenth = applied * 10 // args.backlog
             for name, sizes in peaks.items():
                 sizes[tenth] = max(sizes.get(tenth, 0), resident_mib(getattr(system, name)))
@@ -138,7 +148,7 @@ def backlog(kafka, args):
         row(f"  {name}'s MiB in each tenth", series, (f"≤ {GROWTH_MAX} x first half", is_flat))
 
 
-def restate(kafka, args):
+def restate(kafka: Kafka, args: argparse.Namespace) -> None:
     with Restate(kafka) as system:
         kafka_rate(system, args.events // 4)
         p50, p99 = idle_delays(system)
@@ -152,7 +162,7 @@ def restate(kafka, args):
     row("  idle event, produce to handler", f"p50 {p50:.0f} ms, p99 {p99:.0f} ms")
 
 
-def restart_offline():
+def restart_offline() -> None:
     """Runs this script again in a network namespace that has only loopback.
 
     Restate's server contacts GitHub even when its telemetry is off.
@@ -164,8 +174,10 @@ def restart_offline():
     os.execvp("unshare", [*isolate, *loopback, sys.executable, *sys.argv, "--isolated"])
 
 
-def main():
-    rows = {f"connectors-{it.__name__}": it for it in (rate, idle, backlog, restate)}
+def main() -> None:
+    rows: dict[str, Callable[[Kafka, argparse.Namespace], None]] = {
+        f"connectors-{it.__name__}": it for it in (rate, idle, backlog, restate)
+    }
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--events", type=int, required=True, help="the size of one run")
     parser.add_argument("--backlog", type=int, required=True, help="the size of the backlog")

@@ -7,9 +7,12 @@ import platform
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any, Self
 
 from deployment import CONNECT
+from kafka_broker import Kafka
 from processes import TARGET, Node, eventually, request
 from services import Service, free_port, is_listening
 
@@ -19,12 +22,15 @@ LOOPBACK = "127.0.0.1"
 
 
 class System(contextlib.ExitStack):
-    def __init__(self, kafka):
+    def __init__(self, kafka: Kafka) -> None:
         super().__init__()
         self.kafka, self.broker = kafka, kafka.service.addresses["OPEN"]
         self.folder = Path(self.enter_context(tempfile.TemporaryDirectory(dir=kafka.folder)))
 
-    def __enter__(self):
+    def start(self) -> None:
+        raise NotImplementedError
+
+    def __enter__(self) -> Self:
         try:
             self.start()
         except BaseException:
@@ -32,11 +38,11 @@ class System(contextlib.ExitStack):
             raise
         return self
 
-    def service(self, name, command, **options):
+    def service(self, name: str, command: list[Any], **options: Any) -> Service:
         service = Service(self.folder / f"{name}.log", command, **options)
 
         @self.push
-        def stop(failure, *_):
+        def stop(failure: object, *_: object) -> None:
             service.kill()
             if failure:
                 print(f"--- {name}\n{service.log()[-2000:]}", file=sys.stderr)
@@ -44,12 +50,12 @@ class System(contextlib.ExitStack):
         return service.start()
 
 
-def responds(port, path):
+def responds(port: int, path: str) -> bool:
     return is_listening(port) and request(f"http://{LOOPBACK}:{port}{path}")[0] == 200
 
 
 class Callboard(System):
-    def start(self):
+    def start(self) -> None:
         self.bench = os.environ["CALLBOARD_BENCH"]
         self.node = Node(self.folder / "data")
         self.callback(self.node.kill)
@@ -63,11 +69,11 @@ class Callboard(System):
             "connect", command, ready=lambda: responds(admin, "/readyz"), env=self.env
         )
 
-    def tally(self):
+    def tally(self) -> dict[str, int]:
         return self.node.call("BenchVolatile/tally/Tally")
 
     @contextlib.contextmanager
-    def reading(self, topic):
+    def reading(self, topic: str) -> Iterator[None]:
         section = {"brokers": self.broker, "topic": topic}
         source = {"kafka": section, "type": "BenchDurable", "action": "Count"}
         file = self.folder / "connectors.yaml"
@@ -77,7 +83,7 @@ class Callboard(System):
         self.node.run("connectors", "pause", topic)
 
     @contextlib.contextmanager
-    def telling(self, count):
+    def telling(self, count: int) -> Iterator[None]:
         """Runs turns that each send a one-way call to another durable actor."""
         load = f"load --mode stream --type BenchDurable --action Tell --calls {count} --warmup 0"
         command = [self.bench, *load.split(), "--seconds=3600", "--ready-seconds=0"]
@@ -86,7 +92,7 @@ class Callboard(System):
         assert generator.process.wait() == 0, generator.log()
 
 
-def install_restate():
+def install_restate() -> tuple[Path, Path]:
     """Returns the folder of the packages, and the server."""
     folder = (TARGET / f"tools/restate-{RESTATE_VERSION}").resolve()
     # The platform's own package has the server without the installation analytics of its wrapper.
@@ -105,7 +111,7 @@ def install_restate():
 
 
 class Restate(System):
-    def start(self):
+    def start(self) -> None:
         packages, server = install_restate()
         self.admin, self.tally_port, handlers = free_port(), free_port(), free_port()
         script = Path(__file__).with_name("counter.mjs")
@@ -136,7 +142,7 @@ class Restate(System):
         self.server = self.service("server", command, ready=lambda: responds(self.admin, "/health"))
         self.post("deployments", {"uri": f"http://{LOOPBACK}:{handlers}"})
 
-    def post(self, path, body):
+    def post(self, path: str, body: object) -> None:
         url, headers = (
             f"http://{LOOPBACK}:{self.admin}/{path}",
             {"Content-Type": "application/json"},
@@ -144,11 +150,11 @@ class Restate(System):
         status, reply = request(url, json.dumps(body).encode(), headers)
         assert status < 300, reply
 
-    def tally(self):
+    def tally(self) -> dict[str, int]:
         return json.loads(request(f"http://{LOOPBACK}:{self.tally_port}")[1])
 
     @contextlib.contextmanager
-    def reading(self, topic):
+    def reading(self, topic: str) -> Iterator[None]:
         route = {"source": f"kafka://bench/{topic}", "sink": "service://Counter/count"}
         options = {"auto.offset.reset": "earliest", "enable.metrics.push": "false"}
         self.post("subscriptions", route | {"options": options})

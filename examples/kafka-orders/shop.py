@@ -11,15 +11,15 @@ from confluent_kafka.admin import AdminClient, NewTopic
 TIMEOUT_SECONDS = 60
 
 
-def kafka():
+def kafka() -> dict[str, object]:
     return {"bootstrap.servers": os.environ["KAFKA_BROKERS"], "enable.metrics.push": False}
 
 
-def rabbitmq():
+def rabbitmq() -> pika.BlockingConnection:
     return pika.BlockingConnection(pika.URLParameters(os.environ["RABBITMQ_URL"]))
 
 
-def setup():
+def setup() -> None:
     """Create the topic and the queue."""
     admin = AdminClient(kafka())
     if "orders" not in admin.list_topics(timeout=TIMEOUT_SECONDS).topics:
@@ -28,10 +28,10 @@ def setup():
         connection.channel().queue_declare("shipments", durable=True)
 
 
-def order(customer, item, cents):
+def order(customer: str, item: str, cents: int) -> None:
     """Publish an order to Kafka."""
 
-    def check(error, _):
+    def check(error: object, _: object) -> None:
         if error:
             raise KafkaException(error)
 
@@ -41,7 +41,7 @@ def order(customer, item, cents):
         raise SystemExit("Kafka did not confirm the order; check that it is running")
 
 
-def ship():
+def ship() -> None:
     """Wait for the next shipment from RabbitMQ, and print it."""
     with rabbitmq() as connection:
         channel = connection.channel()

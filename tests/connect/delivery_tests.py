@@ -152,7 +152,9 @@ def test_a_process_that_cannot_connect_hands_its_sources_over(app, broker, topic
         assert "--allow-host" in app.wait_for(source, state="failing")["cause"]
     for source in sources:
         eventually(
-            lambda key=source: broker.publish(topic, [Message(None, b'{"n": 1}')]) or app.items("Ledger", key)
+            lambda key=source: (
+                broker.publish(topic, [Message(None, b'{"n": 1}')]) or app.items("Ledger", key)
+            )
         )
 
 

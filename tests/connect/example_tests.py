@@ -9,7 +9,7 @@ import urllib.parse
 import pytest
 
 from kafka_broker import Kafka
-from processes import ROOT, TIMEOUT
+from processes import ROOT, TIMEOUT, eventually
 from rabbitmq_broker import VHOST, RabbitMq
 
 EXAMPLE = ROOT / "examples/kafka-orders"
@@ -56,6 +56,8 @@ def test_orders_from_kafka_become_shipments_in_rabbitmq(kafka, rabbitmq, app):
             case ["exec", "node", "callboard", *arguments]:
                 app.run(*(file if it == "/connectors.yaml" else it for it in arguments))
             case ["kill" | "start" as verb, "connect"]:
+                # A kill before the confirmation would publish the first shipment again.
+                eventually(lambda: app.status("shipments")["counts"]["accepted"])
                 getattr(app.connectors[0], verb)()
             case _:
                 pytest.fail(f"the test has no equivalent of {command}")

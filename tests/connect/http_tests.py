@@ -4,10 +4,12 @@ import base64
 import contextlib
 import hmac
 import json
+import ssl
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
+from http.client import HTTPSConnection
 
 import pytest
 from cloudevents.conversion import to_binary, to_structured
@@ -88,7 +90,37 @@ def test_standard_webhooks_with_rotation_and_replays(app, broker):
     second = signed(new, "b", b"2", now - timedelta(minutes=7))
     second["webhook-signature"] = f"v1a,AAAA v1,AAAA {second['webhook-signature']}"
     assert post(app, b"2", second) == 202
-    assert payloads(app, "in", 2) == [1, 2]
+    svix = {k.replace("webhook-", "svix-"): it for k, it in signed(new, "c", b"3").items()}
+    assert post(app, b"3", svix) == 202
+    assert payloads(app, "in", 3) == [1, 2, 3]
+
+
+def test_a_sender_is_told_when_its_event_is_not_stored(app):
+    app.add_connector()
+    app.apply(sources={"in": {"webhook": {"unauthenticated": True}, "max_pending": 2} | INBOX})
+    assert post(app, b"1", {}, "other") == 404
+    assert post(app, b"1" * (5 << 20), {}) == 413
+    app.run("connectors", "pause", "in")
+    assert post(app, b"1", {}) == 503
+    app.run("connectors", "resume", "in")
+    app.host.kill()
+    assert [post(app, it, {}) for it in (b"2", b"3", b"4")] == [202, 202, 503]
+    app.host.start()
+    eventually(lambda: post(app, b"5", {}) == 202)
+    assert payloads(app, "in", 3) == [2, 3, 5]
+
+
+def test_webhooks_are_served_over_https(app):
+    certs = app.folder / "certs"
+    app.run("certs", certs, "--host", "127.0.0.1")
+    tls = ["--tls-cert", certs / "server.pem", "--tls-key", certs / "server.key"]
+    address = app.add_connector(None, *tls).url.removeprefix("http://")
+    app.apply(sources={"in": {"webhook": {"unauthenticated": True}} | INBOX})
+    context = ssl.create_default_context(cafile=certs / "ca.pem")
+    with contextlib.closing(HTTPSConnection(address, context=context)) as connection:
+        connection.request("POST", "/webhooks/in", b"1", {"event-key": "a"})
+        assert connection.getresponse().status == 202
+    assert payloads(app, "a", 1) == [1]
 
 
 def test_signatures_and_tokens_are_checked_and_not_passed_on(app, broker):

@@ -124,7 +124,7 @@ class Server(Service):
         command = [*java, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file]
         for bits in (256, 512):
             command += ["--add-scram", f"SCRAM-SHA-{bits}=[name=connect,password={PASSWORD}]"]
-        formatted = subprocess.run(command, capture_output=True, text=True)
+        formatted = subprocess.run([*command, "--ignore-formatted"], capture_output=True, text=True)
         assert formatted.returncode == 0, formatted.stderr[-4000:]
         super().__init__(folder / f"kafka-{number}.log", [*java, "kafka.Kafka", file])
         self.ready = lambda: b"Kafka Server started" in self.log_file.read_bytes()
@@ -164,8 +164,9 @@ class Kafka(Broker):
             consumer.close()
         self.service.kill()
 
-    def create(self, name, partitions=4, config=None, replicas=(1,)):
-        assignment = [list(replicas)] * partitions
+    def create(self, name, partitions=4, config=None, replicas=(1,), last=None):
+        """`last` replaces the replicas of the last partition."""
+        assignment = [list(replicas)] * (partitions - 1) + [list(last or replicas)]
         topic = NewTopic(name, partitions, replica_assignment=assignment, config=config or {})
         results(self.admin.create_topics([topic]))
         self.wait_for_partitions(name, partitions)

@@ -126,5 +126,16 @@ def test_source_and_sink_follow_a_new_leader(app, broker, second, name):
     assert app.dead_letters() == []
 
 
+def test_a_partition_without_a_leader_does_not_stop_the_others(app, broker, second, name):
+    broker.create(name, 2, replicas=(1,), last=(2,))
+    app.add_connector(broker, "--allow-host", second.addresses["SASL"])
+    app.apply(sources={"in": broker.source(name, lag_group=False) | contract.LEDGER})
+    second.kill()
+    eventually(lambda: "list the offsets" in str(app.status("in")["last_error"]))
+    broker.publish(name, contract.numbered([1]), partition=0)
+    assert app.wait_for_items("Ledger", "k0") == [1]
+    assert app.wait_for("in", state="failing")["partitions"]["0"]["state"] == "running"
+
+
 class TestPartitions(kafka_source.Partitions):
     pass

@@ -156,6 +156,15 @@ class TestCore(contract.Contract):
         app.host.start()
         assert app.wait_for_items("Ledger", "k0", 30) == list(range(30))
 
+    def test_a_reply_cannot_be_a_command_to_the_server(self, app, broker, topic):
+        app.apply(sources={"in": broker.source(topic) | LEDGER})
+        broker.run(broker.streams.publish(f"{topic}.kept", b"1"))
+        purge = f"$JS.API.STREAM.PURGE.{topic}"
+        broker.run(broker.client.publish(topic, b'{"n": 0}', purge, {"event-key": "k0"}))
+        app.wait_for_items("Ledger", "k0")
+        broker.publish(topic, numbered([1]))
+        assert broker.run(broker.streams.stream_info(topic)).state.messages == 1
+
     def test_messages_beyond_the_buffer_are_counted(self, app, broker, topic):
         app.apply(sources={"in": broker.source(topic) | LEDGER})
         app.node.freeze()

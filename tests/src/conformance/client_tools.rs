@@ -404,6 +404,7 @@ async fn past(fixture: Fixture) -> Check {
 
 fn dead_letter(id: &str) -> DeadLetter {
     DeadLetter {
+        metadata: Default::default(),
         id: id.to_owned(),
         source: Some(counter("from")),
         target: Some(ActorId { r#type: "Gone".to_owned(), ..counter("to") }),
