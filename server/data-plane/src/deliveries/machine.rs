@@ -192,9 +192,11 @@ impl Deliveries {
         self.closing = true;
     }
 
-    /// Retries all waiting queues now, because a host has connected or the cluster has changed.
-    pub fn retry_all(&mut self) {
-        for (_, queue) in std::mem::take(&mut self.pauses) {
+    /// Retries the waiting queues now, because a host of this type has connected. A failed action of another type keeps
+    /// its delay, so that a sink that reconnects often does not use up its attempts.
+    pub fn retry_all(&mut self, hosted: &str) {
+        let may_succeed = |(_, queue): &(Tick, usize)| self.queues.get(*queue).may_need(hosted);
+        for (_, queue) in self.pauses.extract_if(.., may_succeed).collect::<Vec<_>>() {
             self.queues.get_mut(queue).state = State::Ready;
             self.ready.push_back(queue);
         }

@@ -122,9 +122,9 @@ impl DeliveryRunner {
         self.step(cx, |machine, now, fx| machine.poll(now, fx));
     }
 
-    /// Retries waiting deliveries early, because a host has connected.
-    pub(super) fn retry_now(&mut self) {
-        self.machine.retry_all();
+    /// Retries waiting deliveries early, because a host of this type has connected.
+    pub(super) fn retry_now(&mut self, hosted: &str) {
+        self.machine.retry_all(hosted);
     }
 
     /// Stops starting deliveries of outbox rows, because the node is draining.

@@ -24,7 +24,7 @@ pub(super) fn on_offered(executor: &mut Executor, session: &Arc<SessionLink>, of
         differs: false,
     });
     actor_type.compare_offers();
-    executor.deliveries.retry_now();
+    executor.deliveries.retry_now(&offered.definition.name);
     executor.cx.out.add_session(session);
 }
 

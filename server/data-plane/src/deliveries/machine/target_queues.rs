@@ -110,6 +110,12 @@ impl TargetQueue {
         self.attempts > 0 || (is_running && now.millis_after(self.sent_at) > STALLED_AFTER_MS)
     }
 
+    /// Returns true if a new host of this type may let the head succeed.
+    pub(super) fn may_need(&self, hosted: &str) -> bool {
+        !self.has_head_failed
+            || matches!(&self.key.target, Target::Actor(actor) if *actor.actor_type == *hosted)
+    }
+
     /// Returns true if the head is the row with this shard and sequence number.
     pub(super) fn has_head(&self, place: TypeShard, sequence: u64) -> bool {
         self.key.place == place

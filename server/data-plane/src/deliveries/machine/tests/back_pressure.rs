@@ -65,3 +65,20 @@ fn a_cursor_continues_beyond_the_limit_on_dead_letters() {
         assert_eq!(stage.sent().iter().any(|(_, id)| id == "good"), continues, "{actor_type}");
     }
 }
+
+#[test]
+fn a_host_of_another_type_does_not_use_up_the_attempts_of_a_failed_action() {
+    let mut stage = Fixture::new();
+    stage.fresh("a", Some(1), vec![call("b", "bad")]);
+    let (ticket, _) = stage.sent()[0];
+    stage.machine.on_result(
+        ticket,
+        &error(ErrorKind::InvalidArgumentPayload),
+        stage.now,
+        &mut stage.fx,
+    );
+    for (hosted, attempts) in [("sink.out", 0), ("Counter", 1)] {
+        stage.machine.retry_all(hosted);
+        assert_eq!(stage.sent().len(), attempts, "{hosted}");
+    }
+}
