@@ -95,8 +95,9 @@ impl Definition {
             broker::NAMES.into_iter().filter(|name| fields.contains_key(*name)).collect();
         let [broker] = found[..] else {
             return invalid(format!(
-                "expected exactly one of the sections {}",
-                broker::NAMES.join(", ")
+                "expected exactly one of the sections {}, but the settings are {:?}",
+                broker::NAMES.join(", "),
+                fields.keys().collect::<Vec<_>>()
             ));
         };
         let mut section = match fields.remove(broker).unwrap_or_default() {

@@ -17,9 +17,7 @@ pub(crate) enum Error {
     Node(String),
     #[error("the connector crashed, and starts again; see the log of callboard-connect")]
     Panic,
-    #[error(
-        "the connector did not drain in time; the broker delivers the unacknowledged events again"
-    )]
+    #[error("the connector did not drain in time; the unconfirmed events will be sent again")]
     DrainTimeout,
 }
 

@@ -32,7 +32,7 @@ mod tls;
 use std::{io::IsTerminal as _, process::ExitCode, sync::Arc};
 
 use callboard::Host;
-use clap::Parser as _;
+
 use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -52,7 +52,7 @@ type Outcome = Result<(), Box<dyn std::error::Error>>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let options = Options::parse();
+    let options = Options::read();
     let log = tracing_subscriber::fmt()
         .with_env_filter(format!("error,{}", options.log))
         .with_writer(std::io::stderr);

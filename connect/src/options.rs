@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use callboard::Connection;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use tokio::net::TcpListener;
 use tokio_rustls::{
     TlsAcceptor,
@@ -36,10 +37,10 @@ pub(crate) struct Options {
     )]
     listen: String,
     /// PEM file of the certificate with which webhooks are served over HTTPS
-    #[arg(long, env = "CALLBOARD_CONNECT_TLS_CERT", value_name = "FILE", requires = "tls_key")]
+    #[arg(long, env = "CALLBOARD_CONNECT_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// PEM file of the private key for --tls-cert
-    #[arg(long, env = "CALLBOARD_CONNECT_TLS_KEY", value_name = "FILE", requires = "tls_cert")]
+    #[arg(long, env = "CALLBOARD_CONNECT_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
     /// Address for /healthz, /readyz and /metrics
     #[arg(
@@ -73,6 +74,20 @@ async fn bind(flag: &str, address: &str) -> Result<TcpListener, String> {
 }
 
 impl Options {
+    /// Parses the command line. Variables are read as the SDKs read them: blank means unset, and quotes are removed.
+    pub(crate) fn read() -> Self {
+        let command = Self::command().mut_args(|option| {
+            let Some(name) = option.get_env().and_then(|name| name.to_str()) else { return option };
+            match callboard::raw::variable(name) {
+                clean if clean == std::env::var(name).ok() => option,
+                // Clap needs a static default, and this runs once.
+                Some(clean) => option.env(None).default_value(&*clean.leak()),
+                None => option.env(None),
+            }
+        });
+        Self::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    }
+
     pub(crate) fn connection(&self) -> Connection {
         self.server.iter().fold(Connection::from_env(), Connection::servers)
     }
@@ -87,8 +102,10 @@ impl Options {
     }
 
     fn tls(&self) -> Result<Option<TlsAcceptor>, String> {
-        let Some((certificate, key)) = self.tls_cert.as_ref().zip(self.tls_key.as_ref()) else {
-            return Ok(None);
+        let (certificate, key) = match (&self.tls_cert, &self.tls_key) {
+            (None, None) => return Ok(None),
+            (Some(certificate), Some(key)) => (certificate, key),
+            _ => return Err("HTTPS needs both --tls-cert and --tls-key".into()),
         };
         let chain = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
         let chain =

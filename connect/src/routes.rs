@@ -38,9 +38,10 @@ pub(crate) async fn public(process: Arc<Process>, request: Request<Incoming>) ->
 
 pub(crate) async fn admin(process: Arc<Process>, request: Request<Incoming>) -> Response<Bytes> {
     match request.uri().path() {
-        "/readyz" if !process.is_connected() => {
-            text(StatusCode::SERVICE_UNAVAILABLE, "not connected to Callboard")
-        }
+        "/readyz" if !process.is_connected() => text(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "Callboard is unreachable, or has denied a request; see the log",
+        ),
         "/readyz" | "/healthz" => text(StatusCode::OK, "ok"),
         "/metrics" => match metrics::render(&process) {
             Ok(metrics) => text(StatusCode::OK, &metrics),

@@ -89,8 +89,9 @@ impl Router {
         if !settings.filter.iter().filter(on_body).all(|it| it.matches(event, Some(&body))) {
             return Ok(None);
         }
+        let payload = Some(body.argument()?);
         let key = if self.is_keyed { self.key(event, &body)? } else { String::new() };
-        let payload = Some(body.into_payload(self.input.as_ref())?);
+
         let metadata = metadata::of(&self.source, event, self.bridge.as_deref())?;
         Ok(Some(match (settings.actor_type.clone(), settings.action.clone()) {
             (Some(r#type), Some(action)) => {
@@ -102,6 +103,31 @@ impl Router {
                 Output::Publish(Broadcast { channel, payload, metadata })
             }
         }))
+    }
+
+    /// Checks the settings against the action's protobuf message. A mistake would reject or drop every event.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        let (Some(input), settings) = (&self.input, &self.settings) else { return Ok(()) };
+        let name = input.full_name();
+        // A wrapper type, such as `StringValue`, is a string in JSON.
+        if matches!(settings.format, Format::Text | Format::Bytes)
+            && !name.starts_with("google.protobuf.")
+        {
+            return Err(format!(
+                "the action takes a {name}, so format must be auto, json or protobuf"
+            ));
+        }
+        let mut selectors = settings
+            .filter
+            .iter()
+            .map(|it| &it.selector)
+            .chain([&settings.key])
+            .chain(&settings.id);
+        let unknown = selectors
+            .find(|it| matches!(it, Selector::Field(path) if !payload::has_path(input, path)));
+        unknown.map_or(Ok(()), |selector| {
+            Err(format!("{selector} does not exist in {name}, which the action takes"))
+        })
     }
 
     /// Returns true if this bridge has published the event itself.

@@ -30,7 +30,8 @@ use crate::{
     task::Task,
 };
 
-const ACTION: &str = "emit";
+/// The second spelling is that of a proto method, through which typed actors emit protobuf.
+const ACTIONS: [&str; 2] = ["emit", "Emit"];
 /// The maximum number of events that one sink sends concurrently. A pool's size cannot change after its registration.
 const CONCURRENCY: u32 = 128;
 /// The events that may wait at each instance. Each one occupies a delivery slot of a node, which other actors need too.
@@ -98,12 +99,16 @@ async fn serve(task: &Task, handler: Arc<dyn Handler>) -> Result<Host> {
         pause_max_ms: PAUSE_MAX_MS,
         ..RetryPolicy::default()
     };
-    let emit = ActionDefinition { internal: true, retry: Some(retry), ..actors::action(ACTION) };
+    let emit = |name| ActionDefinition {
+        internal: true,
+        retry: Some(retry.clone()),
+        ..actors::action(name)
+    };
     let pool = ActorTypeDefinition {
         durability: Durability::Volatile.into(),
         pool_max: CONCURRENCY,
         mailbox_limit: MAILBOX_LIMIT,
-        ..actors::actor_type(&type_name(task), Kind::Pooled, vec![emit])
+        ..actors::actor_type(&type_name(task), Kind::Pooled, ACTIONS.map(emit).into())
     };
     let registration = Registration {
         system: task.connector.system.clone(),
@@ -173,7 +178,7 @@ struct Emitter {
 impl Handler for Emitter {
     fn run(&self, input: TurnInput) -> BoxFuture<'_, TurnOutput> {
         Box::pin(async move {
-            let result = if input.handle.turn().action == ACTION {
+            let result = if ACTIONS.contains(&&*input.handle.turn().action) {
                 self.emit(&input.handle).await
             } else {
                 Ok(())

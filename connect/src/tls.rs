@@ -14,7 +14,7 @@ use crate::{
 
 /// TLS settings, in PEM format. `tls: true` is short for a section without settings.
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "true, false, or a section with ca, certificate or key")]
 pub(crate) struct Tls {
     /// The certificates to trust instead of those of the operating system.
     pub(crate) ca: Option<Text>,

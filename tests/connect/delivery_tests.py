@@ -53,7 +53,7 @@ def test_a_failing_actor_holds_up_other_keys_only_at_the_limit(app, broker, topi
     broker.publish(topic, failing)
     assert "Ledger/stuck" in app.wait_for("in", state="waiting", pending=4000)["cause"]
     eventually(lambda: app.status("in")["partitions"]["0"]["stalled_seconds"] > 0)
-    assert app.status("in")["lag"] > 1900
+    eventually(lambda: app.status("in")["lag"] > 1900)
 
 
 def test_ids_are_shared_by_processes_and_survive_restarts(app):

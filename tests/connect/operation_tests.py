@@ -112,6 +112,13 @@ def test_a_toml_file_from_windows_is_applied(app):
     assert describe(app)["definition"]["channel"] == "żółć"
 
 
+def test_variables_may_be_blank_or_quoted(app):
+    names = ("TLS_CERT", "LOG", "ALLOW_CLOUD_IDENTITY", "ALLOW_HOSTS")
+    env = {f"CALLBOARD_CONNECT_{name}": "" for name in names}
+    connector = app.add_connector(env=env | {"CALLBOARD_CONNECT_LOG_FORMAT": '"json" '})
+    assert json.loads(connector.log().splitlines()[0])["level"] == "INFO"
+
+
 def test_the_commands_say_when_no_process_is_running(app):
     result = app.try_apply(sources={"in": WEBHOOK})
     assert (result.returncode, "start callboard-connect" in result.stderr) == (4, True)

@@ -50,7 +50,7 @@ pub(crate) struct ApplyArgs {
     path: Option<PathBuf>,
     #[arg(short, long, hide = true, conflicts_with = "path")]
     file: Option<PathBuf>,
-    /// Check the definitions and show what would change, without storing them or connecting to a broker
+    /// Check the settings, hosts and secrets, and show what would change. Does not check brokers or actions
     #[arg(long)]
     dry_run: bool,
     /// Return as soon as the definitions are stored
@@ -128,10 +128,10 @@ impl ApplyArgs {
         let service = Service::connect(global).await?;
         let action = if self.dry_run { "check" } else { "apply" };
         let changes: Vec<Applied> = service.call(action, &request).await?;
-        let output: Vec<_> = changes.iter().map(ChangeOutput).collect();
+        let output: Vec<_> = changes.iter().map(|change| ChangeOutput { change, action }).collect();
         global.printer().list(&output, false)?;
         if self.dry_run {
-            global.reporter().note("the definitions are valid; nothing was changed");
+            global.reporter().note("the settings, hosts and secrets are valid; brokers and actions were not checked, and nothing was changed");
         } else if !self.no_wait {
             service.wait_for(&changes, action).await?;
         }
@@ -155,6 +155,6 @@ impl NameArgs {
         if !self.no_wait {
             service.wait_for(std::slice::from_ref(&change), action).await?;
         }
-        Ok(global.printer().one(&ChangeOutput(&change))?)
+        Ok(global.printer().one(&ChangeOutput { change: &change, action })?)
     }
 }

@@ -34,7 +34,7 @@ use crate::{
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 const TIMEOUT_MAX: Duration = Duration::from_secs(120);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
+
 /// A response's body is read only so that the connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 const IDLE_CONNECTIONS_MAX: usize = 64;
@@ -169,5 +169,5 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
         let time = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
         time.as_secs().checked_sub(standard::unix_seconds())
     })?;
-    (seconds > 0).then(|| Duration::from_secs(seconds).min(RETRY_AFTER_MAX))
+    (seconds > 0).then(|| Duration::from_secs(seconds))
 }

@@ -37,10 +37,13 @@ pub(crate) enum Format {
 }
 
 /// A payload with its decoded value.
+#[derive(Default)]
 pub(super) struct Body {
     payload: Payload,
     json: Option<Json>,
     message: Option<DynamicMessage>,
+    /// Why the JSON is not the action's message. A filter may still exclude such an event.
+    mismatch: Option<String>,
 }
 
 fn check_size(bytes: usize) -> Result<(), Rejection> {
@@ -91,12 +94,28 @@ impl Body {
                 .map_err(|error| format!("the payload is not UTF-8 text: {error}"))
                 .and_then(string),
         }
+        .map(|body| body.converted(input))
         .map_err(Rejection::not_decodable)
+    }
+
+    /// Converts JSON for a protobuf action, so that a field has the same name and value in both forms.
+    fn converted(mut self, input: Option<&MessageDescriptor>) -> Self {
+        let Some((input, json)) = input.zip(self.json.as_ref()) else { return self };
+        let type_url = input.full_name().to_owned();
+        match callboard_schema::json::read_message(input, json.clone()) {
+            Ok(message) => {
+                let data = message.encode_to_vec().into();
+                self.payload = Payload { content_type: PROTOBUF.into(), type_url, data };
+                self.message = Some(message);
+            }
+            Err(error) => self.mismatch = Some(format!("the JSON is not a {type_url}: {error}")),
+        }
+        self
     }
 
     fn json(data: &Bytes) -> Result<Self, String> {
         if data.is_empty() {
-            return Ok(Self { payload: Payload::default(), json: None, message: None });
+            return Ok(Self::default());
         }
         let invalid = |error: &dyn std::fmt::Display| {
             format!(
@@ -112,7 +131,7 @@ impl Body {
         Ok(Self {
             payload: Payload { content_type: JSON.into(), type_url: String::new(), data },
             json,
-            message: None,
+            ..Self::default()
         })
     }
 
@@ -130,29 +149,17 @@ impl Body {
             message.map_err(|error| format!("the payload is not a {type_url}: {error}"))?;
         Ok(Self {
             payload: Payload { content_type: PROTOBUF.into(), type_url, data },
-            json: None,
             message,
+            ..Self::default()
         })
     }
 
     /// Returns the argument. Its bytes are those of the event, unless JSON must be converted for a protobuf action.
-    pub(super) fn into_payload(
-        self,
-        input: Option<&MessageDescriptor>,
-    ) -> Result<Payload, Rejection> {
-        let mut payload = self.payload;
-        if let Some((input, json)) = input.zip(self.json) {
-            let type_url = input.full_name().to_owned();
-            let message = callboard_schema::json::read_message(input, json).map_err(|error| {
-                Rejection::not_decodable(format!("the JSON is not a {type_url}: {error}"))
-            })?;
-            payload = Payload {
-                content_type: PROTOBUF.into(),
-                type_url,
-                data: message.encode_to_vec().into(),
-            };
+    pub(super) fn argument(&self) -> Result<Payload, Rejection> {
+        match &self.mismatch {
+            Some(cause) => Err(Rejection::not_decodable(cause.clone())),
+            None => check_size(self.payload.data.len()).map(|()| self.payload.clone()),
         }
-        check_size(payload.data.len()).map(|()| payload)
     }
 
     /// Returns true if a field has a value of any type.
@@ -179,6 +186,11 @@ impl Body {
 
     fn json_field(&self, path: &[String]) -> Option<&Json> {
         path.iter().try_fold(self.json.as_ref()?, |value, name| match value {
+            // Without this, a filter would silently drop a message that has the other spelling and one bad field.
+            Json::Object(fields) if self.mismatch.is_some() => {
+                let plain = |name: &str| name.replace('_', "").to_lowercase();
+                fields.iter().find(|(other, _)| plain(other) == plain(name)).map(|(_, value)| value)
+            }
             Json::Object(fields) => fields.get(name),
             Json::Array(items) => items.get(name.parse::<usize>().ok()?),
             _ => None,
@@ -186,10 +198,26 @@ impl Body {
     }
 }
 
+/// Returns true if messages of this type can have a field with this path.
+pub(super) fn has_path(descriptor: &MessageDescriptor, path: &[String]) -> bool {
+    let Some(field) = path.first().and_then(|name| find_field(descriptor, name)) else {
+        return false;
+    };
+    let kind = match field.kind().as_message() {
+        Some(entry) if field.is_map() => entry.map_entry_value_field().kind(),
+        _ => field.kind(),
+    };
+    let rest = path.get(1 + usize::from(field.is_list() || field.is_map())..).unwrap_or_default();
+    rest.is_empty() || kind.as_message().is_some_and(|inner| has_path(inner, rest))
+}
+
+fn find_field(descriptor: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
+    descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name))
+}
+
 fn message_field(message: &DynamicMessage, path: &[String]) -> Option<(FieldDescriptor, Value)> {
     let ((name, rest), descriptor) = (path.split_first()?, message.descriptor());
-    let field =
-        descriptor.get_field_by_name(name).or_else(|| descriptor.get_field_by_json_name(name))?;
+    let field = find_field(&descriptor, name)?;
     if field.supports_presence() && !message.has_field(&field) {
         return None;
     }

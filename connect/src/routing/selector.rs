@@ -141,7 +141,7 @@ impl KeyFormat {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "serde_json::Map<String, Value>")]
 pub(crate) struct Condition {
-    selector: Selector,
+    pub(super) selector: Selector,
     test: Test,
 }
 

@@ -122,7 +122,7 @@ fn a_protobuf_action_takes_binary_messages_and_json() {
     for sent in [
         order,
         &format!("\0\0\0\0\x07\x02\x02{order}"),
-        r#"{"buyer": {"buyerId": "5"}, "kind": "PAID"}"#,
+        r#"{"buyer": {"buyer_id": "5"}, "kind": 1}"#,
     ] {
         let call = route(&router, event(sent)).unwrap();
         assert_eq!(
@@ -132,6 +132,7 @@ fn a_protobuf_action_takes_binary_messages_and_json() {
     }
     assert_eq!(key(&router, event("\x10\x01")), "EVENT_WITHOUT_KEY");
     assert_eq!(key(&router, event("\x0a\x7f")), "EVENT_NOT_DECODABLE");
+    assert_eq!(key(&router, event(r#"{"kind": "PAID", "new": 1}"#)), "EVENT_NOT_DECODABLE");
     assert_eq!(key(&router, event(r#"{"another": "schema"}"#)), "filtered");
 }
 

@@ -130,6 +130,7 @@ impl Watcher {
             self.router.input = descriptors.and_then(|it| it.pool().get_message_by_name(&input.1));
             self.input = input;
         }
+        self.router.check().map_err(Error::Definition)?;
         self.router.is_keyed = !matches!(definition.kind(), pb::Kind::Named | pb::Kind::Pooled);
         Ok((!has_host).then_some(Obstacle { can_store: true, ..no_host }))
     }

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use callboard_connect_api::{Applied, Connector, Kind, State, Status};
+use callboard_connect_api::{Applied, Change, Connector, Kind, State, Status};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -12,18 +12,31 @@ use crate::output::{self, Printable};
 const LISTED_ERROR_CHARS_MAX: usize = 90;
 
 #[derive(Serialize)]
-pub(super) struct ChangeOutput<'a>(pub(super) &'a Applied);
+pub(super) struct ChangeOutput<'a> {
+    #[serde(flatten)]
+    pub(super) change: &'a Applied,
+    pub(super) action: &'a str,
+}
 
 impl Printable for ChangeOutput<'_> {
     const KIND: &'static str = "ConnectorChange";
     const COLUMNS: &'static [&'static str] = &["CONNECTOR", "CHANGE"];
 
     fn cells(&self) -> Vec<String> {
-        vec![self.name(), format!("{:?}", self.0.change).to_lowercase()]
+        let change = match (self.change.change, self.action) {
+            (Change::Created, _) => "created",
+            (Change::Unchanged, _) => "unchanged",
+            (Change::Deleted, _) => "deleted",
+            (Change::Updated, "pause") => "paused",
+            (Change::Updated, "resume") => "resumed",
+            (Change::Updated, "seek") => "moved",
+            (Change::Updated, _) => "updated",
+        };
+        vec![self.name(), change.into()]
     }
 
     fn name(&self) -> String {
-        self.0.name.clone()
+        self.change.name.clone()
     }
 }
 
@@ -139,7 +152,7 @@ impl Printable for ConnectorOutput {
         let listed = Self::COLUMNS.iter().copied().zip(self.cells()).take(Self::COLUMNS.len() - 1);
         let events = format!(
             "{accepted} accepted, {filtered} filtered, {duplicates} duplicates, {dead_letters} rejected, \
-             {missed} missed"
+             {missed} missed since the processes started"
         );
         let details = [
             ("events", events),

@@ -38,8 +38,12 @@ fn documents(text: &str, is_toml: bool) -> Result<Vec<Value>, String> {
         Err(_) => {
             // With YAML 1.1's booleans, a filter on the country NO would compare with false.
             let options = serde_saphyr::options! { strict_booleans: true, with_snippet: false };
-            serde_saphyr::from_multiple_with_options(text, options)
-                .map_err(|error| format!("not valid YAML: {error}"))
+            serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
+                format!(
+                    "not valid YAML: {}",
+                    error.render_with_formatter(&serde_saphyr::UserMessageFormatter)
+                )
+            })
         }
     }
 }

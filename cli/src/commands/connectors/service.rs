@@ -103,6 +103,13 @@ impl<'a> Service<'a> {
                         tokio::time::sleep(POLL_INTERVAL).await;
                         continue;
                     }
+                    Progress::Pending if problems.is_empty() => {
+                        let text = format!(
+                            "the change is stored, but {name} has not applied it within the timeout"
+                        );
+                        return Err(Failure::new(Exit::Deadline, "DEADLINE_EXCEEDED", text)
+                            .advice("check its state with `callboard connectors list`"));
+                    }
                     Progress::Pending => problems
                         .push(format!("{name} has not applied the change within the timeout")),
                     Progress::SeekRejected(cause) => {

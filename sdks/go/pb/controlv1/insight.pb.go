@@ -85,7 +85,9 @@ type GetOutboxResponse struct {
 	// The target with the most side effects, as TYPE/KEY or #CHANNEL.
 	Busiest string `protobuf:"bytes,3,opt,name=busiest,proto3" json:"busiest,omitempty"`
 	// True if the store may have side effects that the node has not counted yet.
-	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// One target whose action has failed and will be retried, or empty if there is none.
+	Failing       string `protobuf:"bytes,5,opt,name=failing,proto3" json:"failing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -146,6 +148,13 @@ func (x *GetOutboxResponse) GetIncomplete() bool {
 		return x.Incomplete
 	}
 	return false
+}
+
+func (x *GetOutboxResponse) GetFailing() string {
+	if x != nil {
+		return x.Failing
+	}
+	return ""
 }
 
 // The request for GetActivity.
@@ -1342,13 +1351,14 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\n" +
 	"\"callboard/control/v1/insight.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"=\n" +
 	"\x10GetOutboxRequest\x12)\n" +
-	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\"Y\n" +
+	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\"j\n" +
 	"\x11GetOutboxResponse\x12\x0e\n" +
 	"\x06moving\x18\x01 \x03(\r\x12\x0f\n" +
 	"\astalled\x18\x02 \x03(\r\x12\x0f\n" +
 	"\abusiest\x18\x03 \x01(\t\x12\x12\n" +
 	"\n" +
-	"incomplete\x18\x04 \x01(\b\"2\n" +
+	"incomplete\x18\x04 \x01(\b\x12\x0f\n" +
+	"\afailing\x18\x05 \x01(\t\"2\n" +
 	"\x12GetActivityRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\"\x84\x01\n" +

@@ -42,6 +42,7 @@ class GetOutboxResponse(_message.Message):
     STALLED_FIELD_NUMBER: _typing.Literal[2]
     BUSIEST_FIELD_NUMBER: _typing.Literal[3]
     INCOMPLETE_FIELD_NUMBER: _typing.Literal[4]
+    FAILING_FIELD_NUMBER: _typing.Literal[5]
     @_builtins.property
     def moving(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The numbers of side effects for the targets that are making progress."""
@@ -54,6 +55,8 @@ class GetOutboxResponse(_message.Message):
     """The target with the most side effects, as TYPE/KEY or #CHANNEL."""
     incomplete: _builtins.bool
     """True if the store may have side effects that the node has not counted yet."""
+    failing: _builtins.str
+    """One target whose action has failed and will be retried, or empty if there is none."""
     def __init__(
         self,
         *,
@@ -61,6 +64,7 @@ class GetOutboxResponse(_message.Message):
         stalled: _abc.Iterable[_builtins.int] | None = ...,
         busiest: _builtins.str | None = ...,
         incomplete: _builtins.bool | None = ...,
+        failing: _builtins.str | None = ...,
     ) -> None: ...
 
 
