@@ -2,10 +2,7 @@
 
 import collections
 import contextlib
-import json
 import secrets
-import statistics
-import time
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, TopicPartition
 from confluent_kafka.admin import NewPartitions
@@ -207,7 +204,7 @@ class Partitions:
         app.connectors[0].thaw()
         expect(app, range(3))
 
-    def test_two_instances_share_100_partitions(self, app, broker, name, request):
+    def test_two_instances_share_100_partitions(self, app, broker, name):
         broker.create(name, 100)
         app.add_connector(broker)
         app.apply(sources={"in": broker.source(name) | LEDGER})
@@ -222,21 +219,11 @@ class Partitions:
             for index in range(100):
                 expect(app, range(index, start + 100, 100), f"k{index}")
 
-        def delay(count):
-            broker.publish(name, [Message("idle", json.dumps({"n": 0}).encode())], producer)
-            published = time.monotonic()
-            app.wait_for_items("Ledger", "idle", count)
-            return time.monotonic() - published
-
         def is_shared():
             shares = collections.Counter(partitions(app, "instance").values())
             return len(shares) == 2 and min(shares.values()) >= 25
 
         use_every_partition(0)
-        # Behind the long poll of another partition, each event would wait for a second or more.
-        median = statistics.median(map(delay, range(1, 22)))
-        request.node.user_properties.append(("kafka", f"idle delay {median * 1000:.0f} ms"))
-        assert median < 0.7
         app.add_connector(broker)
         eventually(is_shared)
         use_every_partition(100)

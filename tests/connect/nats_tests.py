@@ -156,14 +156,14 @@ class TestCore(contract.Contract):
         app.host.start()
         assert app.wait_for_items("Ledger", "k0", 30) == list(range(30))
 
-    def test_a_reply_cannot_be_a_command_to_the_server(self, app, broker, topic):
+    def test_a_reply_is_not_sent_to_a_system_subject(self, app, broker, topic):
         app.apply(sources={"in": broker.source(topic) | LEDGER})
-        broker.run(broker.streams.publish(f"{topic}.kept", b"1"))
-        purge = f"$JS.API.STREAM.PURGE.{topic}"
-        broker.run(broker.client.publish(topic, b'{"n": 0}', purge, {"event-key": "k0"}))
+        bucket = broker.run(broker.streams.create_key_value(bucket=topic))
+        broker.run(bucket.put("a", b"kept"))
+        broker.run(broker.client.publish(topic, b'{"n": 0}', f"$KV.{topic}.a", {"event-key": "k0"}))
         app.wait_for_items("Ledger", "k0")
         broker.publish(topic, numbered([1]))
-        assert broker.run(broker.streams.stream_info(topic)).state.messages == 1
+        assert broker.run(bucket.get("a")).value == b"kept"
 
     def test_messages_beyond_the_buffer_are_counted(self, app, broker, topic):
         app.apply(sources={"in": broker.source(topic) | LEDGER})

@@ -103,6 +103,7 @@ impl Endpoint {
         };
         let invalid =
             |cause| (StatusCode::BAD_REQUEST, format!("the CloudEvent is not valid: {cause}"));
+        // A signed id takes precedence, because a replayed request can change the other headers.
         match media_type(text(headers, "content-type").unwrap_or_default()).as_str() {
             "application/cloudevents+json" => cloudevents::structured(&event, request.body())
                 .map(|event| vec![Event { id: signed_id.or(event.id), ..event }])
@@ -118,7 +119,7 @@ impl Endpoint {
                 if headers.contains_key("ce-specversion") {
                     event = cloudevents::binary(event).map_err(invalid)?;
                 }
-                // A replayed request can change any header that the signature does not cover.
+
                 Ok(vec![Event { id: signed_id.or(event.id), ..event }])
             }
         }

@@ -159,8 +159,8 @@ impl Writer {
             Err(rejection) => {
                 task.monitor().error(&dead_letter::describe(&task.name, &event, &rejection));
                 let calls = dead_letter::calls(&self.cursor, router, event, &rejection, is_log);
-                // The parts may be committed separately, so each needs an id of its own. The event's id stays unused unless a
-                // retry can deliver the dead letter, so that the producer can send a corrected event.
+                // The parts may be committed separately, so each needs an id of its own. The event's id stays unused
+                // unless a retry can deliver the dead letter, so that the producer can send a corrected event.
                 let can_retry = calls.iter().all(dead_letter::can_route_again);
                 let id_of = |part| {
                     id.clone().map(|id| if can_retry { id } else { format!("{id}\0{part}") })

@@ -96,7 +96,7 @@ impl Subscription {
             && let Some(mut message) = buffer.messages.pop_front()
         {
             buffer.bytes -= message.length;
-            // The publisher chooses this subject. On a system subject, an empty message can be a command, such as a purge.
+            // The publisher chooses this subject. On a system subject, an empty message can overwrite a stored value.
             let reply = message
                 .reply
                 .take()
