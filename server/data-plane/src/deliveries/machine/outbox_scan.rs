@@ -225,8 +225,10 @@ impl Deliveries {
             !is_blocked && (!self.is_memory_at(100) || self.evict_paused_queue(&key, now));
         let Some(shard) = self.shards.get_mut(&place) else { return false };
         if !has_capacity {
+            // A queue starts a scan when it becomes empty. Topping it up earlier would read a long backlog over and over.
+            let is_queued = is_blocked && self.queues.find(&key).is_some();
+            let at = now.tick.plus_millis(if is_queued { SCAN_PAUSE_MS.1 } else { shard.pause_ms });
             *shard.absent.entry(key).or_default() += 1;
-            let at = now.tick.plus_millis(shard.pause_ms);
             shard.again_at = shard.again_at.min(at);
             self.schedule_check(at, now);
             return false;

@@ -17,6 +17,8 @@ fn the_depth_of_an_outbox_includes_rows_that_are_only_in_the_store() {
         OutboxDepth { moving: vec![1], stalled: vec![300], busiest, ..OutboxDepth::default() };
     assert_eq!(depth(&stage), expected);
     stage.sent();
+    assert!(stage.reads().is_empty(), "a queue that still has rows needs no scan");
+    stage.machine.reload(SHARD, stage.now, &mut stage.fx);
     assert_eq!((stage.reads().len(), depth(&stage)), (1, expected), "also during a scan");
     stage.machine.close(SHARD);
     stage.open();
