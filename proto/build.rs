@@ -10,6 +10,7 @@ const FILES: &[&str] = &[
     "callboard/control/v1/control.proto",
     "callboard/control/v1/data.proto",
     "callboard/control/v1/dead_letters.proto",
+    "callboard/control/v1/demand.proto",
     "callboard/control/v1/evolution.proto",
     "callboard/control/v1/insight.proto",
     "callboard/control/v1/node.proto",
