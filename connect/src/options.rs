@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use callboard::Connection;
+use callboard_http::Listener;
 use clap::{CommandFactory as _, FromArgMatches as _};
 use tokio::net::TcpListener;
 use tokio_rustls::{
@@ -13,7 +14,7 @@ use tokio_rustls::{
     },
 };
 
-use crate::{listener::Listener, policy::Policy, tls};
+use crate::{listener::LIMITS, policy::Policy, tls};
 
 /// Move events between brokers and Callboard actors
 ///
@@ -94,10 +95,18 @@ impl Options {
 
     /// Returns the listeners for webhooks and for health checks.
     pub(crate) async fn listeners(&self) -> Result<(Listener, Listener), String> {
-        let public = Listener { socket: bind("--listen", &self.listen).await?, tls: self.tls()? };
+        let public = Listener {
+            socket: bind("--listen", &self.listen).await?,
+            tls: self.tls()?,
+            limits: LIMITS,
+        };
         Ok((
             public,
-            Listener { socket: bind("--admin-listen", &self.admin_listen).await?, tls: None },
+            Listener {
+                socket: bind("--admin-listen", &self.admin_listen).await?,
+                tls: None,
+                limits: LIMITS,
+            },
         ))
     }
 

@@ -1,8 +1,9 @@
 //! Signs requests to an endpoint, following the Standard Webhooks specification.
 
-use std::{fmt, time::UNIX_EPOCH};
+use std::fmt;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use callboard_http::signature::{self, signatures};
 use http::{HeaderMap, HeaderValue};
 use ring::hmac;
 
@@ -45,22 +46,11 @@ impl Secret {
     /// Adds the signature headers for a request with this body.
     pub(crate) fn sign(&self, headers: &mut HeaderMap, body: &[u8]) {
         let id = format!("msg_{:032x}", rand::random::<u128>());
-        let seconds = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let seconds = signature::unix_seconds().to_string();
         let header = |text: String| HeaderValue::try_from(text).expect("the text is ASCII");
-        headers.insert("webhook-signature", header(self.signatures(&id, seconds, body)));
-        headers.insert("webhook-id", header(id));
-        headers.insert("webhook-timestamp", seconds.into());
-    }
-
-    fn signatures(&self, id: &str, seconds: u64, body: &[u8]) -> String {
-        let prefix = format!("{id}.{seconds}.");
-        let signatures = self.keys.iter().map(|key| {
-            let mut mac = hmac::Context::with_key(key);
-            mac.update(prefix.as_bytes());
-            mac.update(body);
-            format!("v1,{}", BASE64_STANDARD.encode(mac.sign()))
-        });
-        signatures.collect::<Vec<_>>().join(" ")
+        headers.insert(signature::SIGNATURE, header(signatures(&self.keys, &id, &seconds, body)));
+        headers.insert(signature::ID, header(id));
+        headers.insert(signature::TIMESTAMP, header(seconds));
     }
 }
 
@@ -96,7 +86,10 @@ mod tests {
     fn both_forms_of_a_key_give_the_signature_that_openssl_computes() {
         let secret = Secret::parse("0123456789abcdef, whsec_MDEyMzQ1Njc4OWFiY2RlZg==").unwrap();
         let expected = "v1,iNp3YIHkefQPpzfKvZUCtkIYugSm4UIVh611quU/L+M=";
-        assert_eq!(secret.signatures("msg_1", 17, b"{}"), format!("{expected} {expected}"));
+        assert_eq!(
+            signatures(&secret.keys, "msg_1", "17", b"{}"),
+            format!("{expected} {expected}")
+        );
     }
 
     #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use callboard_http::signature;
 use http::{HeaderMap, header::RETRY_AFTER};
 use parking_lot::Mutex;
 use reqwest::{Client, Response, redirect};
@@ -19,10 +20,7 @@ use tokio_rustls::{TlsConnector, rustls::ClientConfig};
 use url::Url;
 
 use self::request::{CloudEvents, Target};
-use super::{
-    Connect, Context, SendError, Sink,
-    webhook::standard::{self, Secrets},
-};
+use super::{Connect, Context, SendError, Sink, webhook::standard::Secrets};
 use crate::{
     error::{Error, Result, with_causes},
     event::Outgoing,
@@ -167,7 +165,7 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
     let seconds = text.parse().ok().or_else(|| {
         let time = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
-        time.as_secs().checked_sub(standard::unix_seconds())
+        time.as_secs().checked_sub(signature::unix_seconds())
     })?;
     (seconds > 0).then(|| Duration::from_secs(seconds))
 }

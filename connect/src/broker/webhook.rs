@@ -5,6 +5,7 @@ mod cloudevents;
 pub(super) mod standard;
 
 use bytes::Bytes;
+use callboard_http::signature;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use serde_json::Value;
 
@@ -53,7 +54,7 @@ const CONFIDENTIAL: [&str; 17] = [
 ];
 /// These are confidential only as whole words, unlike in `author` and `assignee`.
 const CONFIDENTIAL_WORDS: [&str; 2] = ["auth", "sig"];
-const ID_HEADERS: [&str; 3] = [standard::ID, "idempotency-key", event::ID];
+const ID_HEADERS: [&str; 3] = [signature::ID, "idempotency-key", event::ID];
 /// The limit for the headers that are passed on. Every event of a batch has a copy of them.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 

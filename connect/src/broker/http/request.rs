@@ -1,5 +1,6 @@
 //! Builds the URL and the headers of an HTTP sink's requests.
 
+use callboard_http::signature;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use ring::hmac;
@@ -8,10 +9,7 @@ use url::Url;
 
 use super::Settings;
 use crate::{
-    broker::{
-        SendError,
-        webhook::{TRANSPORT_HEADERS, standard},
-    },
+    broker::{SendError, webhook::TRANSPORT_HEADERS},
     error::{Error, Result},
     event::{self, Outgoing},
     policy::{Policy, Text},
@@ -81,7 +79,7 @@ impl Target {
         let mut own = vec![
             ("idempotency-key", event.id.as_str()),
             (event::ID, &event.id),
-            (standard::ID, &event.id),
+            (signature::ID, &event.id),
             (event::KEY, &event.key),
             ("content-type", &event.content_type),
         ];
@@ -101,11 +99,11 @@ impl Target {
             add(name, value)?;
         }
         if !self.keys.is_empty() {
-            let time = standard::unix_seconds().to_string();
-            add(standard::TIMESTAMP, &time)?;
+            let time = signature::unix_seconds().to_string();
+            add(signature::TIMESTAMP, &time)?;
             add(
-                standard::SIGNATURE,
-                &standard::signatures(&self.keys, &event.id, &time, &event.payload),
+                signature::SIGNATURE,
+                &signature::signatures(&self.keys, &event.id, &time, &event.payload),
             )?;
         }
         headers.extend(self.headers.clone());

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use base64::Engine as _;
+use callboard_http::signature;
 use http::{HeaderMap, HeaderName};
 use ring::{digest, hmac};
 use serde::Deserialize;
 
 use super::{
-    standard::{self, BASE64, Secrets},
+    standard::{BASE64, Secrets},
     text,
 };
 use crate::{
@@ -154,8 +155,8 @@ impl Authenticator {
                         required(&name.replace("webhook-", "svix-")).or(Err(error))
                     })
                 };
-                let (id, time) = (required(standard::ID)?, required(standard::TIMESTAMP)?);
-                let sent = required(standard::SIGNATURE)?
+                let (id, time) = (required(signature::ID)?, required(signature::TIMESTAMP)?);
+                let sent = required(signature::SIGNATURE)?
                     .split(' ')
                     .filter_map(|it| it.strip_prefix("v1,"));
                 check_signature(keys, &[id, time], body, sent, Encoding::Base64)?;
@@ -193,7 +194,7 @@ fn check_signature<'a>(
     encoding: Encoding,
 ) -> Result<(), String> {
     let sent: Vec<_> = sent.take(SIGNATURES_MAX).filter_map(|it| encoding.decode(it)).collect();
-    let mut valid = keys.iter().map(|key| standard::sign(key, fields, body));
+    let mut valid = keys.iter().map(|key| signature::sign(key, fields, body));
     let matches = valid.any(|valid| sent.iter().any(|sent| is_same(valid.as_ref(), sent)));
     matches.then_some(()).ok_or_else(|| "the signature does not match".into())
 }
@@ -201,7 +202,7 @@ fn check_signature<'a>(
 fn check_time(timestamp: &str, tolerance: Option<Span>) -> Result<(), String> {
     let tolerance = tolerance.map_or(DEFAULT_TOLERANCE, |span| span.0).as_secs();
     match timestamp.parse::<u64>() {
-        Ok(seconds) if seconds.abs_diff(standard::unix_seconds()) <= tolerance => Ok(()),
+        Ok(seconds) if seconds.abs_diff(signature::unix_seconds()) <= tolerance => Ok(()),
         _ => Err(format!("the timestamp is not within {tolerance} seconds of the current time")),
     }
 }

@@ -1,6 +1,6 @@
 //! Decodes the three HTTP modes of CloudEvents into one form: the data as the payload, and `ce-*` headers.
 
-use std::{collections::BTreeMap, time::UNIX_EPOCH};
+use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use bytes::Bytes;
@@ -105,14 +105,7 @@ fn apply_attributes(event: Event) -> Result<Event, String> {
     Ok(event)
 }
 
-/// Parses an RFC 3339 time. The library supports only UTC, so the offset is applied here.
+/// Parses an RFC 3339 time.
 fn unix_ms(time: &str) -> Option<i64> {
-    let (local, zone) =
-        time.split_at(time.rfind(['Z', 'z', '+', '-']).filter(|_| time.is_ascii())?);
-    let (hours, minutes) = zone[1..].split_once(':').unwrap_or(("0", "0"));
-    let minutes =
-        i64::from(hours.parse::<u8>().ok()?) * 60 + i64::from(minutes.parse::<u8>().ok()?);
-    let local = humantime::parse_rfc3339_weak(local).ok()?.duration_since(UNIX_EPOCH).ok()?;
-    let offset_ms = minutes * if zone.starts_with('-') { -60_000 } else { 60_000 };
-    Some(i64::try_from(local.as_millis()).ok()? - offset_ms)
+    time.parse::<jiff::Timestamp>().ok().map(|time| time.as_millisecond())
 }

@@ -1,6 +1,4 @@
-//! The keys and signatures of Standard Webhooks, for the source and the sink.
-
-use std::time::UNIX_EPOCH;
+//! The keys of Standard Webhooks, for the source and the sink.
 
 use base64::{
     Engine as _, alphabet,
@@ -15,9 +13,6 @@ use crate::{
     policy::{Policy, SecretName},
 };
 
-pub(crate) const ID: &str = "webhook-id";
-pub(crate) const TIMESTAMP: &str = "webhook-timestamp";
-pub(crate) const SIGNATURE: &str = "webhook-signature";
 pub(super) const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
@@ -57,29 +52,4 @@ impl Secrets {
         };
         self.read(policy)?.iter().map(key).collect()
     }
-}
-
-/// Signs the fields and the body, joined with dots.
-pub(super) fn sign(key: &hmac::Key, fields: &[&str], body: &[u8]) -> hmac::Tag {
-    let mut context = hmac::Context::with_key(key);
-    for field in fields {
-        context.update(field.as_bytes());
-        context.update(b".");
-    }
-    context.update(body);
-    context.sign()
-}
-
-/// Returns the value of the signature header, with one signature for each key.
-pub(crate) fn signatures(keys: &[hmac::Key], id: &str, timestamp: &str, body: &[u8]) -> String {
-    let signature = |key| format!("v1,{}", BASE64.encode(sign(key, &[id, timestamp], body)));
-    keys.iter().map(signature).collect::<Vec<_>>().join(" ")
-}
-
-#[expect(
-    clippy::disallowed_methods,
-    reason = "signatures carry the wall-clock time, and this crate has no other clock"
-)]
-pub(crate) fn unix_seconds() -> u64 {
-    std::time::SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

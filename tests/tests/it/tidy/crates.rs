@@ -24,17 +24,24 @@ const QUARANTINED: [(&str, &[&str]); 12] = [
 
 /// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
 /// restricted.
-const MAY_USE: [(&str, &[&str]); 15] = [
+const MAY_USE: [(&str, &[&str]); 16] = [
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
+    ("callboard-http", &[]),
     ("callboard-host", &["callboard-proto"]),
     ("callboard-sdk", &["callboard-proto"]),
     ("callboard-connect-api", &[]),
     (
         "callboard-connect",
-        &["callboard-connect-api", "callboard-proto", "callboard-schema", "callboard-sdk"],
+        &[
+            "callboard-connect-api",
+            "callboard-http",
+            "callboard-proto",
+            "callboard-schema",
+            "callboard-sdk",
+        ],
     ),
-    ("callboard-proxy", &["callboard-proto", "callboard-sdk"]),
+    ("callboard-proxy", &["callboard-http", "callboard-proto", "callboard-sdk"]),
     ("callboard-transport", &["callboard-proto", "callboard-types"]),
     ("callboard-schema", &["callboard-proto", "callboard-types"]),
     (
