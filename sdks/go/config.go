@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/url"
 	"os"
@@ -19,8 +20,10 @@ import (
 const (
 	defaultServer       = "127.0.0.1:7070"
 	defaultTimeout      = 30 * time.Second
-	defaultDrainTimeout = 25 * time.Second
+	defaultDrainSeconds = 25
 	defaultTurnsMax     = 256
+	concurrencyMax      = 65_536  // the most credits that a node accepts
+	drainSecondsMax     = 604_800 // one week
 )
 
 // Config holds the settings of a [Client] or [Host]. The zero value reads them from the environment.
@@ -51,13 +54,15 @@ type Config struct {
 
 	// Sidecar makes a host connect only to Server, instead of to every node of the cluster.
 	Sidecar bool
-	// TurnsMax limits a host's turns in flight. The default is 256.
+	// TurnsMax limits a host's turns in flight. Each node may always send one turn.
+	// The default is CALLBOARD_HOST_CONCURRENCY, or else 256.
 	TurnsMax int
-	// DrainTimeout limits how long a host waits for its turns when it stops. The default is 25 seconds.
+	// DrainTimeout limits how long a host waits for its turns when it stops.
+	// The default is CALLBOARD_HOST_DRAIN_SECONDS, or else 25 seconds.
 	DrainTimeout time.Duration
 	// HostVersion is the version of a host's code, for rollouts. The default is CALLBOARD_HOST_VERSION.
 	HostVersion string
-	// Labels describe a host to operators.
+	// Labels describe a host to operators. "name" and "types" default to CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES.
 	Labels map[string]string
 }
 
@@ -66,17 +71,53 @@ func (c Config) withDefaults() Config {
 		"CALLBOARD_SERVER": &c.Server, "CALLBOARD_TOKEN": &c.Token, "CALLBOARD_HOST_VERSION": &c.HostVersion,
 		"CALLBOARD_CA": &c.CA, "CALLBOARD_CERT": &c.Cert, "CALLBOARD_CERT_KEY": &c.CertKey,
 	} {
-		if *field == "" && !c.IgnoreEnv {
-			*field = unquote(os.Getenv(name))
-		}
+		*field = cmp.Or(*field, c.variable(name))
 	}
 	c.Server = cmp.Or(strings.Trim(c.Server, padding+","), defaultServer)
 	c.System = cmp.Or(c.System, "default")
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.Timeout = cmp.Or(c.Timeout, defaultTimeout)
-	c.TurnsMax = cmp.Or(c.TurnsMax, defaultTurnsMax)
-	c.DrainTimeout = cmp.Or(c.DrainTimeout, defaultDrainTimeout)
 	return c
+}
+
+// withHostDefaults is separate from withDefaults, so that a host's invalid variable does not affect clients.
+func (c Config) withHostDefaults() (_ Config, err error) {
+	c.Labels = maps.Clone(c.Labels)
+	for label, name := range map[string]string{"name": "CALLBOARD_HOST_NAME", "types": "CALLBOARD_HOST_TYPES"} {
+		if _, set := c.Labels[label]; !set && c.variable(name) != "" {
+			put(&c.Labels, label, c.variable(name))
+		}
+	}
+	if c.DrainTimeout == 0 {
+		seconds, err := c.wholeNumber("CALLBOARD_HOST_DRAIN_SECONDS", 0, drainSecondsMax, defaultDrainSeconds)
+		if err != nil {
+			return c, err
+		}
+		c.DrainTimeout = time.Duration(seconds) * time.Second
+	}
+	if c.TurnsMax == 0 {
+		c.TurnsMax, err = c.wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, concurrencyMax, defaultTurnsMax)
+	}
+	return c, err
+}
+
+func (c Config) variable(name string) string {
+	if c.IgnoreEnv {
+		return ""
+	}
+	return unquote(os.Getenv(name))
+}
+
+func (c Config) wholeNumber(name string, least, most, fallback int) (int, error) {
+	text := c.variable(name)
+	if text == "" {
+		return fallback, nil
+	}
+	number, err := strconv.Atoi(text)
+	if err != nil || number < least || number > most {
+		return 0, fmt.Errorf("%s must be a whole number from %d to %d, not %q", name, least, most, text)
+	}
+	return number, nil
 }
 
 const padding = " \t\r\n\u00a0\ufeff"

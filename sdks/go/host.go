@@ -54,6 +54,10 @@ type Host struct {
 
 // NewHost checks the settings and types. It does not connect.
 func NewHost(config Config, types ...AnyType) (*Host, error) {
+	config, err := config.withHostDefaults()
+	if err != nil {
+		return nil, err
+	}
 	d, err := newDialer(config)
 	if err != nil {
 		return nil, err

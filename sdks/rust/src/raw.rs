@@ -31,7 +31,7 @@ pub use client::{Client, ClientOptions, RpcOptions, Transport};
 pub use futures::{future::BoxFuture, stream::BoxStream};
 pub use host::{
     CHECK_ACTION, Handler, Health, Host, HostOptions, Mode, Registration, TurnHandle, TurnInput,
-    TurnOutput,
+    TurnOutput, concurrency_from_env, drain_timeout_from_env,
 };
 
 pub use crate::connection::{Channel, variable};

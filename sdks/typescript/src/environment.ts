@@ -11,3 +11,20 @@ export function variable(name: string): string | undefined {
   const value = (process.env[name] ?? "").trim();
   return (/^(?:"[^"]*"|'[^']*')$/.test(value) ? value.slice(1, -1).trim() : value) || undefined;
 }
+
+/**
+ * Returns the value of a numeric variable, or undefined if it is unset or blank.
+ *
+ * @throws TypeError if the value is invalid.
+ */
+export function wholeNumber(name: string, min: number, max: number): number | undefined {
+  const text = variable(name);
+  if (text === undefined) {
+    return undefined;
+  }
+  const value = Number(text);
+  if (!/^\+?\d+$/.test(text) || value < min || value > max) {
+    throw new TypeError(`${name} must be a whole number from ${min} to ${max}, not ${JSON.stringify(text)}.`);
+  }
+  return value;
+}

@@ -19,3 +19,13 @@ def variable(name: str) -> str | None:
         if value.count(quote) == 2 and value[0] == value[-1] == quote:
             return _PADDING.sub("", value[1:-1]) or None
     return value or None
+
+
+def whole_number(name: str, least: int, most: int, *, default: int) -> int:
+    """Returns the value of a numeric variable. Raises `ValueError` if it is invalid."""
+    text = variable(name)
+    if text is None:
+        return default
+    if not re.fullmatch(r"\+?[0-9]{1,9}", text) or not least <= int(text) <= most:
+        raise ValueError(f"{name} must be a whole number from {least} to {most}, not {text!r}")
+    return int(text)

@@ -32,6 +32,10 @@ from .webservers import WebServers
 
 LOG = logs.logger("callboard.host")
 T = TypeVar("T")
+#: The most credits that a node accepts.
+_CONCURRENCY_MAX = 65_536
+#: One week.
+_DRAIN_SECONDS_MAX = 604_800
 
 
 class Host:
@@ -42,8 +46,12 @@ class Host:
     - `mode`: which nodes to serve. With "cluster", the host serves all nodes, and discovers them
       through `server`. With "sidecar", it serves only the node in `server`.
     - `credits`: the maximum number of running or queued turns, divided evenly among the nodes.
+      Each node gets at least one. Default: CALLBOARD_HOST_CONCURRENCY, or 256.
     - `threads`: the maximum number of plain (not async) actions that run at the same time.
-    - `drain_timeout`: how many seconds running turns get to finish at shutdown.
+    - `drain_timeout`: how many seconds running turns get to finish at shutdown. Default:
+      CALLBOARD_HOST_DRAIN_SECONDS, or 25.
+    - `labels`: labels that describe the host. "name" and "types" default to CALLBOARD_HOST_NAME and
+      CALLBOARD_HOST_TYPES.
     - `version`: the version of the code, for rollouts. Default: the label "version", or else
       CALLBOARD_HOST_VERSION.
     - `ca`, `cert`, `cert_key`, `token`: the TLS files and the credentials; see `Client`.
@@ -55,9 +63,9 @@ class Host:
         server: str | Iterable[str] | None = None,
         mode: Literal["cluster", "sidecar"] = "cluster",
         system: str = "default",
-        credits: int = 256,
+        credits: int | None = None,
         threads: int | None = None,
-        drain_timeout: float = 25.0,
+        drain_timeout: float | None = None,
         labels: Mapping[str, str] | None = None,
         version: str | None = None,
         credentials: grpc.ChannelCredentials | None = None,
@@ -68,6 +76,14 @@ class Host:
     ) -> None:
         if not actors:
             raise TypeError("a host needs at least one actor class")
+        if credits is None:
+            credits = environment.whole_number(
+                "CALLBOARD_HOST_CONCURRENCY", 1, _CONCURRENCY_MAX, default=256
+            )
+        if drain_timeout is None:
+            drain_timeout = environment.whole_number(
+                "CALLBOARD_HOST_DRAIN_SECONDS", 0, _DRAIN_SECONDS_MAX, default=25
+            )
         if credits < 1:
             raise ValueError("credits must be at least 1")
         bound = [bind(actor) for actor in actors]
@@ -203,6 +219,9 @@ class Host:
 
 def _labels(labels: Mapping[str, str], version: str | None) -> dict[str, str]:
     version = version or labels.get("version") or environment.variable("CALLBOARD_HOST_VERSION")
+    for label, name in (("name", "CALLBOARD_HOST_NAME"), ("types", "CALLBOARD_HOST_TYPES")):
+        if value := environment.variable(name):
+            labels = {label: value, **labels}
     return {**labels, "version": version} if version else dict(labels)
 
 
@@ -211,9 +230,9 @@ async def serve(
     server: str | Iterable[str] | None = None,
     mode: Literal["cluster", "sidecar"] = "cluster",
     system: str = "default",
-    credits: int = 256,
+    credits: int | None = None,
     threads: int | None = None,
-    drain_timeout: float = 25.0,
+    drain_timeout: float | None = None,
     labels: Mapping[str, str] | None = None,
     version: str | None = None,
     credentials: grpc.ChannelCredentials | None = None,

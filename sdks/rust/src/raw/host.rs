@@ -5,6 +5,7 @@
 
 mod cluster;
 mod discovery;
+mod environment;
 mod executor;
 mod handler;
 mod results;
@@ -20,6 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::cluster::Cluster;
 pub use self::{
+    environment::{concurrency_from_env, drain_timeout_from_env},
     handler::{CHECK_ACTION, Handler, TurnInput, TurnOutput},
     turn::TurnHandle,
 };
@@ -27,6 +29,9 @@ use crate::{
     Code, Connection, Error, Metadata, Result,
     connection::{Dialer, variable},
 };
+
+const CREDITS_DEFAULT: u32 = 256;
+const DRAIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(25);
 
 /// The actor types that a host runs in one system.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -56,13 +61,16 @@ pub struct HostOptions {
     pub connection: Connection,
     /// The default is [`Mode::Cluster`].
     pub mode: Mode,
-    /// The maximum number of turns in flight, across all nodes. The default is 256.
+    /// The maximum number of turns in flight, across all nodes. Each node may always send one turn. The default is
+    /// `CALLBOARD_HOST_CONCURRENCY`, or 256.
     pub credits: u32,
-    /// How long running turns may take to finish at shutdown. The default is 25 seconds.
+    /// How long running turns may take to finish at shutdown. The default is `CALLBOARD_HOST_DRAIN_SECONDS`, or 25
+    /// seconds.
     pub drain_timeout: Duration,
     /// The version of the host's code, which rollouts refer to. The default is `CALLBOARD_HOST_VERSION`.
     pub version: Option<String>,
-    /// Labels that describe the host.
+    /// Labels that describe the host. `name` and `types` default to `CALLBOARD_HOST_NAME` and `CALLBOARD_HOST_TYPES`.
+    /// An empty value omits them.
     pub labels: Metadata,
     /// The SDK name that operators see. The default is `callboard-rust`.
     pub sdk_name: String,
@@ -75,13 +83,27 @@ impl Default for HostOptions {
         Self {
             connection: Connection::from_env(),
             mode: Mode::Cluster,
-            credits: 256,
-            drain_timeout: Duration::from_secs(25),
+            credits: concurrency_from_env().ok().flatten().unwrap_or(CREDITS_DEFAULT),
+            drain_timeout: drain_timeout_from_env().ok().flatten().unwrap_or(DRAIN_TIMEOUT_DEFAULT),
             version: variable("CALLBOARD_HOST_VERSION"),
             labels: Metadata::new(),
             sdk_name: "callboard-rust".to_owned(),
             runtime: "Rust (Tokio)".to_owned(),
         }
+    }
+}
+
+impl HostOptions {
+    /// Adds the labels from the environment, and reports the invalid variables that `default` had to skip.
+    fn complete(mut self) -> Result<Self> {
+        if self.credits == CREDITS_DEFAULT {
+            concurrency_from_env()?;
+        }
+        if self.drain_timeout == DRAIN_TIMEOUT_DEFAULT {
+            drain_timeout_from_env()?;
+        }
+        environment::add_labels(&mut self.labels);
+        Ok(self)
     }
 }
 
@@ -127,6 +149,7 @@ impl Host {
         registrations: Vec<Registration>,
         handler: Arc<dyn Handler>,
     ) -> Result<Self> {
+        let options = options.complete()?;
         if options.credits == 0 || registrations.iter().all(|system| system.types.is_empty()) {
             return Err(Error::invalid("a host needs at least one actor type and one credit"));
         }

@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import type { AnyActor } from "../binding.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
-import { variable } from "../environment.js";
+import { variable, wholeNumber } from "../environment.js";
 import type { Logger } from "../logger.js";
 import { guarded, stderrLogger } from "../logger.js";
 import { handleUnawaitedErrors } from "../turn/unawaited-errors.js";
@@ -26,16 +26,19 @@ export interface ServeOptions extends ServerOptions {
    * `server`. "sidecar" serves only the node in `server`, for a host that runs next to its node.
    */
   readonly mode?: HostMode;
-  /** The maximum number of concurrent turns on this host, divided evenly among the nodes. Default 1,000. */
+  /**
+   * The maximum number of concurrent turns on this host, divided evenly among the nodes. Each node gets at least one.
+   * Default: CALLBOARD_HOST_CONCURRENCY, or 1,000.
+   */
   readonly maxConcurrentTurns?: number;
-  /** Labels that describe this host. Placement may use them. */
+  /** Labels that describe this host. "name" and "types" default to CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES. */
   readonly labels?: Readonly<Record<string, string>>;
   /**
    * The version of this host's code, for rollouts. Default: the label "version", or else the environment variable
    * CALLBOARD_HOST_VERSION.
    */
   readonly version?: string;
-  /** How long running turns may take once the host is asked to stop. Default 25 s. */
+  /** How long running turns may take once the host is asked to stop. Default: CALLBOARD_HOST_DRAIN_SECONDS, or 25 s. */
   readonly drainTimeout?: Duration;
   /**
    * Whether SIGTERM and SIGINT stop the host gracefully and then exit the process with code 0. A second signal exits
@@ -74,28 +77,33 @@ export interface Host {
 }
 
 const DEFAULT_TURNS = 1_000;
-const DEFAULT_DRAIN: Duration = "25s";
+const DEFAULT_DRAIN_SECONDS = 25;
+/** The most credits that a node accepts. */
+const CONCURRENCY_MAX = 65_536;
+/** One week. */
+const DRAIN_SECONDS_MAX = 604_800;
 
 /**
  * Starts a host for the given actor types. Resolves once a node is reachable and has registered the types.
  *
  * @throws CallboardError if the node rejects the types.
  * @throws TypeError if `actors` is empty, two actors have the same type name, a sidecar host has several nodes, or the
- *   connection settings are invalid.
+ *   connection settings or the CALLBOARD_HOST_* variables are invalid.
  */
 export async function serve(options: ServeOptions): Promise<Host> {
-  const drainMs = toMillis(options.drainTimeout ?? DEFAULT_DRAIN);
+  const drainMs = toMillis(
+    options.drainTimeout ?? `${wholeNumber("CALLBOARD_HOST_DRAIN_SECONDS", 0, DRAIN_SECONDS_MAX) ?? DEFAULT_DRAIN_SECONDS}s`,
+  );
   const logger = guarded(options.logger ?? stderrLogger());
   const bindings = bindAll("serve", options.actors, logger);
-  const version = options.version || options.labels?.["version"] || variable("CALLBOARD_HOST_VERSION");
   const connections = new ConnectionManager({
-    identity: { instanceId: randomUUID(), labels: { ...options.labels, ...(version && { version }) } },
+    identity: { instanceId: randomUUID(), labels: labelsOf(options) },
     system: options.system ?? "default",
     bindings,
     logger,
     access: new ChannelFactory(options),
     mode: options.mode ?? "cluster",
-    credits: options.maxConcurrentTurns ?? DEFAULT_TURNS,
+    credits: options.maxConcurrentTurns ?? wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, CONCURRENCY_MAX) ?? DEFAULT_TURNS,
     drainMs,
   });
   const removeSignalHandlers = options.handleSignals === false ? () => undefined : stopOnSignals(connections, drainMs, logger);
@@ -113,4 +121,10 @@ export async function serve(options: ServeOptions): Promise<Host> {
     closed: connections.closed,
     stop: ({ permanent = false } = {}) => connections.stop(permanent),
   };
+}
+
+function labelsOf(options: ServeOptions): Record<string, string> {
+  const [name, types] = [variable("CALLBOARD_HOST_NAME"), variable("CALLBOARD_HOST_TYPES")];
+  const version = options.version || options.labels?.["version"] || variable("CALLBOARD_HOST_VERSION");
+  return { ...(name && { name }), ...(types && { types }), ...options.labels, ...(version && { version }) };
 }

@@ -1,7 +1,7 @@
 package io.callboard.sdk;
 
 import io.callboard.sdk.internal.ConnectionSettings;
-import io.callboard.sdk.internal.Environment;
+import io.callboard.sdk.internal.HostEnvironment;
 import io.callboard.sdk.internal.HostRunner;
 import io.callboard.sdk.internal.HostSettings;
 import io.callboard.sdk.internal.Registration;
@@ -23,7 +23,6 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.function.Supplier;
-import java.util.stream.Stream;
 
 /**
  * Runs actors for a Callboard cluster. A host connects to every node, registers its actor types, and runs the turns
@@ -124,9 +123,9 @@ public final class Host implements AutoCloseable {
     private String system = Wire.DEFAULT_SYSTEM;
     private Map<String, String> labels = Map.of();
     private String version = "";
-    private int credits = 1_024;
+    private Integer credits;
     private int turnThreads = Math.max(8, 2 * Runtime.getRuntime().availableProcessors());
-    private Duration drainTimeout = Duration.ofSeconds(25);
+    private Duration drainTimeout;
     private boolean drainOnSignal = true;
 
     private Builder() {}
@@ -257,7 +256,8 @@ public final class Host implements AutoCloseable {
     /**
      * Sets labels that describe the host and that the node may use for placement.
      *
-     * @param labels the labels; none by default
+     * @param labels the labels. {@code name} and {@code types} default to the environment variables
+     *     CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES
      * @return this builder
      */
     public Builder labels(Map<String, String> labels) {
@@ -277,20 +277,11 @@ public final class Host implements AutoCloseable {
       return this;
     }
 
-    private Map<String, String> labelsWithVersion() {
-      Map<String, String> all = new LinkedHashMap<>(labels);
-      Stream.of(version, labels.get("version"), Environment.variable("CALLBOARD_HOST_VERSION", System::getenv))
-          .filter(named -> named != null && !named.isEmpty())
-          .findFirst()
-          .ifPresent(named -> all.put("version", named));
-      return all;
-    }
-
     /**
      * Sets the host's credits: the maximum number of turns that it accepts at a time. The host
-     * divides this number evenly among the nodes.
+     * divides this number evenly among the nodes. Each node gets at least one.
      *
-     * @param credits the number of turns; 1,024 by default
+     * @param credits the number of turns. Default: the environment variable CALLBOARD_HOST_CONCURRENCY, or 1,024
      * @return this builder
      */
     public Builder credits(int credits) {
@@ -318,7 +309,7 @@ public final class Host implements AutoCloseable {
      * Sets how long the host waits for running turns when it shuts down. Turns that take longer are
      * abandoned.
      *
-     * @param timeout the timeout; 25 seconds by default
+     * @param timeout the timeout. Default: the environment variable CALLBOARD_HOST_DRAIN_SECONDS, or 25 seconds
      * @return this builder
      */
     public Builder drainTimeout(Duration timeout) {
@@ -349,7 +340,7 @@ public final class Host implements AutoCloseable {
      * @return the host
      * @throws IllegalStateException if no actor type was added, or if sidecar mode is used with several nodes
      * @throws IllegalArgumentException if a certificate or private key file is unusable, or the token would be sent
-     *     over the network without TLS
+     *     over the network without TLS, or a CALLBOARD_HOST_* variable is invalid
      */
     public Host start() {
       if (engines.isEmpty()) {
@@ -366,16 +357,16 @@ public final class Host implements AutoCloseable {
               system,
               Map.copyOf(engines),
               Registration.of(system, engines.values()),
-              labelsWithVersion(),
+              HostEnvironment.labels(labels, version),
               UUID.randomUUID().toString(),
-              credits,
-              drainTimeout);
+              Objects.requireNonNullElseGet(credits, HostEnvironment::credits),
+              Objects.requireNonNullElseGet(drainTimeout, HostEnvironment::drainTimeout));
       HostRunner runner =
           new HostRunner(
               addresses,
               mode == HostMode.CLUSTER,
               settings,
-              TurnExecutors.create(turnThreads, credits));
+              TurnExecutors.create(turnThreads, settings.credits()));
       if (drainOnSignal) {
         Signals.drainOnSignal(runner);
       }

@@ -5,6 +5,7 @@ import io.callboard.sdk.Host;
 import io.callboard.sdk.HostMode;
 import io.callboard.sdk.Transport;
 import io.callboard.sdk.internal.Environment;
+import io.callboard.sdk.internal.HostEnvironment;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -50,17 +51,24 @@ public record CallboardProperties(
    * @param mode Whether the host serves all nodes of the cluster or only the configured one.
    * @param version Version of the host's code, for rollouts.
    * @param labels Labels that describe the host.
-   * @param credits Maximum number of concurrent turns.
+   * @param credits Maximum number of concurrent turns. Defaults to CALLBOARD_HOST_CONCURRENCY, or 1024.
    * @param startupTimeout How long startup waits for a node to accept the actor types. Zero starts without waiting.
-   * @param drainTimeout How long shutdown waits for running turns.
+   * @param drainTimeout How long shutdown waits for running turns. Defaults to CALLBOARD_HOST_DRAIN_SECONDS, or 25s.
    */
   public record HostProperties(
       @DefaultValue("cluster") HostMode mode,
       String version,
       @DefaultValue Map<String, String> labels,
-      @DefaultValue("1024") int credits,
+      int credits,
       @DefaultValue("60s") Duration startupTimeout,
-      @DefaultValue("25s") Duration drainTimeout) {}
+      Duration drainTimeout) {
+
+    /** Applies the SDK's defaults to the properties that are not set. */
+    public HostProperties {
+      credits = credits == 0 ? HostEnvironment.credits() : credits;
+      drainTimeout = drainTimeout == null ? HostEnvironment.drainTimeout() : drainTimeout;
+    }
+  }
 
   Client.Builder clientBuilder() {
     Client.Builder builder = Client.builder().timeout(client.timeout()).transport(client.transport());
