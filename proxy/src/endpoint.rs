@@ -49,7 +49,7 @@ pub(crate) struct Endpoint {
     secret: Option<Secret>,
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     has_answered: AtomicBool,
-    failure: Notify,
+    check: Notify,
 }
 
 impl Endpoint {
@@ -83,8 +83,8 @@ impl Endpoint {
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(connector.enable_http1().wrap_connector(tcp));
         let content_type = HeaderValue::from_static(content_type);
-        let (has_answered, failure) = Default::default();
-        Ok(Self { url, uri, content_type, secret, client, has_answered, failure })
+        let (has_answered, check) = Default::default();
+        Ok(Self { url, uri, content_type, secret, client, has_answered, check })
     }
 
     pub(crate) async fn get(&self) -> Result<Bytes, Fault> {
@@ -106,7 +106,7 @@ impl Endpoint {
         let response = self.send(request).await;
         match response {
             Ok(_) => self.has_answered.store(true, Ordering::Relaxed),
-            Err(_) => self.failure.notify_one(),
+            Err(_) => self.request_check(),
         }
         response
     }
@@ -123,9 +123,13 @@ impl Endpoint {
         self.has_answered.swap(false, Ordering::Relaxed)
     }
 
-    /// Waits until the request for a turn fails.
-    pub(crate) async fn failed(&self) {
-        self.failure.notified().await;
+    /// Asks the monitor not to wait for its next periodic check.
+    pub(crate) fn request_check(&self) {
+        self.check.notify_one();
+    }
+
+    pub(crate) async fn check_requested(&self) {
+        self.check.notified().await;
     }
 
     async fn send(&self, request: Request<Bytes>) -> Result<Bytes, Fault> {

@@ -1,6 +1,6 @@
 //! Keeps a set of types registered with the nodes. New types get a new host, and the old host is then drained.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use callboard::raw::{self, BoxFuture, Handler, Host, HostOptions, Mode, TurnInput, TurnOutput};
 use callboard_proto::types::v1::{ActorTypeDefinition, CallError};
@@ -13,8 +13,6 @@ use crate::{Error, Settings};
 const CREDITS_PER_TURN: u32 = 4;
 const CREDITS_MIN: u32 = 1_024;
 const CREDITS_MAX: u32 = 65_536;
-/// How long running turns may take at shutdown. It is the time limit of a Spawn action.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A [`Handler`] that can fail with `?`.
 pub(crate) trait RunTurn: Send + Sync + 'static {
@@ -64,8 +62,8 @@ impl Hosting {
         let options = HostOptions {
             connection: settings.connection.clone(),
             mode: if settings.sidecar { Mode::Sidecar } else { Mode::Cluster },
-            credits: credits.clamp(CREDITS_MIN, CREDITS_MAX),
-            drain_timeout: DRAIN_TIMEOUT,
+            credits: settings.credits.unwrap_or(credits.clamp(CREDITS_MIN, CREDITS_MAX)),
+            drain_timeout: settings.drain_timeout,
             sdk_name: "callboard-proxy".to_owned(),
             runtime: format!("{:.100}", settings.endpoint.to_string()),
             ..HostOptions::default()
@@ -74,6 +72,15 @@ impl Hosting {
         let state =
             State { host, registration: None, draining: JoinSet::new(), is_stopping: false };
         Self { options, state: Mutex::new(state) }
+    }
+
+    /// Returns a hosting for the proxy's own types. The application's turns wait for them, so its type filter and its
+    /// limit do not apply. Without a name, an orchestrator does not mistake this host for the application.
+    pub(crate) fn internal(settings: &Settings) -> Self {
+        let mut hosting = Self::new(settings);
+        hosting.options.credits = hosting.options.credits.max(CREDITS_MIN);
+        hosting.options.labels.extend(["name", "types"].map(|label| (label.into(), String::new())));
+        hosting
     }
 
     /// Replaces the registered types, and waits until a node has accepted them.

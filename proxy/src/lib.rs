@@ -10,10 +10,12 @@
 //! | `hosting` | Keeps the endpoint's types registered with the nodes |
 //! | `monitor` | Checks the endpoint, and withdraws its types while it is down |
 //! | `listener` | Serves the endpoint's requests to the proxy, and health checks |
+//! | `health` | Serves probes on a separate port, which may face the network |
 
 mod endpoint;
 mod errors;
 mod exchange;
+mod health;
 mod hosting;
 mod json;
 mod listener;
@@ -28,6 +30,7 @@ use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 pub use endpoint::HttpUrl;
+use health::HealthServer;
 use hosting::Hosting;
 pub use signature::Secret;
 
@@ -48,8 +51,14 @@ pub struct Settings {
     pub secret: Option<Secret>,
     /// The address of the proxy's own HTTP server.
     pub listen: SocketAddr,
+    /// The address of a second, read-only server for health checks.
+    pub health_listen: Option<SocketAddr>,
     /// The maximum number of concurrent turns.
     pub concurrency: NonZeroU16,
+    /// The maximum number of turns to accept from the nodes. By default, it is several times `concurrency`.
+    pub credits: Option<u32>,
+    /// How long running turns may take at shutdown.
+    pub drain_timeout: Duration,
     /// How often a healthy endpoint is checked.
     pub check_interval: Duration,
     /// The endpoint's protocol.
@@ -97,6 +106,7 @@ pub struct Proxy {
     hostings: Vec<Arc<Hosting>>,
     monitor: AbortOnDropHandle<Error>,
     finished: CancellationToken,
+    health: Option<HealthServer>,
     _server: AbortOnDropHandle<()>,
 }
 
@@ -106,19 +116,26 @@ impl Proxy {
     /// # Errors
     /// Fails if a setting is invalid, or if the listen address is in use.
     pub async fn start(settings: &Settings) -> Result<Self, Error> {
-        let failed = |source| Error::Listen { address: settings.listen.to_string(), source };
-        let listener = TcpListener::bind(settings.listen).await.map_err(failed)?;
-        let address = listener.local_addr().map_err(failed)?;
+        let mut health = None;
+        if let Some(address) = settings.health_listen {
+            let (socket, address) = bind(address).await?;
+            tracing::info!("health checks are served on {address}");
+            health = Some(socket);
+        }
+        let (listener, address) = bind(settings.listen).await?;
         tracing::info!("the proxy for {} listens on {address}", settings.endpoint);
         Ok(match &settings.dialect {
             Dialect::Json { callback_url } => {
                 let dialect = json::JsonProxy::new(settings, callback_url.as_ref(), address)?;
-                Self::run(dialect, listener, address, settings.check_interval)
+                Self::run(dialect, listener, health, address, settings.check_interval)
             }
             Dialect::Spawn(options) => {
                 let dialect = spawn::SpawnProxy::new(settings, options)?;
                 let finished = dialect.finished.clone();
-                Self { finished, ..Self::run(dialect, listener, address, settings.check_interval) }
+                Self {
+                    finished,
+                    ..Self::run(dialect, listener, health, address, settings.check_interval)
+                }
             }
         })
     }
@@ -126,18 +143,23 @@ impl Proxy {
     fn run(
         dialect: impl listener::Routes + monitor::Monitored,
         listener: TcpListener,
+        health: Option<TcpListener>,
         address: SocketAddr,
         interval: Duration,
     ) -> Self {
         let dialect = Arc::new(dialect);
         let hostings = dialect.hostings();
         let server = tokio::spawn(listener::serve(listener, Arc::clone(&dialect)));
+        let checked = Arc::clone(&dialect);
+        let health =
+            health.map(|socket| HealthServer::start(socket, move || checked.is_registered()));
         let monitor = AbortOnDropHandle::new(tokio::spawn(monitor::run(dialect, interval)));
         Self {
             address,
             hostings,
             monitor,
             finished: CancellationToken::new(),
+            health,
             _server: AbortOnDropHandle::new(server),
         }
     }
@@ -162,12 +184,25 @@ impl Proxy {
     }
 
     /// Stops accepting turns, and finishes the running ones.
-    pub async fn drain(&self) {
+    pub async fn drain(&mut self) {
         self.monitor.abort();
-        for hosting in &self.hostings {
-            hosting.stop().await;
+        let drain = async {
+            for hosting in &self.hostings {
+                hosting.stop().await;
+            }
+        };
+        match self.health.take() {
+            Some(health) => health.close_after(drain).await,
+            None => drain.await,
         }
     }
+}
+
+async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
+    let failed = |source| Error::Listen { address: address.to_string(), source };
+    let socket = TcpListener::bind(address).await.map_err(failed)?;
+    let bound = socket.local_addr().map_err(failed)?;
+    Ok((socket, bound))
 }
 
 fn without_bom(bytes: &[u8]) -> &[u8] {

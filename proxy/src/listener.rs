@@ -24,6 +24,11 @@ pub(crate) trait Routes: Send + Sync + 'static {
 
     /// Returns the cause if the proxy is not ready.
     fn readiness(&self) -> Result<(), String>;
+
+    /// Returns true while a node has the application's registration.
+    fn is_registered(&self) -> bool {
+        self.readiness().is_ok()
+    }
 }
 
 /// Serves requests until the future is dropped, which closes all connections.

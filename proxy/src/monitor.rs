@@ -18,6 +18,8 @@ pub(crate) const OUTAGE_GRACE: Duration = Duration::from_secs(5);
 /// The bounds of the delay between checks of an endpoint that is down. The delay grows with the outage.
 const RECHECK_DELAY_MIN: Duration = Duration::from_millis(50);
 const RECHECK_DELAY_MAX: Duration = Duration::from_secs(2);
+/// Checks on loopback are cheap, and calls may be waiting for an application that starts slowly.
+const LOOPBACK_RECHECK_DELAY_MAX: Duration = Duration::from_millis(200);
 /// The minimum time between checks that failed turns trigger.
 const TRIGGERED_CHECK_DELAY: Duration = Duration::from_millis(250);
 
@@ -50,7 +52,7 @@ pub(crate) async fn run(dialect: Arc<impl Monitored>, interval: Duration) -> Err
             Err(CheckError::Endpoint(fault)) => {
                 let outage = outage.get_or_insert_with(Outage::new);
                 outage.on_fault(&fault, endpoint, hosting);
-                sleep(outage.recheck_delay()).await;
+                sleep(outage.recheck_delay(endpoint)).await;
             }
             Ok(()) => {
                 if outage.take().is_some_and(|outage| !outage.logged.is_empty()) {
@@ -58,7 +60,7 @@ pub(crate) async fn run(dialect: Arc<impl Monitored>, interval: Duration) -> Err
                 }
                 tokio::select! {
                     () = sleep(interval) => {}
-                    () = endpoint.failed() => sleep(TRIGGERED_CHECK_DELAY).await,
+                    () = endpoint.check_requested() => sleep(TRIGGERED_CHECK_DELAY).await,
                 }
             }
         }
@@ -95,7 +97,9 @@ impl Outage {
         }
     }
 
-    fn recheck_delay(&self) -> Duration {
-        (self.began.elapsed() / 10).clamp(RECHECK_DELAY_MIN, RECHECK_DELAY_MAX)
+    fn recheck_delay(&self, endpoint: &Endpoint) -> Duration {
+        let max =
+            if endpoint.url.is_loopback() { LOOPBACK_RECHECK_DELAY_MAX } else { RECHECK_DELAY_MAX };
+        (self.began.elapsed() / 10).clamp(RECHECK_DELAY_MIN, max)
     }
 }

@@ -134,6 +134,10 @@ impl Routes for SpawnProxy {
     fn readiness(&self) -> Result<(), String> {
         self.registrar.readiness()
     }
+
+    fn is_registered(&self) -> bool {
+        self.registrar.is_registered()
+    }
 }
 
 impl Monitored for SpawnProxy {

@@ -40,6 +40,10 @@ pub(crate) struct ProxyArgs {
     #[arg(long)]
     sidecar: bool,
 
+    /// Address of a read-only server for /health/liveness, /health/readiness and /health/stopped. It is safe on 0.0.0.0
+    #[arg(long, value_name = "ADDRESS", value_parser = options::listen_address)]
+    health_listen: Option<SocketAddr>,
+
     /// Command that serves the endpoint. The proxy stops it after the last turn, and exits when it exits
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -88,6 +92,7 @@ impl ProxyArgs {
         let mut settings =
             self.options.settings(self.endpoint.as_deref(), global, &self.command)?;
         settings.sidecar = self.sidecar;
+        settings.health_listen = self.health_listen;
         let variables = vec![("CALLBOARD_SERVER", Some(global.server.clone()))];
         let mut host = LocalHost::start(Some(settings), &self.command, variables).await?;
         if let Some(address) = host.proxy_address().filter(|_| global.output != Format::Table) {

@@ -16,7 +16,9 @@ use super::{
 };
 
 /// Spawn's time limit for an action and for a call, in milliseconds.
-pub(super) const TIMEOUT_MS: u32 = 60_000;
+const TIMEOUT_MS: u32 = 60_000;
+/// The same limit for an actor of the kind TASK: one hour.
+const TASK_TIMEOUT_MS: u32 = 3_600_000;
 /// The idle timeout of an actor whose timers or subscriptions work only while it is in memory: ten years. In Spawn,
 /// they continue after a deactivation.
 const RESIDENT_IDLE_MS: u64 = 10 * 365 * 86_400_000;
@@ -34,6 +36,8 @@ pub(super) struct ActorType {
     pub(super) definition: ActorTypeDefinition,
     /// The state and tags of a new actor.
     pub(super) initial: ActorState,
+    /// A task actor is called by its own name like a named actor, and can also be the parent of spawned actors.
+    pub(super) is_task: bool,
 }
 
 /// The SDKs whose behaviour the proxy must allow for.
@@ -58,8 +62,9 @@ impl Application {
         let mut types = BTreeMap::new();
         for actor in registered.registry.unwrap_or_default().actors.into_values() {
             let definition = definition(&actor, options.history_revisions)?;
+            let is_task = actor.settings.as_ref().is_some_and(|it| it.kind == wire::KIND_TASK);
             let initial = actor.state.unwrap_or_default();
-            types.insert(definition.name.clone(), ActorType { definition, initial });
+            types.insert(definition.name.clone(), ActorType { definition, initial, is_task });
         }
         let info = request.service_info.unwrap_or_default();
         let text = [info.service_name, info.service_runtime, info.support_library_name].join(" ");
@@ -102,6 +107,11 @@ impl ActorType {
     pub(super) fn has_action(&self, name: &str) -> bool {
         self.definition.actions.iter().any(|action| action.name == name)
     }
+}
+
+/// Returns the time limit of a turn. It is also the default for a call, because a turn ends at its caller's deadline.
+pub(super) fn timeout_ms(is_task: bool) -> u32 {
+    if is_task { TASK_TIMEOUT_MS } else { TIMEOUT_MS }
 }
 
 fn definition(actor: &wire::Actor, history_revisions: u32) -> Result<ActorTypeDefinition, String> {
@@ -148,7 +158,7 @@ fn definition(actor: &wire::Actor, history_revisions: u32) -> Result<ActorTypeDe
         timers,
         subscriptions,
         idle_timeout_ms,
-        turn_timeout_ms: TIMEOUT_MS.into(),
+        turn_timeout_ms: timeout_ms(settings.kind == wire::KIND_TASK).into(),
         // An action's own calls are ordinary calls, so nothing else keeps them from revealing an uncommitted state.
         speculation_off: is_durable,
         pool_min: pool_size(settings.min_pool_size),

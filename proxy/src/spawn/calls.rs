@@ -16,7 +16,7 @@ use callboard_proto::{
 
 use super::{
     accepted,
-    application::{Application, TIMEOUT_MS},
+    application::{ActorType, Application, timeout_ms},
     directory::Directory,
     is_unknown, value,
     wire::{self, InvocationRequest, InvocationResponse, Noop},
@@ -49,7 +49,7 @@ impl Calls<'_> {
         let actor = self.directory.resolve(self.application, system, name, parent).await?;
         let own = self.application.find(&actor.system, &actor.r#type);
         self.directory.record(self.application, &actor).await?;
-        let call = to_call(&mut request, actor.clone(), own.is_some())?;
+        let call = to_call(&mut request, actor.clone(), own)?;
         let is_sync = call.mode() == InvokeMode::Sync;
         let result =
             self.client.invoke(call).await.map_err(|error| not_found(error.into(), &actor));
@@ -186,19 +186,20 @@ impl InvocationRequest {
 fn to_call(
     request: &mut InvocationRequest,
     actor: ActorId,
-    is_own: bool,
+    own: Option<&ActorType>,
 ) -> Result<InvokeRequest, CallError> {
     let mut metadata = std::mem::take(&mut request.metadata);
     // Actions often pass on the metadata that they received, which describes their own turn.
     metadata.retain(|name, _| !is_reserved(name));
-    let timeout_ms = metadata.get(REQUEST_TIMEOUT).map_or(Ok(TIMEOUT_MS), |text| {
+    let default_ms = timeout_ms(own.is_some_and(|own| own.is_task));
+    let timeout_ms = metadata.get(REQUEST_TIMEOUT).map_or(Ok(default_ms), |text| {
         let invalid =
             format!("the metadata entry {REQUEST_TIMEOUT} must be milliseconds, not {text:?}");
         text.trim().parse().map_err(|_| invalid_request(invalid))
     })?;
     let keys = metadata.extract_if(|name, _| name.eq_ignore_ascii_case(IDEMPOTENCY_KEY));
     let request_id = keys.map(|(_, key)| key).min().unwrap_or_default();
-    let argument = |value: Payload| match !is_own && payload::is(&value, payload::JSON) {
+    let argument = |value: Payload| match own.is_none() && payload::is(&value, payload::JSON) {
         // In this form, the node converts JSON for a native action that takes protobuf.
         true => Argument::JsonText(String::from_utf8_lossy(&value.data).into_owned()),
         false => Argument::Payload(value),

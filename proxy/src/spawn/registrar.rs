@@ -31,7 +31,9 @@ use crate::{
     monitor::CheckError,
 };
 
-/// How long a registration waits for the nodes.
+/// How long the application waits for the nodes to accept its registration. The proxy then continues in the background.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a registration waits for the nodes with `--register-only`.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Registrar {
@@ -43,8 +45,10 @@ pub(super) struct Registrar {
     hosting: Arc<Hosting>,
     /// The directory has its own sessions. The application's turns wait for it, and could otherwise use all credits.
     directory_hosting: Arc<Hosting>,
-    /// The saved registration, until it or a newer one is registered. The lock serializes registrations.
-    saved: Mutex<Option<RegistrationRequest>>,
+    /// A saved or deferred registration, which the next check registers.
+    pending: parking_lot::Mutex<Option<RegistrationRequest>>,
+    /// Serializes registrations.
+    registering: Mutex<()>,
 }
 
 impl Registrar {
@@ -65,8 +69,9 @@ impl Registrar {
             directory,
             application: watch::Sender::new(application.into()),
             hosting: Hosting::new(settings).into(),
-            directory_hosting: Hosting::new(settings).into(),
-            saved: Mutex::new(saved),
+            directory_hosting: Hosting::internal(settings).into(),
+            pending: saved.into(),
+            registering: Mutex::default(),
         })
     }
 
@@ -83,20 +88,28 @@ impl Registrar {
         if self.application().types.is_empty() { Ok(()) } else { self.hosting.readiness() }
     }
 
+    pub(super) fn is_registered(&self) -> bool {
+        self.directory_hosting.readiness().and(self.readiness()).is_ok()
+    }
+
     /// Replaces the application's types. A type that a new version has dropped must not stay, because Spawn's Node SDK
     /// reports success for actors that it does not know.
     pub(super) async fn register(&self, request: RegistrationRequest) -> Result<(), CallError> {
-        let registered = timeout(REGISTER_TIMEOUT, async {
-            let mut saved = self.saved.lock().await;
-            *saved = None;
-            let encoded = request.encode_to_vec();
-            self.apply(request).await?;
-            let Some(path) = &self.options.registration_file else { return Ok(()) };
-            save(path, &encoded).map_err(|error| file_error(path, &error))
-        });
+        let is_final = self.options.register_only;
+        let mut unfinished =
+            DeferOnDrop { registrar: self, request: (!is_final).then(|| request.clone()) };
+        let registered =
+            timeout(if is_final { REGISTER_TIMEOUT } else { RESPONSE_TIMEOUT }, async {
+                let _registering = self.registering.lock().await;
+                *self.pending.lock() = None;
+                let applied = self.apply(request.clone()).await;
+                unfinished.request = None;
+                applied.and_then(|()| self.save(&request))
+            });
         let cause = match registered.await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
+            Err(_) if !is_final => return Ok(()),
             Err(_) => {
                 format!("no node answered within {REGISTER_TIMEOUT:?}; check CALLBOARD_SERVER")
             }
@@ -105,17 +118,23 @@ impl Registrar {
         Err(rejection(FAILED_PRECONDITION, "REGISTRATION_FAILED", cause))
     }
 
-    /// Checks that the application is running, and registers its types if they are withdrawn or only saved.
+    /// Checks that the application is running, and registers its types if they are withdrawn or pending.
     pub(super) async fn check(&self) -> Result<(), CheckError> {
-        let mut saved = self.saved.lock().await;
-        if saved.is_none() && self.application().types.is_empty() {
+        let _registering = self.registering.lock().await;
+        if self.pending.lock().is_none() && self.application().types.is_empty() {
             return Ok(());
         }
         self.endpoint.probe().await?;
-        match saved.take() {
+        let pending = self.pending.lock().take();
+        match pending {
             Some(request) => Ok(self.apply(request).await?),
             None => Ok(self.hosting.resume().await?),
         }
+    }
+
+    fn save(&self, request: &RegistrationRequest) -> Result<(), Error> {
+        let Some(path) = &self.options.registration_file else { return Ok(()) };
+        save(path, &request.encode_to_vec()).map_err(|error| file_error(path, &error))
     }
 
     async fn apply(&self, request: RegistrationRequest) -> Result<(), Error> {
@@ -144,6 +163,27 @@ impl Registrar {
             self.hosting.register(Registration { system, version: None, types, handler }).await?;
         }
         Ok(())
+    }
+}
+
+/// Leaves a registration to the monitor if its request times out or is disconnected. An application registers only once,
+/// and the nodes may start much later.
+struct DeferOnDrop<'a> {
+    registrar: &'a Registrar,
+    request: Option<RegistrationRequest>,
+}
+
+impl Drop for DeferOnDrop<'_> {
+    fn drop(&mut self) {
+        let Some(request) = self.request.take() else { return };
+        tracing::warn!(
+            "the registration waits for a node; if the nodes are running, check CALLBOARD_SERVER"
+        );
+        if let Err(error) = self.registrar.save(&request) {
+            tracing::error!("{error}");
+        }
+        *self.registrar.pending.lock() = Some(request);
+        self.registrar.endpoint.request_check();
     }
 }
 

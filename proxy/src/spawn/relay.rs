@@ -6,7 +6,7 @@ use bytes::Bytes;
 use callboard::raw;
 use callboard_proto::{
     host::v1::{self as proto, workflow::Next},
-    types::v1::{ActorId, CallError, Kind, Retry},
+    types::v1::{ActorId, CallError, Retry},
 };
 use prost::Message as _;
 use tokio::{sync::Semaphore, time::sleep};
@@ -133,8 +133,8 @@ impl Relay {
     }
 
     fn spawn_id(&self, ActorId { system, r#type, key }: &ActorId) -> wire::ActorId {
-        let kind = self.application.find(system, r#type).map(|own| own.definition.kind());
-        let is_spawned = kind.map_or(r#type != key, |kind| kind == Kind::Unnamed);
+        let own = self.application.find(system, r#type).filter(|own| !own.is_task);
+        let is_spawned = own.map_or(r#type != key, ActorType::is_keyed);
         let (name, parent) =
             if is_spawned { (key, r#type.clone()) } else { (r#type, String::new()) };
         wire::ActorId { name: name.clone(), system: system.clone(), parent }

@@ -8,13 +8,15 @@ use std::{
     time::Duration,
 };
 
-use callboard::raw::variable;
+use callboard::raw::{concurrency_from_env, drain_timeout_from_env, variable};
 use callboard_proxy::{Dialect, HttpUrl, Secret, Settings, spawn};
 use clap::Args;
 
 use crate::{args::Global, failure::Failure};
 
 const CONCURRENCY_DEFAULT: NonZeroU16 = NonZeroU16::new(256).expect("it is not 0");
+/// The time limit of a Spawn action.
+const DRAIN_TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 const DISCOVERY_INTERVAL_MIN: Duration = Duration::from_millis(100);
 // Spawn's defaults.
 const SPAWN_PROXY_PORT: u16 = 9001;
@@ -43,7 +45,7 @@ pub(crate) struct ProxyOptions {
     #[arg(long, value_name = "FILE")]
     endpoint_ca: Option<PathBuf>,
 
-    /// Maximum number of concurrent turns [default: 256; with --spawn, 4096]
+    /// Maximum number of concurrent turns [default: CALLBOARD_HOST_CONCURRENCY, or 256; with --spawn, 4096]
     #[arg(long, value_name = "TURNS")]
     concurrency: Option<NonZeroU16>,
 
@@ -91,6 +93,14 @@ impl ProxyOptions {
             )));
         }
         let loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let invalid = |error: callboard::Error| Failure::usage(error.message());
+        let credits = if self.concurrency.is_some() {
+            None
+        } else {
+            concurrency_from_env().map_err(invalid)?
+        };
+        // The nodes enforce the credits. An accepted turn must not wait here behind one that may take an hour.
+        let concurrency = self.concurrency.or(credits.map(|_| NonZeroU16::MAX));
         let mut settings = Settings {
             connection: global.security.connection(&global.server)?,
             sidecar: false,
@@ -99,7 +109,12 @@ impl ProxyOptions {
             endpoint_ca: self.endpoint_ca.clone(),
             secret: None,
             listen: self.listen.unwrap_or(loopback(0)),
-            concurrency: self.concurrency.unwrap_or(CONCURRENCY_DEFAULT),
+            health_listen: None,
+            concurrency: concurrency.unwrap_or(CONCURRENCY_DEFAULT),
+            credits,
+            drain_timeout: drain_timeout_from_env()
+                .map_err(invalid)?
+                .unwrap_or(DRAIN_TIMEOUT_DEFAULT),
             check_interval: self.discovery_interval,
             dialect: Dialect::Json { callback_url: self.callback_url.clone() },
         };
@@ -125,7 +140,7 @@ impl ProxyOptions {
         }
         settings.system =
             variable("PROXY_ACTOR_SYSTEM_NAME").unwrap_or_else(|| SPAWN_SYSTEM.to_owned());
-        settings.concurrency = self.concurrency.unwrap_or(SPAWN_CONCURRENCY_DEFAULT);
+        settings.concurrency = concurrency.unwrap_or(SPAWN_CONCURRENCY_DEFAULT);
         settings.dialect = Dialect::Spawn(spawn::Options {
             large_requests: self.large_requests,
             register_only: self.register_only,
@@ -152,7 +167,7 @@ fn port(name: &str, default: u16) -> Result<u16, Failure> {
 }
 
 /// Parses `HOST:PORT`, or a port on loopback.
-fn listen_address(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn listen_address(text: &str) -> Result<SocketAddr, String> {
     if let Ok(port) = text.trim().trim_start_matches(':').parse() {
         return Ok((Ipv4Addr::LOCALHOST, port).into());
     }

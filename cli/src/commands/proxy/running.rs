@@ -62,7 +62,7 @@ impl LocalHost {
 
     /// Finishes the running turns, and then stops the command.
     pub(in crate::commands) async fn stop(&mut self) {
-        if let Some(proxy) = &self.proxy {
+        if let Some(proxy) = &mut self.proxy {
             // The proxy's server stays up, because a Spawn application may make calls while it shuts down.
             proxy.drain().await;
         }
