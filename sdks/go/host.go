@@ -43,13 +43,14 @@ type Host struct {
 	ready      chan struct{}
 	tasks      sync.WaitGroup
 
-	mu        sync.Mutex
-	running   context.Context // nil before Run
-	stop      context.CancelFunc
-	view      *discovery.View
-	links     map[string]*link
-	accepted  bool  // a node has accepted the types
-	rejection error // the result of Run
+	mu            sync.Mutex
+	running       context.Context // nil before Run
+	stop          context.CancelFunc
+	view          *discovery.View
+	links         map[string]*link // by route
+	tickScheduled bool
+	accepted      bool  // a node has accepted the types
+	rejection     error // the result of Run
 }
 
 // NewHost checks the settings and types. It does not connect.
@@ -115,8 +116,9 @@ func (h *Host) Health() Health {
 	case h.running.Err() != nil:
 		problems = []string{errHostStopping.Error()}
 	default:
-		for _, address := range slices.Sorted(maps.Keys(h.links)) {
-			if problem := h.links[address].problem; problem != nil {
+		for _, route := range slices.Sorted(maps.Keys(h.links)) {
+			address := h.links[route].address
+			if problem := h.links[route].problem; problem != nil {
 				problems = append(problems, fmt.Sprintf("no session with %s: %v", address, problem))
 			} else {
 				health.Nodes = append(health.Nodes, address)

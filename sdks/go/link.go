@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
+	"time"
 
 	"callboard.invalid/callboard/internal/backoff"
 	"callboard.invalid/callboard/internal/batch"
+	"callboard.invalid/callboard/internal/discovery"
 	"callboard.invalid/callboard/pb/hostv1"
 )
 
@@ -14,6 +17,7 @@ var errNotConnected = errors.New("not connected yet")
 
 // link is a host's series of sessions with one address. Host.mu guards it.
 type link struct {
+	route   string // distinguishes the links to one address
 	address string
 	stop    context.CancelFunc
 	session *session // the session that has received Welcome, if any
@@ -30,20 +34,25 @@ func (h *Host) update(change func()) {
 		return
 	}
 	wanted := h.view.Wanted()
-	for address := range h.links {
-		if !wanted[address] {
-			take(h.links, address).stop()
-			h.view.Closed(address)
-			h.view.Failed(address)
+	for route := range h.links {
+		if !wanted[route] {
+			take(h.links, route).stop()
+			h.view.Closed(route)
+			h.view.Failed(route)
 		}
 	}
-	for address := range wanted {
-		if h.links[address] == nil {
+	for route := range wanted {
+		if h.links[route] == nil {
 			ctx, stop := context.WithCancel(h.running)
-			l := &link{address: address, stop: stop, problem: errNotConnected}
-			h.links[address] = l
+			l := &link{route: route, address: discovery.AddressOf(route), stop: stop, problem: errNotConnected}
+			h.links[route] = l
 			h.tasks.Go(func() { h.keepConnected(ctx, l) })
 		}
+	}
+	if h.view.Searching() && !h.tickScheduled {
+		h.tickScheduled = true
+		// The delay is random, so that hosts do not all probe at the same moment.
+		time.AfterFunc(discovery.TickInterval/2+rand.N(discovery.TickInterval), h.tick)
 	}
 	share := h.creditShare(0)
 	for _, l := range h.links {
@@ -52,6 +61,13 @@ func (h *Host) update(change func()) {
 			s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Credit{Credit: &hostv1.Credit{Turns: share}}})
 		}
 	}
+}
+
+func (h *Host) tick() {
+	h.update(func() {
+		h.tickScheduled = false
+		h.view.Tick()
+	})
 }
 
 // creditShare returns the turns in flight for each of the open sessions and the additional ones. It requires h.mu.
@@ -96,7 +112,7 @@ func (h *Host) keepConnected(ctx context.Context, l *link) {
 func (h *Host) opened(s *session, welcome *hostv1.Welcome) (needed bool) {
 	h.update(func() {
 		l := s.link
-		if needed = h.links[l.address] == l && h.view.Opened(l.address, welcome.NodeId, welcome.Nodes); needed {
+		if needed = h.links[l.route] == l && h.view.Opened(l.route, welcome.NodeId, welcome.Nodes); needed {
 			l.session = s
 		}
 	})
@@ -126,12 +142,13 @@ func (h *Host) disconnected(ctx context.Context, l *link, reason error) {
 		return
 	}
 	if l.session != nil {
-		h.view.Closed(l.address)
+		h.view.Closed(l.route)
 	} else {
-		h.view.Failed(l.address)
+		h.view.Failed(l.route)
 	}
 	level := slog.LevelDebug
-	if l.problem == nil || l.problem == errNotConnected || rejected != errors.Is(l.problem, errRejected) {
+	isProbe := l.route != l.address
+	if l.problem == nil || l.problem == errNotConnected && !isProbe || rejected != errors.Is(l.problem, errRejected) {
 		level = slog.LevelWarn
 	}
 	h.config.Logger.Log(ctx, level, "no session with the node; reconnecting", "node", l.address, "error", reason)

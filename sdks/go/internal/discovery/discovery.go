@@ -1,12 +1,14 @@
 // Package discovery decides which addresses a host connects to. It does no I/O.
 //
 // A node with several addresses gets one session, at the address that connected first. A configured address therefore
-// also works for a node whose advertised address is unreachable.
+// also works for a node whose advertised address is unreachable. Wherever a View takes or returns an address, it may be
+// the route of a probe; see [AddressOf].
 package discovery
 
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"callboard.invalid/callboard/pb/typev1"
 )
@@ -20,12 +22,13 @@ type View struct {
 	preferred  map[uint64]string // the address of each node's latest session, until connecting to it fails
 	nodeAt     map[string]uint64 // the node that last answered at each address
 	open       map[string]bool   // the addresses that have a session
+	search     search
 }
 
 // New returns a view without members. A sidecar connects only to the configured addresses.
 func New(configured []string, sidecar bool) *View {
 	return &View{
-		configured: configured, sidecar: sidecar,
+		configured: configured, sidecar: sidecar, search: search{duplicates: map[string]bool{}},
 		members: map[uint64]string{}, preferred: map[uint64]string{}, nodeAt: map[string]uint64{}, open: map[string]bool{},
 	}
 }
@@ -33,13 +36,17 @@ func New(configured []string, sidecar bool) *View {
 // Opened records a Welcome. It returns false if the node already has a session at another address.
 func (v *View) Opened(address string, node uint64, members []*typev1.NodeAddress) bool {
 	v.Failed(address) // another node may have had this address
-	v.nodeAt[address] = node
+	if address == AddressOf(address) {
+		v.nodeAt[address] = node
+	}
 	if !v.sidecar && v.open[v.preferred[node]] {
+		v.search.duplicates[address] = true
 		return false
 	}
 	if len(v.open) == 0 && len(members) > 0 {
 		// The host may have missed updates, or this may be a new cluster whose versions start again.
 		v.version = 0
+		v.search.resetBackoff()
 		clear(v.members)
 	}
 	v.open[address] = true
@@ -54,10 +61,19 @@ func (v *View) Opened(address string, node uint64, members []*typev1.NodeAddress
 }
 
 // Closed records the end of a session that Opened accepted.
-func (v *View) Closed(address string) { delete(v.open, address) }
+func (v *View) Closed(address string) {
+	if v.open[address] {
+		clear(v.search.duplicates)
+	}
+	delete(v.open, address)
+	if address != AddressOf(address) {
+		v.Failed(address) // a probe does not reconnect
+	}
+}
 
 // Failed records a failed connection attempt, after which the node's other addresses are tried too.
 func (v *View) Failed(address string) {
+	v.search.finished(address)
 	maps.DeleteFunc(v.preferred, func(_ uint64, at string) bool { return at == address })
 }
 
@@ -65,6 +81,7 @@ func (v *View) Failed(address string) {
 func (v *View) Update(version uint64, members []*typev1.NodeAddress) {
 	if version >= v.version && len(members) > 0 {
 		v.version = version
+		v.search.resetBackoff()
 		clear(v.members)
 		v.join(members)
 	}
@@ -78,11 +95,40 @@ func (v *View) join(members []*typev1.NodeAddress) {
 	}
 }
 
+// Searching reports whether a member has no session. The caller must then schedule a Tick.
+func (v *View) Searching() bool {
+	for node := range v.members {
+		if !v.open[v.preferred[node]] {
+			return true
+		}
+	}
+	return false
+}
+
+// Tick advances the search. An address that exactly one node advertises is not a load balancer.
+func (v *View) Tick() {
+	if !v.Searching() {
+		v.search.resetBackoff()
+		return
+	}
+	owners := map[string]int{}
+	for _, address := range v.members {
+		owners[address]++
+	}
+	balancers := slices.DeleteFunc(slices.Clone(v.configured), func(address string) bool { return owners[address] == 1 })
+	v.search.tick(balancers, len(v.members))
+}
+
 // Wanted returns the set of addresses that should have a session.
 func (v *View) Wanted() map[string]bool {
 	wanted := map[string]bool{}
 	for node, address := range v.members {
-		wanted[cmp.Or(v.preferred[node], address)] = true
+		if v.preferred[node] != "" || !v.search.duplicates[address] {
+			wanted[cmp.Or(v.preferred[node], address)] = true
+		}
+	}
+	if v.search.probe != "" {
+		wanted[v.search.probe] = true
 	}
 	for _, address := range v.configured {
 		if !v.sidecar {

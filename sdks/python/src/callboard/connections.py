@@ -7,6 +7,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import logging
+import random
 from collections.abc import Sequence
 
 from . import logs
@@ -15,6 +16,7 @@ from .discovery import Discovery
 from .errors import HostError
 from .executor import Executor
 from .health import HostHealth
+from .nodesearch import TICK_SECONDS, address_of
 from .protocol.callboard.host.v1.host_pb2 import Topology, Welcome
 from .session import HostConfig, Session, SessionEnded
 
@@ -24,8 +26,9 @@ LOG = logs.logger("callboard.host")
 class Connector:
     """Maintains a session with one node, and reconnects until `Connections` stops it."""
 
-    def __init__(self, connections: Connections, address: str) -> None:
-        self.address = address
+    def __init__(self, connections: Connections, route: str) -> None:
+        self.route = route
+        self.address = address_of(route)
         #: The reason why there is no session, or None while the node may send turns.
         self.problem: str | None = "not connected yet"
         self._connections = connections
@@ -162,10 +165,11 @@ class Connector:
                 run.cancel()
 
     def _log_problem(self, kind: type[Exception], text: str) -> None:
-        """Logs each kind of problem as a warning once. Repeats, and problems during shutdown, are
-        logged at debug level.
+        """Logs each kind of problem as a warning once. Repeats, failed probes and problems during
+        shutdown are logged at debug level.
         """
-        quiet = kind in self._logged or self._stopping
+        probing = self.route != self.address and not self._answered
+        quiet = kind in self._logged or self._stopping or probing
         LOG.log(logging.DEBUG if quiet else logging.WARNING, text)
         self._logged.add(kind)
 
@@ -194,12 +198,15 @@ class Connections:
         self._connectors: dict[str, Connector] = {}
         self._leaving: set[asyncio.Task[None]] = set()
         self._stopping = False
+        self._next_tick: asyncio.TimerHandle | None = None
         self._adjust()
 
     async def leave(self, permanent: bool) -> None:
         """Drains and closes all sessions."""
         self._stopping = True
         self.ready.clear()
+        if self._next_tick is not None:
+            self._next_tick.cancel()
         timeout = self.config.drain_timeout
         connectors = [
             connector.leave(permanent, timeout) for connector in self._connectors.values()
@@ -228,13 +235,12 @@ class Connections:
     def welcomed(self, connector: Connector, welcome: Welcome) -> bool:
         """Handles a node's Welcome. Returns False if another connector already serves the node."""
         nodes = [(node.node_id, node.address) for node in welcome.nodes]
-        serves = self._discovery.welcomed(connector.address, welcome.node_id, nodes)
-        if serves:
-            # Redistribute the credits in a later callback. By then this session is marked as
-            # welcomed, so it gets a share.
-            asyncio.get_running_loop().call_soon(self._adjust)
-        elif self._connectors.get(connector.address) is connector:
-            del self._connectors[connector.address]
+        serves = self._discovery.welcomed(connector.route, welcome.node_id, nodes)
+        # Adjust in a later callback. By then this session is marked as welcomed, so it gets a
+        # share of the credits.
+        asyncio.get_running_loop().call_soon(self._adjust)
+        if not serves and self._connectors.get(connector.route) is connector:
+            del self._connectors[connector.route]
             self._retire(connector)
         return serves
 
@@ -255,9 +261,9 @@ class Connections:
     def lost(self, connector: Connector, answered: bool) -> None:
         """Records that a session has ended or that its node is shutting down."""
         if answered:
-            self._discovery.closed(connector.address)
-        elif self._connectors.get(connector.address) is connector:
-            self._discovery.failed(connector.address)
+            self._discovery.closed(connector.route)
+        elif self._connectors.get(connector.route) is connector:
+            self._discovery.failed(connector.route)
         self._adjust()
 
     def refused(self, error: HostError) -> bool:
@@ -277,17 +283,25 @@ class Connections:
         if self._stopping:
             return
         wanted = self._discovery.wanted()
-        for address in [one for one in self._connectors if one not in wanted]:
-            self._retire(self._connectors.pop(address))
-        for address in wanted:
-            if address not in self._connectors:
-                self._connectors[address] = Connector(self, address)
+        for route in [one for one in self._connectors if one not in wanted]:
+            self._retire(self._connectors.pop(route))
+        for route in wanted:
+            if route not in self._connectors:
+                self._connectors[route] = Connector(self, route)
+        if self._discovery.searching and self._next_tick is None:
+            delay = random.uniform(*TICK_SECONDS)
+            self._next_tick = asyncio.get_running_loop().call_later(delay, self._tick)
         if not self.health().connected:
             self.ready.clear()
         share = self._share(max(1, self._live()))
         for connector in self._connectors.values():
             if connector.live:
                 connector.set_credits(share)
+
+    def _tick(self) -> None:
+        self._next_tick = None
+        self._discovery.tick()
+        self._adjust()
 
     def _retire(self, connector: Connector) -> None:
         task = asyncio.create_task(connector.leave(False, self.config.drain_timeout))

@@ -3,12 +3,15 @@ the nodes advertise.
 
 This module does no I/O. A node with several addresses gets only one session, at the address that
 connected first. A configured address therefore also works for a node whose advertised address is
-unreachable.
+unreachable. Wherever this module takes or returns an address, it may be the route of a probe; see
+`nodesearch`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+
+from .nodesearch import NodeSearch, address_of
 
 
 class Discovery:
@@ -30,6 +33,7 @@ class Discovery:
         self._last: dict[int, str] = {}
         #: Addresses at which the last connection attempt failed.
         self._failing: set[str] = set()
+        self._search = NodeSearch()
         self._live = 0
         self._version = 0
 
@@ -40,12 +44,16 @@ class Discovery:
         before = self._answered.get(address)
         if before is not None and before != node_id and self._last.get(before) == address:
             del self._last[before]
-        self._answered[address] = node_id
+        self._search.finished(address)
+        if address == address_of(address):
+            self._answered[address] = node_id
         if self._discovers and node_id and self._held.get(node_id, address) != address:
+            self._search.duplicates.add(address)
             return False
         if not self._live and nodes:
             # Forget the known members: the host had no session, so it may have missed updates.
             self._members.clear()
+            self._search.reset_backoff()
         self._live += 1
         if node_id:
             self._held[node_id] = self._last[node_id] = address
@@ -61,6 +69,7 @@ class Discovery:
         if version < self._version or not nodes:
             return
         self._version = version
+        self._search.reset_backoff()
         gone = self._members.keys() - {node_id for node_id, _ in nodes}
         for member in nodes:
             self._departed.discard(member[0])
@@ -72,9 +81,8 @@ class Discovery:
     def closed(self, address: str) -> None:
         """Records the end of a session that had received a Welcome."""
         self._live -= 1
-        node_id = self._answered.get(address, 0)
-        if self._held.get(node_id) == address:
-            del self._held[node_id]
+        self._held = {node_id: at for node_id, at in self._held.items() if at != address}
+        self._search.duplicates.clear()
         if not self._live:
             # Reset the version, because the next node to respond may belong to a new cluster, whose
             # view versions start over.
@@ -83,7 +91,23 @@ class Discovery:
 
     def failed(self, address: str) -> None:
         """Records a failed connection attempt."""
-        self._failing.add(address)
+        self._search.finished(address)
+        if address == address_of(address):
+            self._failing.add(address)
+
+    @property
+    def searching(self) -> bool:
+        """True while a member has no session. The caller must then schedule a `tick`."""
+        return self._discovers and not self._members.keys() <= self._held.keys()
+
+    def tick(self) -> None:
+        """Advances the search. An address that exactly one node advertises is not a balancer."""
+        if self.searching:
+            advertised = list(self._members.values())
+            balancers = [one for one in self.configured if advertised.count(one) != 1]
+            self._search.tick(balancers, len(advertised))
+        else:
+            self._search.reset_backoff()
 
     def wanted(self) -> list[str]:
         """Returns the distinct addresses that should have a session."""
@@ -94,7 +118,11 @@ class Discovery:
             if self._preferred_address(self._answered.get(address, 0)) in (None, address):
                 wanted[address] = None
         for node_id, address in self._members.items():
-            wanted[self._preferred_address(node_id) or address] = None
+            preferred = self._preferred_address(node_id)
+            if preferred or address not in self._search.duplicates:
+                wanted[preferred or address] = None
+        if self._search.probe:
+            wanted[self._search.probe] = None
         return list(wanted)
 
     def _preferred_address(self, node_id: int) -> str | None:

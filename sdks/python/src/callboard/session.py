@@ -14,7 +14,7 @@ from . import features, logs
 from .channel import ForkedError, SendBuffer
 from .connectionconfig import ConnectionConfig
 from .definition import ActorDef, descriptor_set
-from .errors import CallError, HostError
+from .errors import CallError, HostError, Retry
 from .executor import Executor
 from .protocol.callboard.host.v1.host_pb2 import (
     ConnectRequest,
@@ -263,6 +263,8 @@ class Session:
         elif kind == "registered":
             if frame.registered.HasField("error"):
                 error = CallError.from_proto(frame.registered.error)
+                if error.retry in (Retry.SAFE, Retry.SAME_ID):  # for example, there is no leader
+                    raise SessionEnded(f"the node cannot register the actor types yet: {error}")
                 raise HostError(f"the node refused the actor types: {error}")
             self.registered.set()
         elif kind == "drained":

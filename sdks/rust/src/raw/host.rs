@@ -9,6 +9,7 @@ mod environment;
 mod executor;
 mod handler;
 mod results;
+mod search;
 mod session;
 mod turn;
 

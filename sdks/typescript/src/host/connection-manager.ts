@@ -8,6 +8,7 @@ import type { ChannelFactory } from "../wire/channel-factory.js";
 import type { ConnectionEvents } from "./node-connection.js";
 import { NodeConnection } from "./node-connection.js";
 import { NodeDirectory } from "./node-directory.js";
+import { TICK_MS } from "./node-search.js";
 import type { SessionConfig } from "./session.js";
 
 /** Which nodes a host serves: all nodes of the cluster, or only the configured one. */
@@ -44,6 +45,7 @@ export class ConnectionManager implements ConnectionEvents {
   readonly #connections = new Map<string, NodeConnection>();
   /** Connections that were removed and are finishing their running turns. */
   readonly #draining = new Set<NodeConnection>();
+  #nextTick: NodeJS.Timeout | undefined;
   #everRegistered = false;
   #stopping = false;
   #becomeReady!: () => void;
@@ -86,6 +88,7 @@ export class ConnectionManager implements ConnectionEvents {
   async stop(permanent: boolean): Promise<void> {
     if (!this.#stopping) {
       this.#stopping = true;
+      clearTimeout(this.#nextTick);
       const links = [...this.#connections.values()];
       this.#connections.clear();
       links.forEach((link) => this.#draining.add(link));
@@ -104,9 +107,9 @@ export class ConnectionManager implements ConnectionEvents {
 
   /** @internal */
   welcomed(link: NodeConnection, { nodeId, nodes }: Welcome): boolean {
-    const serves = this.#directory.welcomed(link.address, nodeId, nodes);
+    const serves = this.#directory.welcomed(link.route, nodeId, nodes);
     if (!serves) {
-      this.#connections.delete(link.address);
+      this.#connections.delete(link.route);
       this.#draining.add(link);
     }
     // Defer, so that the connection is marked as live before the credits are redistributed.
@@ -129,9 +132,9 @@ export class ConnectionManager implements ConnectionEvents {
   /** @internal */
   lost(link: NodeConnection, answered: boolean): void {
     if (answered) {
-      this.#directory.closed(link.address);
-    } else if (this.#connections.get(link.address) === link) {
-      this.#directory.failed(link.address);
+      this.#directory.closed(link.route);
+    } else if (this.#connections.get(link.route) === link) {
+      this.#directory.failed(link.route);
     }
     this.#reconcile();
   }
@@ -162,19 +165,23 @@ export class ConnectionManager implements ConnectionEvents {
       return;
     }
     const wanted = this.#directory.wanted();
-    for (const [address, link] of this.#connections) {
-      if (!wanted.has(address)) {
-        this.#connections.delete(address);
+    for (const [route, link] of this.#connections) {
+      if (!wanted.has(route)) {
+        this.#connections.delete(route);
         this.#draining.add(link);
         link.stop(this.#config.drainMs, false);
       }
     }
-    for (const address of wanted) {
-      if (!this.#connections.has(address)) {
-        const link = new NodeConnection(address, this.#config, this.#config.access, this);
-        this.#connections.set(address, link);
+    for (const route of wanted) {
+      if (!this.#connections.has(route)) {
+        const link = new NodeConnection(route, this.#config, this.#config.access, this);
+        this.#connections.set(route, link);
         link.start();
       }
+    }
+    if (this.#directory.searching) {
+      // The delay is random, so that hosts do not all probe at the same moment.
+      this.#nextTick ??= setTimeout(() => this.#tick(), TICK_MS * (0.5 + Math.random()));
     }
     const share = this.#share(Math.max(1, this.#live()));
     for (const link of this.#connections.values()) {
@@ -182,6 +189,12 @@ export class ConnectionManager implements ConnectionEvents {
         link.setCredits(share);
       }
     }
+  }
+
+  #tick(): void {
+    this.#nextTick = undefined;
+    this.#directory.tick();
+    this.#reconcile();
   }
 
   #live(): number {

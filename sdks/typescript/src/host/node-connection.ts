@@ -11,6 +11,7 @@ import type { Topology, Welcome } from "../gen/callboard/host/v1/host_pb.js";
 import { HostService } from "../gen/callboard/host/v1/host_pb.js";
 import type { ChannelFactory } from "../wire/channel-factory.js";
 import { Backoff, RECONNECT_MAX_MS, REFUSED_MAX_MS } from "../wire/backoff.js";
+import { addressOf } from "./node-search.js";
 import type { SessionConfig } from "./session.js";
 import { Session } from "./session.js";
 
@@ -50,6 +51,8 @@ export interface ConnectionEvents {
 
 /** Keeps a host connected to one node. */
 export class NodeConnection {
+  /** Distinguishes the connections to one address. */
+  readonly route: string;
   /** host:port of the node. */
   readonly address: string;
   /** Why there is no session, while `connected` is false. */
@@ -67,8 +70,9 @@ export class NodeConnection {
   #stopping = false;
   #finished = false;
 
-  constructor(address: string, config: SessionConfig, access: ChannelFactory, events: ConnectionEvents) {
-    this.address = address;
+  constructor(route: string, config: SessionConfig, access: ChannelFactory, events: ConnectionEvents) {
+    this.route = route;
+    this.address = addressOf(route);
     this.#config = config;
     this.#access = access;
     this.#events = events;

@@ -3,8 +3,10 @@
  * does no I/O; the `ConnectionManager` opens and closes the connections.
  *
  * A node with several addresses gets one session, through the address that reached it first. So a configured address
- * also works when the node's advertised address is unreachable from this host.
+ * also works when the node's advertised address is unreachable from this host. Wherever this module takes or returns an
+ * address, it may be the route of a probe; see `NodeSearch`.
  */
+import { addressOf, NodeSearch } from "./node-search.js";
 
 /** A node's entry in a Welcome or Topology frame. */
 export interface Member {
@@ -27,6 +29,7 @@ export class NodeDirectory {
   readonly #lastAddresses = new Map<bigint, string>();
   /** Addresses at which the last connection attempt failed. */
   readonly #failing = new Set<string>();
+  readonly #search = new NodeSearch();
   #live = 0;
   #version = 0n;
 
@@ -45,14 +48,19 @@ export class NodeDirectory {
     if (before !== undefined && before !== nodeId && this.#lastAddresses.get(before) === address) {
       this.#lastAddresses.delete(before);
     }
-    this.#nodeByAddress.set(address, nodeId);
+    this.#search.finished(address);
+    if (address === addressOf(address)) {
+      this.#nodeByAddress.set(address, nodeId);
+    }
     const holder = this.#sessionAddresses.get(nodeId);
     if (this.#discovers && nodeId !== 0n && holder !== undefined && holder !== address) {
+      this.#search.duplicates.add(address);
       return false;
     }
     if (this.#live === 0 && nodes.length > 0) {
       // Forget the known members: the host had no other session, so it may have missed updates.
       this.#members.clear();
+      this.#search.resetBackoff();
     }
     this.#live += 1;
     if (nodeId !== 0n) {
@@ -73,6 +81,7 @@ export class NodeDirectory {
       return;
     }
     this.#version = version;
+    this.#search.resetBackoff();
     const gone = new Set(this.#members.keys());
     for (const node of nodes) {
       gone.delete(node.nodeId);
@@ -88,10 +97,12 @@ export class NodeDirectory {
   /** Records the end of a session that had received a Welcome. */
   closed(address: string): void {
     this.#live -= 1;
-    const nodeId = this.#nodeByAddress.get(address);
-    if (nodeId !== undefined && this.#sessionAddresses.get(nodeId) === address) {
-      this.#sessionAddresses.delete(nodeId);
+    for (const [nodeId, held] of this.#sessionAddresses) {
+      if (held === address) {
+        this.#sessionAddresses.delete(nodeId);
+      }
     }
+    this.#search.duplicates.clear();
     if (this.#live === 0) {
       // Reset the version, because the next node to respond may belong to a new cluster, whose view versions start
       // over.
@@ -102,7 +113,26 @@ export class NodeDirectory {
 
   /** Records a failed connection attempt. */
   failed(address: string): void {
-    this.#failing.add(address);
+    this.#search.finished(address);
+    if (address === addressOf(address)) {
+      this.#failing.add(address);
+    }
+  }
+
+  /** True while a member has no session. The caller must then schedule a `tick`. */
+  get searching(): boolean {
+    return this.#discovers && [...this.#members.keys()].some((nodeId) => !this.#sessionAddresses.has(nodeId));
+  }
+
+  /** Advances the search. An address that exactly one node advertises is not a load balancer. */
+  tick(): void {
+    if (this.searching) {
+      const advertised = [...this.#members.values()];
+      const balancers = this.#configured.filter((address) => advertised.filter((own) => own === address).length !== 1);
+      this.#search.tick(balancers, advertised.length);
+    } else {
+      this.#search.resetBackoff();
+    }
   }
 
   /** Returns true if the address was configured, as opposed to advertised by a node. */
@@ -124,7 +154,13 @@ export class NodeDirectory {
       }
     }
     for (const [nodeId, address] of this.#members) {
-      wanted.add(this.#preferredAddress(nodeId, advertised) ?? address);
+      const preferred = this.#preferredAddress(nodeId, advertised);
+      if (preferred !== undefined || !this.#search.duplicates.has(address)) {
+        wanted.add(preferred ?? address);
+      }
+    }
+    if (this.#search.probe !== undefined) {
+      wanted.add(this.#search.probe);
     }
     return wanted;
   }

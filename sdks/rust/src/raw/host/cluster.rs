@@ -1,6 +1,6 @@
 //! Keeps one session open to each node, and divides the host's credits among the sessions.
 
-use std::{collections::BTreeMap, mem, sync::Arc};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use callboard_proto::host::v1::{Topology, Welcome};
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use super::{
     Config, Health, Startup,
     discovery::Discovery,
+    search::{TICK_MS, address_of},
     session::{self, SessionEnd},
 };
 use crate::raw::backoff::Backoff;
@@ -29,11 +30,14 @@ pub(super) struct Cluster {
 
 struct Nodes {
     discovery: Discovery,
+    /// By route.
     connectors: BTreeMap<String, Arc<Connector>>,
+    is_tick_scheduled: bool,
 }
 
 /// The connection to one address, across reconnections.
 pub(super) struct Connector {
+    route: String,
     pub(super) address: String,
     /// Cancelled to drain the session and stop reconnecting.
     pub(super) stop: CancellationToken,
@@ -61,7 +65,11 @@ impl Cluster {
         let cluster = Self {
             share: watch::Sender::new(config.options.credits),
             config: Arc::new(config),
-            nodes: Mutex::new(Nodes { discovery, connectors: BTreeMap::new() }),
+            nodes: Mutex::new(Nodes {
+                discovery,
+                connectors: BTreeMap::new(),
+                is_tick_scheduled: false,
+            }),
             startup,
             draining: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -90,7 +98,8 @@ impl Cluster {
             return down("the host is shutting down".to_owned());
         }
         let (mut nodes, mut problems) = (Vec::new(), Vec::new());
-        for (address, connector) in &self.nodes.lock().connectors {
+        for connector in self.nodes.lock().connectors.values() {
+            let address = &connector.address;
             match &*connector.status.lock() {
                 Status::Registered => nodes.push(address.clone()),
                 Status::Welcomed => problems.push(format!("registering with {address}")),
@@ -112,7 +121,7 @@ impl Cluster {
     /// Records a Welcome. Returns false if another session already serves the node.
     pub(super) fn welcomed(self: &Arc<Self>, connector: &Connector, welcome: &Welcome) -> bool {
         self.reconcile(|discovery| {
-            let is_first = discovery.welcomed(&connector.address, welcome);
+            let is_first = discovery.welcomed(&connector.route, welcome);
             if is_first {
                 *connector.status.lock() = Status::Welcomed;
             }
@@ -140,17 +149,29 @@ impl Cluster {
         for (_, connector) in nodes.connectors.extract_if(.., |at, _| !wanted.contains(at)) {
             connector.stop.cancel();
         }
-        for address in wanted {
-            nodes.connectors.entry(address.clone()).or_insert_with(|| {
+        for route in wanted {
+            nodes.connectors.entry(route.clone()).or_insert_with(|| {
+                let address = address_of(&route).to_owned();
                 let status = Mutex::new(Status::Down("not connected yet".to_owned()));
                 let stop = self.draining.child_token();
-                let connector = Arc::new(Connector { address, stop, status });
+                let connector = Arc::new(Connector { route, address, stop, status });
                 self.tasks.spawn(self.clone().keep_connected(connector.clone()));
                 connector
             });
         }
+        if nodes.discovery.is_searching() && !mem::replace(&mut nodes.is_tick_scheduled, true) {
+            self.tasks.spawn(self.clone().tick_later());
+        }
         self.share.send_replace((self.config.options.credits / nodes.sessions().max(1)).max(1));
         result
+    }
+
+    async fn tick_later(self: Arc<Self>) {
+        let delay = Duration::from_millis(rand::random_range(TICK_MS));
+        if self.draining.run_until_cancelled(sleep(delay)).await.is_some() {
+            self.nodes.lock().is_tick_scheduled = false;
+            self.reconcile(Discovery::tick);
+        }
     }
 
     async fn keep_connected(self: Arc<Self>, connector: Arc<Connector>) {
@@ -169,7 +190,7 @@ impl Cluster {
             let down = Status::Down(error.message().to_owned());
             let status = mem::replace(&mut *connector.status.lock(), down);
             let welcomed = !matches!(status, Status::Down(_));
-            self.reconcile(|discovery| discovery.closed(&connector.address, welcomed));
+            self.reconcile(|discovery| discovery.closed(&connector.route, welcomed));
             if status == Status::Registered {
                 (backoff, logged) = (Backoff::default(), None);
             }

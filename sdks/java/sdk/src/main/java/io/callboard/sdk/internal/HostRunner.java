@@ -15,6 +15,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.stream.Collectors;
 
 /**
@@ -43,6 +44,7 @@ public final class HostRunner implements NodeLink.Owner {
   private final Set<NodeLink> drainingLinks = new HashSet<>();
   private CallException refusal;
   private boolean everRegistered;
+  private boolean tickScheduled;
   private boolean draining;
 
   /**
@@ -129,9 +131,9 @@ public final class HostRunner implements NodeLink.Owner {
 
   @Override
   public boolean welcomed(NodeLink link, Welcome welcome) {
-    boolean serves = planner.welcomed(link.address(), welcome.getNodeId(), members(welcome.getNodesList()));
+    boolean serves = planner.welcomed(link.route(), welcome.getNodeId(), members(welcome.getNodesList()));
     if (!serves) {
-      links.remove(link.address(), link);
+      links.remove(link.route(), link);
       drainingLinks.add(link);
     }
     // Redistribute the credits in the next tick. This link does not count as live until this
@@ -160,9 +162,9 @@ public final class HostRunner implements NodeLink.Owner {
   @Override
   public void lost(NodeLink link, boolean answered) {
     if (answered) {
-      planner.closed(link.address());
-    } else if (links.get(link.address()) == link) {
-      planner.failed(link.address());
+      planner.closed(link.route());
+    } else if (links.get(link.route()) == link) {
+      planner.failed(link.route());
     }
     reconcileLinks();
   }
@@ -198,22 +200,32 @@ public final class HostRunner implements NodeLink.Owner {
     }
     Set<String> wanted = planner.wanted();
     for (NodeLink link : List.copyOf(links.values())) {
-      if (!wanted.contains(link.address())) {
-        links.remove(link.address());
+      if (!wanted.contains(link.route())) {
+        links.remove(link.route());
         drainingLinks.add(link);
         link.drain();
       }
     }
-    for (String address : wanted) {
-      if (!links.containsKey(address)) {
-        NodeLink link = new NodeLink(loop, address, settings, executor, callbackRunner, this);
-        links.put(address, link);
+    for (String route : wanted) {
+      if (!links.containsKey(route)) {
+        NodeLink link = new NodeLink(loop, route, settings, executor, callbackRunner, this);
+        links.put(route, link);
         link.connect();
       }
+    }
+    if (planner.isSearching() && !tickScheduled) {
+      tickScheduled = true;
+      loop.later(this::tick, ThreadLocalRandom.current().nextLong(NodeSearch.TICK_MS_MIN, NodeSearch.TICK_MS_MAX));
     }
     int share = share(Math.max(1, live()));
     links.values().stream().filter(NodeLink::isLive).forEach(link -> link.credits(share));
     publishHealth();
+  }
+
+  private void tick() {
+    tickScheduled = false;
+    planner.tick();
+    reconcileLinks();
   }
 
   private void publishHealth() {

@@ -46,6 +46,7 @@ final class NodeLink implements HostSession.Owner {
   }
 
   private final IoLoop loop;
+  private final String route;
   private final String address;
   private final HostSettings settings;
   private final Executor executor;
@@ -64,17 +65,23 @@ final class NodeLink implements HostSession.Owner {
 
   NodeLink(
       IoLoop loop,
-      String address,
+      String route,
       HostSettings settings,
       Executor executor,
       Executor callbackRunner,
       Owner owner) {
     this.loop = loop;
-    this.address = address;
+    this.route = route;
+    this.address = NodeSearch.addressOf(route);
     this.settings = settings;
     this.executor = executor;
     this.callbackRunner = callbackRunner;
     this.owner = owner;
+  }
+
+  /** Distinguishes the links to one address. */
+  String route() {
+    return route;
   }
 
   String address() {
@@ -101,10 +108,8 @@ final class NodeLink implements HostSession.Owner {
   void connect() {
     pendingConnect = null;
     try {
-      if (link == null) {
-        link = new NodeChannel(loop, settings.access(), address, false);
-      }
-      link.reconnectNow();
+      // An old channel would keep its cached DNS result, and its connection to one node behind a load balancer.
+      link = new NodeChannel(loop, settings.access(), address, false);
       session = new HostSession(link, settings, executor, callbackRunner, this, owner.credits());
     } catch (IllegalArgumentException e) {
       problem = String.valueOf(e.getMessage());
@@ -169,6 +174,11 @@ final class NodeLink implements HostSession.Owner {
     answered = false;
     session = null;
     problem = String.valueOf(cause.getMessage());
+    if (!draining) {
+      // Close gracefully, because the stream may still be sending its last results.
+      link.channel().shutdown();
+      link = null;
+    }
     owner.lost(this, had);
     if (draining) {
       finish();

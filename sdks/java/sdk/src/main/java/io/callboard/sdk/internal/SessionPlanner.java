@@ -1,5 +1,6 @@
 package io.callboard.sdk.internal;
 
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.LinkedHashMap;
@@ -14,7 +15,7 @@ import java.util.Set;
  *
  * <p>If a node has several addresses, the host uses only the first address that connects. A host
  * can therefore serve a node through a configured address even if it cannot reach the advertised
- * one.
+ * one. Wherever this class takes or returns an address, it may be the route of a probe; see {@code NodeSearch}.
  */
 public final class SessionPlanner {
   /**
@@ -38,6 +39,7 @@ public final class SessionPlanner {
   private final Map<Long, String> lastConnectedAt = new HashMap<>();
   /** The addresses at which the last connection attempt failed. */
   private final Set<String> failing = new HashSet<>();
+  private final NodeSearch search = new NodeSearch();
   private int live;
   private long version;
 
@@ -62,16 +64,19 @@ public final class SessionPlanner {
    */
   public boolean welcomed(String address, long nodeId, List<Member> nodes) {
     failing.remove(address);
-    Long before = nodeIdAt.put(address, nodeId);
+    search.finished(address);
+    Long before = NodeSearch.isProbe(address) ? null : nodeIdAt.put(address, nodeId);
     if (before != null && before != nodeId) {
       lastConnectedAt.remove(before, address);
     }
     if (discovers && nodeId != 0 && !connectedAt.getOrDefault(nodeId, address).equals(address)) {
+      search.duplicates().add(address);
       return false;
     }
     if (live == 0 && !nodes.isEmpty()) {
       // All sessions were lost, so the known membership may be stale.
       members.clear();
+      search.resetBackoff();
     }
     live++;
     if (nodeId != 0) {
@@ -98,6 +103,7 @@ public final class SessionPlanner {
       return;
     }
     this.version = version;
+    search.resetBackoff();
     Set<Long> gone = new HashSet<>(members.keySet());
     for (Member node : nodes) {
       gone.remove(node.nodeId());
@@ -115,10 +121,8 @@ public final class SessionPlanner {
    */
   public void closed(String address) {
     live--;
-    Long nodeId = nodeIdAt.get(address);
-    if (nodeId != null) {
-      connectedAt.remove(nodeId, address);
-    }
+    connectedAt.values().remove(address);
+    search.duplicates().clear();
     if (live == 0) {
       // Forget the view version. The next node that the host connects to may belong to a new
       // cluster, whose versions start again from zero.
@@ -133,7 +137,25 @@ public final class SessionPlanner {
    * @param address the address that did not respond
    */
   public void failed(String address) {
-    failing.add(address);
+    search.finished(address);
+    if (!NodeSearch.isProbe(address)) {
+      failing.add(address);
+    }
+  }
+
+  /** Returns true while a member has no session. The caller must then schedule a {@link #tick}. */
+  boolean isSearching() {
+    return discovers && !connectedAt.keySet().containsAll(members.keySet());
+  }
+
+  /** Advances the search. An address that exactly one node advertises is not a load balancer. */
+  void tick() {
+    if (isSearching()) {
+      List<String> balancers = configured.stream().filter(at -> Collections.frequency(members.values(), at) != 1).toList();
+      search.tick(balancers, members.size());
+    } else {
+      search.resetBackoff();
+    }
   }
 
   /**
@@ -155,8 +177,13 @@ public final class SessionPlanner {
     members.forEach(
         (nodeId, address) -> {
           String server = preferredAddress(nodeId);
-          wanted.add(server == null ? address : server);
+          if (server != null) {
+            wanted.add(server);
+          } else if (!search.duplicates().contains(address)) {
+            wanted.add(address);
+          }
         });
+    search.probe().ifPresent(wanted::add);
     return wanted;
   }
 

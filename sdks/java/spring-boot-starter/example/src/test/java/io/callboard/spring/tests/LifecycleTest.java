@@ -113,7 +113,7 @@ class LifecycleTest {
         for (long number = 0; number < 20; number++) {
           assertThat(client.call(ID, ECHO, number)).isEqualTo(number);
         }
-        assertThat(client.hosts().toString()).contains("=v7");
+        assertThat(client.hosts().toString()).contains("=v7", "credits=33");
       } finally {
         worker.destroy();
       }
@@ -156,6 +156,7 @@ class LifecycleTest {
     // These are the values that env files leave behind.
     command.environment().put("CALLBOARD_SERVER", "\"" + node.address + "," + node.address + "\"\r");
     command.environment().putAll(Map.of("CALLBOARD_TOKEN", "", "CALLBOARD_CERT_KEY", " ", "CALLBOARD_HOST_VERSION", "'v7'"));
+    command.environment().putAll(Map.of("CALLBOARD_HOST_CONCURRENCY", "'33'", "CALLBOARD_HOST_DRAIN_SECONDS", "3600"));
     return command.redirectErrorStream(true).start();
   }
 
