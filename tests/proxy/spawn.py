@@ -8,7 +8,7 @@ from endpoint import response
 from processes import request
 
 SYSTEM = "shop"
-NAMED, UNNAMED, POOLED, PROJECTION = 1, 2, 3, 6
+NAMED, UNNAMED, POOLED, TASK, PROJECTION = 1, 2, 3, 5, 6
 OK, ACTOR_NOT_FOUND, ERROR = 1, 2, 3
 JSON_TYPE = "type.googleapis.com/eigr.functions.protocol.JSONType"
 

@@ -18,6 +18,8 @@ pub mod summary;
 pub mod tools;
 
 mod alive;
+mod balanced;
+mod balancer;
 mod batches;
 mod blame;
 mod client_calls;
@@ -29,6 +31,7 @@ mod client_streams;
 mod client_tools;
 mod cluster;
 mod control;
+mod environment;
 mod handshake;
 mod lifecycle;
 mod nested;
@@ -114,6 +117,8 @@ pub fn all() -> Vec<Scenario> {
         alive::SCENARIOS,
         streams::SCENARIOS,
         lifecycle::SCENARIOS,
+        environment::SCENARIOS,
+        balanced::SCENARIOS,
         cluster::SCENARIOS,
         client_calls::SCENARIOS,
         client_retries::SCENARIOS,

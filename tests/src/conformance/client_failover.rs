@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use super::{
     Scenario,
+    balancer::Balancer,
     calls::{add_command, server_error},
     check::{Check, Failure, ensure, same},
     fixture::{Fixture, START_TIMEOUT},
@@ -25,6 +26,7 @@ pub(super) const SCENARIOS: &[Scenario] = super::scenarios!["client failover", C
     "an unreachable node fails no call" => absent,
     "a call to an unresponsive node fails over within the default timeout" => silent,
     "later calls keep using the node that responded" => stays,
+    "a client with only a load balancer's address reconnects through it" => balanced,
 ];
 
 /// How long a client may wait for an unresponsive node. This leaves a third of the default timeout for the retry.
@@ -262,6 +264,24 @@ async fn stays(fixture: Fixture) -> Check {
             client.call_at(1 - node).await?.reply(&json!(reason)).await;
             same("the reply", client.ok(id).await?, json!(reason))?;
         }
+    }
+    client.end().await
+}
+
+async fn balanced(fixture: Fixture) -> Check {
+    let servers = [fixture.server().await?, fixture.server().await?];
+    let balancer = Balancer::start(&servers).await?;
+    let program = fixture.program_at(Role::Client, Mode::Default, &balancer.address)?;
+    let mut client = Failover { servers, program, next_id: 1 };
+    for transport in BOTH {
+        let id = client.invoke(transport).await?;
+        let (node, first) = client.call().await?;
+        client.servers[node].kill();
+        let second = client.call_at(1 - node).await?;
+        same("request id and created_at_ms", identity(&second), identity(&first))?;
+        second.reply(&json!("done")).await;
+        same("the reply", client.ok(id).await?, json!("done"))?;
+        client.servers[node].restart().await?;
     }
     client.end().await
 }

@@ -40,6 +40,13 @@ impl Fixture {
         Ok(Fixture { command: command.to_vec(), log: Log::default() })
     }
 
+    /// Returns a fixture whose programs also get these variables, each given as `NAME=VALUE`.
+    #[must_use]
+    pub fn with_env(&self, variables: &[&str]) -> Self {
+        let prefix = ["env"].iter().chain(variables).map(|&word| word.to_owned());
+        Fixture { command: prefix.chain(self.command.clone()).collect(), log: self.log() }
+    }
+
     /// Returns the log that captures the program's standard error.
     pub fn log(&self) -> Log {
         self.log.clone()
