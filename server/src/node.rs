@@ -2,10 +2,11 @@
 //!
 //! The order is: admin port, store, other ports, control plane (which may have to join a cluster first), data plane,
 //! gateway. `membership` joins the cluster, `peers` and `gateway` serve the ports, `certificates` reloads TLS
-//! certificates, and `readiness` reports whether the node is ready.
+//! certificates, and `readiness` reports whether the node is ready. `shutdown` stops the node.
 
 mod auth;
 mod certificates;
+mod client_drain;
 mod error;
 mod gateway;
 mod isolation;
@@ -19,15 +20,17 @@ mod node_service;
 mod peer_certificates;
 mod peers;
 mod readiness;
+mod rejoin;
 mod reload;
 mod secrets;
+mod shutdown;
 mod startup;
 
 use std::{net::SocketAddr, sync::Arc, thread::JoinHandle, time::Duration};
 
 use async_recursion::async_recursion as boxed;
 use callboard_api::HttpRouter;
-use callboard_control_plane::{ControlPlane, Handle as ControlHandle};
+use callboard_control_plane::{ControlPlane, Fatal, Handle as ControlHandle};
 use callboard_data_plane::plane::{DataPlane, Handle as DataHandle, Options as DataOptions};
 use callboard_statestore_sql::SqlStore;
 use callboard_transport::peer::{PeerDialer, PeerIdentity};
@@ -39,18 +42,11 @@ pub use error::Error;
 pub(crate) use membership::{base_options, encryption_keys, open_store};
 pub(crate) use secrets::Secrets;
 
-use isolation::Isolation;
+use client_drain::ClientDrain;
 use listeners::{Addresses, Listeners};
 use monitoring::Monitoring;
 use peers::LateForwarding;
 use readiness::ReadinessMonitor;
-
-/// How long a stopping node keeps trying to move its shards after its lease has expired. It then checks whether it is
-/// isolated from the cluster, and gives up if so.
-const SHARDS_GRACE: Duration = Duration::from_millis(100);
-/// How long a stopping node that is isolated from the cluster waits before it cancels its calls, counted from the
-/// expiry of its lease. The node waits because some calls can complete without other nodes.
-const CALLS_GRACE: Duration = Duration::from_millis(300);
 
 /// A running node.
 #[derive(Debug)]
@@ -74,7 +70,9 @@ pub struct Node {
     /// Cancelled at the end of shutdown. Closes all listeners, including the admin port.
     stop: CancellationToken,
     failed: watch::Receiver<Option<String>>,
+    clients: ClientDrain,
     drain: Duration,
+    leave_on_stop: bool,
 }
 
 /// Background tasks, which are aborted when the node is dropped.
@@ -84,6 +82,14 @@ struct Background(Vec<tokio::task::JoinHandle<()>>);
 impl Background {
     fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         self.0.push(tokio::spawn(task));
+    }
+
+    /// Aborts the tasks, and waits until they have released their ports.
+    async fn abort(mut self) {
+        for task in self.0.drain(..) {
+            task.abort();
+            let _cancelled = task.await;
+        }
     }
 }
 
@@ -121,8 +127,7 @@ impl Node {
             // Lock the data directory first, so that the following steps have exclusive access to it.
             let store = Arc::new(membership::open_store(config).await?);
             let started =
-                Self::start_components(config, &store, &mut observers, &stop, &mut background)
-                    .await;
+                rejoin::start(config, &store, &mut observers, &stop, &mut background).await;
             Ok::<_, Error>((store, started))
         }));
         match starting.await? {
@@ -170,7 +175,7 @@ impl Node {
             background.spawn(serving);
             background.spawn(gateway::accept_until(acceptor, stop.clone(), alarm.clone()));
         }
-        let (control, control_handle) = opened.start().await?;
+        let (control, control_handle) = rejoin::start_control_plane(config, opened).await?;
         let (cluster, node) = (control.cluster_id(), control_handle.node());
         startup::report("checking that the state store belongs to this cluster");
         let state = match membership::bind_store(config, store, cluster, &control_handle).await {
@@ -201,7 +206,9 @@ impl Node {
         let closing = stop.child_token();
         let ends = gateway::ShutdownSignals { closing: closing.clone(), stop: stop.clone() };
         let workers = plane.workers.into_iter().zip(listeners.gateway.1);
-        let threads = gateway::spawn(workers, plane.store_tasks, &router, &ends, &alarm);
+        let mut clients = ClientDrain::default();
+        let threads =
+            gateway::spawn(workers, plane.store_tasks, &router, &mut clients, &ends, &alarm);
         let threads = threads.map_err(Error::Thread)?;
         background.spawn(gateway::accept_until(listeners.gateway.0, closing.clone(), alarm));
 
@@ -216,6 +223,7 @@ impl Node {
         readiness_monitor.initial_check().await;
         let readiness_monitor = tokio::spawn(readiness_monitor.run());
         Ok(Parts {
+            clients,
             addresses,
             control,
             control_handle,
@@ -259,12 +267,16 @@ impl Node {
     }
 
     /// Waits until an essential component fails or a newer process has started with this node's id. This process must
-    /// then exit without draining, because its in-memory state can no longer be made durable.
+    /// then exit without draining, because its in-memory state can no longer be made durable. The exception is
+    /// [`Error::Removed`], after which the caller should [`stop`](Self::stop) the node.
     pub async fn failed(&mut self) -> Error {
         let mut data = self.data.clone();
         let why = tokio::select! {
             biased;
-            fatal = self.control_handle.fatal() => fatal.to_string(),
+            fatal = self.control_handle.fatal() => match fatal {
+                Fatal::Removed(_) => return Error::Removed(fatal),
+                _ => fatal.to_string(),
+            },
             why = data.fatal() => why,
             failed = self.failed.wait_for(Option::is_some) => match failed {
                 Ok(why) => why.clone().unwrap_or_default(),
@@ -273,66 +285,11 @@ impl Node {
         };
         Error::Failed(why)
     }
-
-    /// Shuts the node down gracefully. It moves its shards to other nodes while still accepting calls, then rejects new
-    /// calls, waits for running calls, saves all state and stops its components. Returns true if every call completed
-    /// in time.
-    pub async fn stop(self) -> bool {
-        let timeout = self.drain;
-        Box::pin(self.stop_within(timeout)).await
-    }
-
-    /// Like [`stop`](Self::stop), but waits at most `timeout` in total for shard moves and running calls.
-    #[boxed]
-    pub async fn stop_within(self, timeout: Duration) -> bool {
-        let begun = tokio::time::Instant::now();
-        self.leaving.cancel();
-        let _ = self.readiness_monitor.await;
-        self.data.start_draining();
-        let control = &self.control_handle;
-        let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
-        // Spend at most half of the time on moving shards. The rest is for finishing calls on the shards that remain.
-        let moving = Box::pin(self.control_handle.drain_self(timeout / 2));
-        match isolation.run_unless_isolated(SHARDS_GRACE, moving).await {
-            Some(true) => {}
-            Some(false) => {
-                tracing::info!(
-                    "some shards could not be moved; other nodes will take them over later"
-                );
-            }
-            None => {
-                tracing::warn!(
-                    "cannot reach a majority of the cluster; shutting down without moving shards"
-                );
-            }
-        }
-        // Send callers to other nodes, or a busy gateway would never become idle.
-        self.closing.cancel();
-        let ending = Box::pin(self.data.drain(timeout.saturating_sub(begun.elapsed())));
-        let drained = match isolation.run_unless_isolated(CALLS_GRACE, ending).await {
-            Some(drained) => drained,
-            // Disconnect hosts and callers immediately.
-            None => self.data.drain(Duration::ZERO).await,
-        };
-        drop(self.data);
-        self.observers.close().await;
-        self.control.shutdown().await;
-        self.stop.cancel();
-        self.store.close().await;
-        drop(self.background);
-        let threads = self.threads;
-        let joined = tokio::task::spawn_blocking(move || {
-            for thread in threads {
-                let _ = thread.join();
-            }
-        });
-        let _ = joined.await;
-        drained
-    }
 }
 
 /// The components that `start_components` creates.
 struct Parts {
+    clients: ClientDrain,
     addresses: Addresses,
     control: ControlPlane,
     control_handle: ControlHandle,
@@ -369,6 +326,8 @@ impl Parts {
             closing: self.closing,
             stop,
             failed: self.failed,
+            clients: self.clients,
+            leave_on_stop: config.cluster.leave_on_stop,
             drain: Duration::from_millis(config.node.drain_ms),
         }
     }

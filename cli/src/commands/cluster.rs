@@ -5,6 +5,7 @@ mod leader;
 mod log;
 mod maintenance;
 mod node;
+mod node_ref;
 pub(super) mod recover;
 mod status;
 mod token;
@@ -31,6 +32,8 @@ pub(crate) enum ClusterCommand {
     Undrain(node::UndrainArgs),
     /// Remove a node permanently. A running node is drained first
     Remove(node::RemoveArgs),
+    /// Remove the connected node permanently, which then exits (same as `callboard cluster remove self`)
+    Leave,
     /// Spread the shards evenly over the nodes
     Rebalance,
     /// Take a snapshot of the cluster metadata on the connected node, and truncate that node's Raft log
@@ -55,6 +58,7 @@ impl ClusterCommand {
             Self::Drain(args) => client(args.run(global)),
             Self::Undrain(args) => client(args.run(global)),
             Self::Remove(args) => client(args.run(global)),
+            Self::Leave => client(node::RemoveArgs::CONNECTED.run(global)),
             Self::Rebalance => client(maintenance::rebalance(global)),
             Self::Snapshot => client(maintenance::snapshot(global)),
             Self::TransferLeader(args) => client(args.run(global)),

@@ -144,7 +144,12 @@ pub(super) fn run(
         let has_tls = !config.listen.tls_cert.as_os_str().is_empty();
         let mut host = dev.unwrap_or(&DevNode::default()).start_host(global, ready.address, has_tls).await?;
         tokio::select! {
-            error = node.failed() => Err(died(&error)),
+            error = node.failed() => {
+                let Error::Removed(removal) = &error else { return Err(died(&error)) };
+                global.reporter().note(&format!("stopping: {removal}"));
+                Box::pin(shut_down(node, global, &mut signals)).await?;
+                Ok(ExitCode::SUCCESS)
+            }
             code = host.ended() => {
                 let code = code?;
                 Box::pin(shut_down(node, global, &mut signals)).await?;
@@ -235,7 +240,7 @@ fn not_started(config: &Config, error: &Error) -> Failure {
         Error::Certificate(_) => {
             ("CERTIFICATE", "create a CA and certificates with `callboard certs`")
         }
-        Error::Cluster(_) => (
+        Error::Cluster(_) | Error::Removed(_) => (
             "CLUSTER",
             "compare this node's cluster.* and store.url settings with those of the other nodes",
         ),

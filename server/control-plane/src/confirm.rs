@@ -290,7 +290,8 @@ impl QuorumRounds {
         }
         let state = self.proposer.replicated.read();
         let Some(member) = state.machine.member(renewal.node) else {
-            answer.removed = true;
+            // The node exits when it learns of its removal. The change that ends its vote may need that vote.
+            answer.removed = !state.is_voter(renewal.node);
             return answer;
         };
         if member.incarnation() != renewal.request.incarnation {

@@ -2,6 +2,8 @@
 
 use std::{io, path::PathBuf};
 
+use callboard_types::NodeId;
+
 /// The reason why the control plane failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -83,5 +85,17 @@ pub enum Error {
 /// An error after which the control plane cannot continue. The node must exit, and recovers from its data directory at
 /// the next start.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the control plane stopped: {0}")]
-pub struct Fatal(pub String);
+pub enum Fatal {
+    /// The control plane failed, or another process runs as this node.
+    #[error("the control plane stopped: {0}")]
+    Failed(String),
+    /// The running node was removed, and the cluster no longer needs its vote.
+    #[error("node {0} was removed from the cluster. {REJOIN_ADVICE}")]
+    Removed(NodeId),
+    /// The node was removed before this process started.
+    #[error("node {0} was removed from the cluster while it was offline. {REJOIN_ADVICE}")]
+    RemovedWhileOffline(NodeId),
+}
+
+const REJOIN_ADVICE: &str = "To join again as a new node, empty its data directory, or start it with cluster.peers and \
+    cluster.rejoin_after_removal";

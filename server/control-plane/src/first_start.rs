@@ -18,6 +18,7 @@ use crate::{
     options::Seeds,
     peer_context::{FOUNDING_MILLIS, PeerContext},
     rate_limited_log::RateLimitedLog,
+    rejoin,
 };
 
 /// How long a node may take to reply to a greeting.
@@ -44,10 +45,21 @@ struct SeedReply {
 impl JoiningNode<'_> {
     /// Founds or joins a cluster, and returns this node's identity in it. There is no timeout.
     pub(crate) async fn resolve_identity(&self) -> Result<Identity, Error> {
+        if let Some(cluster) = rejoin::former_cluster(&self.options.data_dir)? {
+            let seeds = self.options.seeds().ok_or_else(|| {
+                Error::Options(format!(
+                    "this node was removed from cluster {cluster}; set cluster.peers to join it again, or use an \
+                     empty data directory"
+                ))
+            })?;
+            return self.until_member(seeds, None, Some(&cluster)).await;
+        }
         match &self.options.first_start {
             FirstStart::Bootstrap => Ok(Identity::founder()),
-            FirstStart::Join { seeds } => self.until_member(seeds, None).await,
-            FirstStart::Expect { count, seeds } => self.until_member(seeds, Some(*count)).await,
+            FirstStart::Join { seeds } => self.until_member(seeds, None, None).await,
+            FirstStart::Expect { count, seeds } => {
+                self.until_member(seeds, Some(*count), None).await
+            }
             FirstStart::Recover { .. } => {
                 Err(Error::Options("a recovered control plane creates its own identity".into()))
             }
@@ -58,11 +70,13 @@ impl JoiningNode<'_> {
         &self,
         seeds: &Seeds,
         expected: Option<usize>,
+        only_cluster: Option<&str>,
     ) -> Result<Identity, Error> {
         let (mut pause, mut log_limiter) = (PAUSE_MIN, RateLimitedLog::default());
         loop {
             let began = Tick::now();
-            let seen = self.greet_seeds(seeds, false).await;
+            let mut seen = self.greet_seeds(seeds, false).await;
+            seen.retain(|seed| only_cluster.is_none_or(|id| seed.answer.cluster_id == id));
             if let Some(identity) = self.join(&seen).await? {
                 return Ok(identity);
             }
@@ -77,6 +91,7 @@ impl JoiningNode<'_> {
                 tracing::info!(
                     seen,
                     expected,
+                    only_cluster,
                     ?seeds,
                     "no cluster has admitted this node yet; retrying"
                 );

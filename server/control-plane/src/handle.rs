@@ -4,6 +4,7 @@ mod access;
 mod evolution;
 mod operate;
 mod quotas;
+mod remove;
 mod tolerance;
 
 use std::{fmt, future::Future, sync::Arc};

@@ -120,7 +120,7 @@ impl Incarnations {
         let written = tokio::task::spawn_blocking(move || write(&dir, &saved)).await;
         written.map_err(io::Error::other).flatten().map_err(|error| {
             let path = self.0.dir.join(FILE);
-            Fatal(format!(
+            Fatal::Failed(format!(
                 "failed to write {}: {error}. Free some disk space and restart",
                 path.display()
             ))

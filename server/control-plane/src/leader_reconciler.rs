@@ -349,7 +349,10 @@ async fn change_membership(proposer: Proposer, change: Change) -> Result<(), Cal
     let at = |node: u64, address: &str| BTreeMap::from([(node, BasicNode::new(address))]);
     let members = match change {
         Change::Demote(gone) if gone.contains(&own) => {
-            return transfer_leadership(&proposer, 0).await.map(|_| ());
+            transfer_leadership(&proposer, 0).await?;
+            // Occupy the task slot during the election, or the transfer would be requested in a busy loop.
+            tokio::time::sleep(IDLE_INTERVAL).await;
+            return Ok(());
         }
         Change::Demote(gone) => ChangeMembers::RemoveVoters(gone),
         Change::Remove(gone) => ChangeMembers::RemoveNodes(gone),

@@ -33,6 +33,7 @@ mod propose;
 mod raft;
 mod rate_limited_log;
 pub mod recover;
+pub mod rejoin;
 mod renew;
 mod reports;
 pub mod schedules;

@@ -122,7 +122,8 @@ impl PeerContext {
         let state = proposer.replicated.read();
         let sender = state.machine.member(NodeId(request.node_id));
         answer.view_version = state.version;
-        answer.sender_known = sender.is_some();
+        // A removed node must take part in Raft until it is no longer a voter.
+        answer.sender_known = sender.is_some() || state.is_voter(NodeId(request.node_id));
         answer.sender_life = sender.map_or(0, |member| member.incarnation());
         let is_whole = request.last_log_index >= answer.acknowledged;
         if is_whole && request.node_id != identity.node_id {

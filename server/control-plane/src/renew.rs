@@ -143,7 +143,9 @@ impl Renewals {
     /// Revokes the lease and reports a fatal error, which shuts the node down.
     fn fail(&self, fatal: Fatal) {
         self.lease.revoke();
-        tracing::error!(%fatal, "lease revoked after a fatal error; shutting down");
+        if !matches!(fatal, Fatal::Removed(_)) {
+            tracing::error!(%fatal, "lease revoked after a fatal error; shutting down");
+        }
         self.fatal.send_if_modified(|told| {
             let first = told.is_none();
             told.get_or_insert(fatal);
@@ -188,14 +190,10 @@ impl Renewals {
     fn on_result(&mut self, result: &RenewalResult) -> Result<bool, Fatal> {
         let answer = result.response.unwrap_or_default();
         if answer.removed {
-            return Err(Fatal(format!(
-                "node {} was removed from the cluster, and its id is never reused. To join again as a new \
-                     node, empty its data directory first",
-                self.node
-            )));
+            return Err(Fatal::Removed(self.node));
         }
         if answer.superseded {
-            return Err(Fatal(format!(
+            return Err(Fatal::Failed(format!(
                 "another process was started as node {}, so this process must stop: the data directory was copied, \
                  or two processes were given the same directory. Give each node its own data directory",
                 self.node
@@ -285,7 +283,7 @@ impl Renewals {
             }
             Grant::Revoke => {
                 tracing::warn!(
-                    "the cluster marked this node as down and reassigned its shards; revoking the lease"
+                    "the cluster removed this node or marked it as down, and reassigned its shards; revoking the lease"
                 );
                 self.lease.revoke();
             }

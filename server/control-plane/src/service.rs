@@ -44,7 +44,7 @@ use crate::{
 };
 
 /// The subdirectory of the data directory that contains the control plane's files.
-const DIRECTORY: &str = "control";
+pub(crate) const DIRECTORY: &str = "control";
 /// The timeout for the control plane to become ready at startup.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for background tasks to stop.
@@ -307,7 +307,7 @@ impl ControlPlane {
         fatal_sender: watch::Sender<Option<Fatal>>,
     ) -> Result<(), Error> {
         let raft = &self.handle.proposer.raft;
-        let fatal = |error: &dyn std::error::Error| Error::Fatal(Fatal(error.to_string()));
+        let fatal = |error: &dyn std::error::Error| Error::Fatal(Fatal::Failed(error.to_string()));
         if self.identity.founder {
             let members = [(self.identity.node_id, BasicNode::new(&options.peer_address))];
             match raft.initialize(BTreeMap::from(members)).await {
@@ -365,14 +365,14 @@ impl ControlPlane {
             commands_max: COMMAND_VERSIONS.1,
         });
         let proposed = self.handle.proposer.propose(&command).await;
-        proposed.map(|_| ()).map_err(|error| Error::Fatal(Fatal(error.to_string())))
+        proposed.map(|_| ()).map_err(|error| Error::Fatal(Fatal::Failed(error.to_string())))
     }
 }
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Fatal(error.to_string()))?
+    tokio::task::spawn_blocking(work).await.map_err(|error| Fatal::Failed(error.to_string()))?
 }
 
 /// Waits until the files are closed, so that the data directory can be opened again.
@@ -404,7 +404,7 @@ fn watch_raft(tasks: &Tasks, proposer: &Proposer, fatal_sender: watch::Sender<Op
                 publisher.publish_leader(leader, metrics.current_term);
                 if let Err(error) = &metrics.running_state {
                     tracing::error!(%error, "consensus stopped; the node must exit");
-                    fatal_sender.send_replace(Some(Fatal(format!(
+                    fatal_sender.send_replace(Some(Fatal::Failed(format!(
                         "{error}. Restart the node; if it stops again, check the node's log output to see which \
                          file is damaged"
                     ))));
@@ -414,7 +414,7 @@ fn watch_raft(tasks: &Tasks, proposer: &Proposer, fatal_sender: watch::Sender<Op
                 if !token.is_cancelled() {
                     fatal_sender.send_if_modified(|fatal| {
                         let first = fatal.is_none();
-                        fatal.get_or_insert(Fatal("consensus stopped unexpectedly. Restart the node".into()));
+                        fatal.get_or_insert(Fatal::Failed("consensus stopped unexpectedly. Restart the node".into()));
                         first
                     });
                 }

@@ -84,7 +84,7 @@ impl Startup {
                     self.incarnations.record(previous_incarnation).await?;
                     match self.proposer.propose(&self.command(previous_incarnation)).await {
                         Ok(_) => return self.incarnations.on_committed(previous_incarnation).await,
-                        Err(error) if is_final(&error) => return Err(Fatal(error.message)),
+                        Err(error) if is_final(&error) => return Err(Fatal::Failed(error.message)),
                         // Retry without logging. Either the local state lags behind the leader's and will catch up, or
                         // a peer is unreachable, which is logged elsewhere.
                         Err(error) if error.kind == ErrorKind::PeerRefused => {}
@@ -110,7 +110,7 @@ impl Startup {
             // Require several rounds in a row, because a newly elected leader's member list can briefly be out of date.
             unknown = if round.unknown { unknown + 1 } else { 0 };
             if unknown >= UNKNOWN_MAX {
-                return Err(self.removed_error());
+                return Err(Fatal::RemovedWhileOffline(self.node()));
             }
         }
     }
@@ -211,11 +211,11 @@ impl Startup {
             return Err(self.old_copy_error());
         }
         if is_newer && own_version.is_some() && !answer.sender_known {
-            return Err(self.removed_error());
+            return Err(Fatal::RemovedWhileOffline(self.node()));
         }
         if answer.acknowledged > request.last_log_index && !self.reaches(answer.acknowledged).await
         {
-            return Err(Fatal(format!(
+            return Err(Fatal::Failed(format!(
                 "the Raft log in this data directory ends at index {}, but this node (node {}) has already \
                  acknowledged index {}: {}",
                 request.last_log_index,
@@ -235,16 +235,8 @@ impl Startup {
     }
 
     fn old_copy_error(&self) -> Fatal {
-        Fatal(format!(
+        Fatal::Failed(format!(
             "another process was started as node {} since this data directory was last used: {ADVICE}",
-            self.node()
-        ))
-    }
-
-    fn removed_error(&self) -> Fatal {
-        Fatal(format!(
-            "node {} was removed from the cluster while it was offline, and its id is never reused. To \
-                 rejoin as a new node, empty its data directory and join again",
             self.node()
         ))
     }
@@ -267,8 +259,8 @@ impl Startup {
     }
 }
 
-/// Returns true if a retry cannot succeed: the node was removed, or its version is incompatible.
+/// Returns true if this node's version is incompatible. A removal is detected by greetings instead, because a removed
+/// node must keep running for as long as the cluster needs its vote.
 fn is_final(error: &CallError) -> bool {
-    error.retry() == Retry::Never
-        && (error.metadata.contains_key("cluster_version") || error.metadata.contains_key("node"))
+    error.retry() == Retry::Never && error.metadata.contains_key("cluster_version")
 }

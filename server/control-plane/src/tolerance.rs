@@ -66,8 +66,10 @@ impl Tolerance {
             &match down.as_slice() {
                 [] => format!("start one more node: {join}"),
                 down => format!(
-                    "start {} again, or replace it with a new node that has an empty data directory: {join}",
-                    names(down)
+                    "start {} again, or replace it with a new node that has an empty data directory: {join}. If a \
+                     node will not return, remove it: `callboard cluster remove {}`",
+                    names(down),
+                    down[0].id
                 ),
             },
         )

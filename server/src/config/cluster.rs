@@ -70,6 +70,12 @@ pub struct ClusterConfig {
     /// How long a node may be down before it is permanently removed from the cluster, in seconds. 0 disables automatic
     /// removal.
     pub remove_down_after_s: u64,
+    /// Removes the node from the cluster permanently when it stops on SIGTERM or SIGINT. The node stays a member if
+    /// the cluster cannot continue without it.
+    pub leave_on_stop: bool,
+    /// Lets a removed node start on its old data directory. The node moves its cluster metadata to `control.removed`,
+    /// and joins the same cluster through `peers` with a new id. Actor data is not affected.
+    pub rejoin_after_removal: bool,
     /// The maximum number of voting nodes. The other nodes are learners, which replicate the cluster metadata but do
     /// not vote.
     pub voters_max: usize,
@@ -98,6 +104,8 @@ impl Default for ClusterConfig {
             renewal_ms: 0,
             host_grace_ms: 15_000,
             remove_down_after_s: 24 * 3_600,
+            leave_on_stop: false,
+            rejoin_after_removal: false,
             voters_max: 5,
         }
     }

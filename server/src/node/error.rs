@@ -28,6 +28,9 @@ pub enum Error {
     /// The node's settings or data do not match its cluster.
     #[error("{0}")]
     Cluster(String),
+    /// The running node was removed from its cluster. It owns no shards, and can stop gracefully.
+    #[error("{0}")]
+    Removed(callboard_control_plane::Fatal),
     /// A thread cannot be started.
     #[error("failed to start a thread: {0}")]
     Thread(std::io::Error),

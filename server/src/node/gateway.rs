@@ -38,10 +38,14 @@ use callboard_types::limits;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use tonic::{service::Routes, transport::Server};
+use tonic::{body::Body, service::Routes, transport::Server};
 use tonic_health::{ServingStatus, server::HealthReporter};
+use tower::Service as _;
 
-use super::node_service::NodeControl;
+use super::{
+    client_drain::{ClientDrain, RequestTracker},
+    node_service::NodeControl,
+};
 use crate::{backup::Backups, threads};
 
 /// How long connections may take to send their last replies when the node stops.
@@ -77,6 +81,7 @@ pub(super) struct ShutdownSignals {
 struct Connections {
     incoming: accept::Incoming,
     router: HttpRouter,
+    requests: Arc<RequestTracker>,
 }
 
 /// Starts one thread per worker, each with its share of the connections. The store's tasks run on the first thread.
@@ -84,12 +89,14 @@ pub(super) fn spawn(
     workers: impl Iterator<Item = (Worker, accept::Incoming)>,
     mut store_tasks: Vec<BoxFuture<'static, ()>>,
     router: &HttpRouter,
+    clients: &mut ClientDrain,
     signals: &ShutdownSignals,
     alarm: &watch::Sender<Option<String>>,
 ) -> std::io::Result<Vec<std::thread::JoinHandle<()>>> {
     let spawn = |(number, (worker, incoming))| {
-        let (extra_tasks, served) =
-            (std::mem::take(&mut store_tasks), Connections { incoming, router: router.clone() });
+        let extra_tasks = std::mem::take(&mut store_tasks);
+        let served =
+            Connections { incoming, router: router.clone(), requests: clients.add_worker() };
         let serving = serve(worker, extra_tasks, served, signals.clone(), ExitGuard(alarm.clone()));
         threads::spawn(format!("worker-{number}"), move || serving)
     };
@@ -100,10 +107,13 @@ pub(super) fn spawn(
 async fn serve(
     worker: Worker,
     extra_tasks: Vec<BoxFuture<'static, ()>>,
-    Connections { incoming, router }: Connections,
+    Connections { incoming, mut router, requests }: Connections,
     ShutdownSignals { closing, stop }: ShutdownSignals,
     alarm: ExitGuard,
 ) {
+    let router = tower::service_fn(move |request: http::Request<Body>| {
+        Arc::clone(&requests).track(request.version(), router.call(request))
+    });
     let server = configure(Server::builder()).accept_http1(true);
     let serving = server.serve_with_incoming_shutdown(router, incoming, closing.cancelled_owned());
     let serving = tokio::task::spawn_local(serving);

@@ -128,6 +128,12 @@ pub(super) async fn control_options(
     Ok(options)
 }
 
+/// Returns true if the data directory does not belong to a member of a cluster yet.
+pub(super) fn is_new(config: &Config) -> bool {
+    // The control plane writes this file only after the node has become a member.
+    !config.node.data.join("control/identity.json").exists()
+}
+
 /// Parses `cluster.peers`.
 pub(super) fn peer_sources(config: &Config) -> Result<Vec<PeerSource>, Error> {
     config.cluster.peers.iter().map(|peer| peer.parse().map_err(Error::Failed)).collect()
@@ -137,8 +143,7 @@ pub(super) fn peer_sources(config: &Config) -> Result<Vec<PeerSource>, Error> {
 /// if its store already belongs to a cluster.
 async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Error> {
     let taken = retry_while_unavailable(|| store.cluster_id()).await?;
-    // The control plane writes this file only after the node has become a member.
-    let is_new = !config.node.data.join("control/identity.json").exists();
+    let is_new = is_new(config);
     let places = peer_sources(config)?;
     if places.is_empty() {
         if let (Some(cluster), true) = (taken, is_new) {

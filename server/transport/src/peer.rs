@@ -36,6 +36,7 @@ mod error;
 mod guard;
 mod handshake;
 mod join_token;
+mod last_seen;
 mod mutual_tls;
 mod proof;
 mod sessions;
@@ -63,6 +64,7 @@ pub use join_token::JoinToken;
 pub use mutual_tls::MutualTls;
 
 use dial_failure_log::DialFailureLog;
+use last_seen::LastSeen;
 use proof::{Nonce, Secret, Secrets};
 use sessions::Sessions;
 use tls::PeerTls;
@@ -115,6 +117,7 @@ struct Inner {
     /// The nonces of this node's outgoing handshakes. Receiving one of them means that the node has dialed itself.
     dialing: Mutex<Vec<Nonce>>,
     dial_failures: DialFailureLog,
+    last_seen: LastSeen,
 }
 
 /// A node's permanent identity.
@@ -177,6 +180,7 @@ impl PeerIdentity {
             sessions: Sessions::new(SESSIONS_MAX),
             dialing: Mutex::default(),
             dial_failures: DialFailureLog::default(),
+            last_seen: LastSeen::default(),
         }))
     }
 

@@ -7,6 +7,8 @@ mod credentials;
 mod fleet;
 mod healing;
 mod joining;
+mod keep_alive;
+mod leaving;
 mod recovery;
 mod restarts;
 mod traffic;

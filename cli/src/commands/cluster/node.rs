@@ -1,20 +1,20 @@
-//! `callboard cluster drain|undrain|remove NODE`.
+//! `callboard cluster drain|undrain|remove NODE` and `callboard cluster leave`.
 
 use callboard_proto::control::v1::{DrainNodeRequest, RemoveNodeRequest, UndrainNodeRequest};
 use clap::Args;
 
 use crate::{
     args::Global,
-    commands::cluster::{status::Cluster, watch},
+    commands::cluster::{node_ref::NodeRef, status::Cluster, watch},
     failure::Failure,
 };
 
 /// The arguments of `callboard cluster drain`.
 #[derive(Args)]
 pub(crate) struct DrainArgs {
-    /// Node id, as shown by `callboard cluster status`
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
-    node: u64,
+    /// Id, name or address, as shown by `callboard cluster status`, or `self` for the connected node
+    #[arg(value_name = "NODE")]
+    node: NodeRef,
 
     /// Wait until the node owns no shards. --timeout limits the wait
     #[arg(long)]
@@ -24,17 +24,18 @@ pub(crate) struct DrainArgs {
 /// The arguments of `callboard cluster undrain`.
 #[derive(Args)]
 pub(crate) struct UndrainArgs {
-    /// Node id, as shown by `callboard cluster status`
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
-    node: u64,
+    /// Id, name or address, as shown by `callboard cluster status`, or `self` for the connected node
+    #[arg(value_name = "NODE")]
+    node: NodeRef,
 }
 
 /// The arguments of `callboard cluster remove`.
 #[derive(Args)]
 pub(crate) struct RemoveArgs {
-    /// Node id, as shown by `callboard cluster status`. The cluster never reuses the id of a removed node
-    #[arg(value_name = "NODE", value_parser = clap::value_parser!(u64).range(1..))]
-    node: u64,
+    /// Id, name or address, as shown by `callboard cluster status`, or `self` for the connected node. The cluster
+    /// never reuses the id of a removed node
+    #[arg(value_name = "NODE")]
+    node: NodeRef,
 }
 
 // === impl DrainArgs ===
@@ -43,18 +44,16 @@ impl DrainArgs {
     /// Starts the drain and, with `--wait`, waits for it to finish.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let request = DrainNodeRequest { node_id: self.node };
+        let node = self.node.resolve(&connection).await?;
+        let request = DrainNodeRequest { node_id: node };
         let answer = connection.call(connection.cluster().drain_node(request)).await?;
         let talk = global.reporter();
-        talk.note(&format!(
-            "node {} is draining; it owns {} shards",
-            self.node, answer.shards_owned
-        ));
+        talk.note(&format!("node {node} is draining; it owns {} shards", answer.shards_owned));
         if self.wait {
-            let owns_nothing = |cluster: &Cluster| cluster.shards_of(self.node) == 0;
+            let owns_nothing = |cluster: &Cluster| cluster.shards_of(node) == 0;
             let drained = watch::until(&connection, owns_nothing);
             connection.within_timeout(drained, "the drain continues").await?;
-            talk.note(&format!("node {} owns no shards and can be stopped", self.node));
+            talk.note(&format!("node {node} owns no shards and can be stopped"));
         }
         Ok(())
     }
@@ -66,11 +65,11 @@ impl UndrainArgs {
     /// Ends the drain.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let request = UndrainNodeRequest { node_id: self.node };
+        let node = self.node.resolve(&connection).await?;
+        let request = UndrainNodeRequest { node_id: node };
         connection.call(connection.cluster().undrain_node(request)).await?;
         global.reporter().note(&format!(
-            "node {} can own shards again; run `callboard cluster rebalance` to move shards to it now",
-            self.node
+            "node {node} can own shards again; run `callboard cluster rebalance` to move shards to it now"
         ));
         Ok(())
     }
@@ -79,14 +78,18 @@ impl UndrainArgs {
 // === impl RemoveArgs ===
 
 impl RemoveArgs {
+    /// The arguments that `callboard cluster leave` stands for.
+    pub(super) const CONNECTED: Self = Self { node: NodeRef::Connected };
+
     /// Removes the node.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let request = RemoveNodeRequest { node_id: self.node };
+        let node = self.node.resolve(&connection).await?;
+        let request = RemoveNodeRequest { node_id: node };
         connection.call(connection.cluster().remove_node(request)).await?;
         global.reporter().note(&format!(
-            "removed node {} from the cluster; it can rejoin as a new node with an empty data directory",
-            self.node
+            "removed node {node} from the cluster; it can rejoin as a new node with an empty data directory, or with \
+             cluster.rejoin_after_removal"
         ));
         Ok(())
     }

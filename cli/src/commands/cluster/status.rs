@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use crate::{
     args::Global,
-    commands::cluster::watch,
+    commands::cluster::{node_ref, watch},
     failure::Failure,
     output::{self, Printable},
 };
@@ -54,6 +54,8 @@ pub(super) struct Cluster {
 #[serde(rename_all = "camelCase")]
 struct Node {
     node_id: u64,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    name: String,
     state: &'static str,
     role: &'static str,
     address: String,
@@ -118,6 +120,7 @@ impl Node {
         };
         Self {
             node_id: node.node_id,
+            name: node_ref::name(&node).unwrap_or_default().to_owned(),
             state: match node.state() {
                 control::NodeState::Up => "up",
                 control::NodeState::Draining => "draining",
@@ -156,12 +159,13 @@ impl Node {
             or_dash(&self.version),
             or_dash(&self.address),
             or_dash(&self.peer_address),
+            or_dash(&self.name),
         ]
     }
 }
 
 impl Cluster {
-    const NODE_COLUMNS: [&'static str; 9] = [
+    const NODE_COLUMNS: [&'static str; 10] = [
         "NODE",
         "STATE",
         "ROLE",
@@ -171,6 +175,7 @@ impl Cluster {
         "VERSION",
         "ADDRESS",
         "PEER ADDRESS",
+        "NAME",
     ];
 
     /// Returns the row that shows the nodes' tzdata versions, if any node reported one.
@@ -319,20 +324,20 @@ mod tests {
         seen by:     node 1, view 42
         its lease:   held
         tolerates:   no loss: losing one more voter stops the cluster
-        advice:      start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`
+        advice:      start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`. If a node will not return, remove it: `callboard cluster remove 3`
         time zones:  2026a at node 2, 2026f at node 1 and 3; schedules may fire an hour early or late until all machines have the same tzdata
 
-        NODE  STATE  ROLE    SHARDS  MOVING  LEASE   VERSION  ADDRESS        PEER ADDRESS
-        1     up     voter   30      -0 +2   1880ms  0.1.0    10.0.0.1:7070  10.0.0.1:7072
-        2     up     leader  34      -2 +0   1880ms  0.1.0    10.0.0.2:7070  10.0.0.2:7072
-        3     down   voter   0       -       -       0.1.0    10.0.0.3:7070  10.0.0.3:7072
+        NODE  STATE  ROLE    SHARDS  MOVING  LEASE   VERSION  ADDRESS        PEER ADDRESS   NAME
+        1     up     voter   30      -0 +2   1880ms  0.1.0    10.0.0.1:7070  10.0.0.1:7072  -
+        2     up     leader  34      -2 +0   1880ms  0.1.0    10.0.0.2:7070  10.0.0.2:7072  -
+        3     down   voter   0       -       -       0.1.0    10.0.0.3:7070  10.0.0.3:7072  -
         ");
     }
 
     #[test]
     fn the_json_contract_of_a_cluster_holds() {
         insta::assert_snapshot!(printed(Format::Jsonl), @r#"
-        {"apiVersion":"callboard.io/cli/v1","kind":"Cluster","clusterId":"0193-abc","nodeId":1,"leaderId":2,"term":7,"viewVersion":42,"commandVersion":1,"leaseHeld":true,"leaderAnswered":true,"lossesTolerated":0,"advice":"start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`","nodes":[{"nodeId":1,"state":"up","role":"voter","address":"10.0.0.1:7070","peerAddress":"10.0.0.1:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":30,"shardsLeaving":0,"shardsArriving":2,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":2,"state":"up","role":"leader","address":"10.0.0.2:7070","peerAddress":"10.0.0.2:7072","version":"0.1.0","timeZones":"2026a","shardsOwned":34,"shardsLeaving":2,"shardsArriving":0,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":3,"state":"down","role":"voter","address":"10.0.0.3:7070","peerAddress":"10.0.0.3:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":0,"shardsLeaving":0,"shardsArriving":0,"renewedAgoMs":null,"leaseRemainingMs":null,"viewVersion":0}]}
+        {"apiVersion":"callboard.io/cli/v1","kind":"Cluster","clusterId":"0193-abc","nodeId":1,"leaderId":2,"term":7,"viewVersion":42,"commandVersion":1,"leaseHeld":true,"leaderAnswered":true,"lossesTolerated":0,"advice":"start node 3 (10.0.0.3:7070) again, or replace it with a new node that has an empty data directory: `callboard serve --join 10.0.0.1:7072`. If a node will not return, remove it: `callboard cluster remove 3`","nodes":[{"nodeId":1,"state":"up","role":"voter","address":"10.0.0.1:7070","peerAddress":"10.0.0.1:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":30,"shardsLeaving":0,"shardsArriving":2,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":2,"state":"up","role":"leader","address":"10.0.0.2:7070","peerAddress":"10.0.0.2:7072","version":"0.1.0","timeZones":"2026a","shardsOwned":34,"shardsLeaving":2,"shardsArriving":0,"renewedAgoMs":120,"leaseRemainingMs":1880,"viewVersion":41},{"nodeId":3,"state":"down","role":"voter","address":"10.0.0.3:7070","peerAddress":"10.0.0.3:7072","version":"0.1.0","timeZones":"2026f","shardsOwned":0,"shardsLeaving":0,"shardsArriving":0,"renewedAgoMs":null,"leaseRemainingMs":null,"viewVersion":0}]}
         "#);
     }
 }

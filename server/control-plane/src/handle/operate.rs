@@ -6,14 +6,13 @@ use async_recursion::async_recursion as boxed;
 use callboard_proto::peer::v1::NodeLease;
 use callboard_types::{CallError, ClusterView, ErrorKind, NodeId, NodeState, Tick};
 use futures::{StreamExt, stream::FuturesUnordered};
-use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Handle;
 use crate::{
     leader_reconciler::transfer_leadership,
     machine::{
         Command,
-        command::{PlanMoves, RemoveNode, RemoveType, SetNodeState},
+        command::{PlanMoves, RemoveType, SetNodeState},
         placement::planner,
     },
     propose::{PROPOSAL_TIMEOUT, stopped},
@@ -31,9 +30,6 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of requests for one leadership transfer. Each causes an election, during which the cluster cannot
 /// commit anything.
 const TRANSFER_ATTEMPTS: u32 = 3;
-/// How long to wait for a removed node to leave the Raft group. This allows for three membership changes, each of which
-/// may be delayed by an election.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of moves in one command.
 const MOVES_MAX: usize = 4_096;
 /// How long a snapshot may take.
@@ -79,6 +75,9 @@ impl Handle {
     /// Returns true if the node owns no shards afterwards. Returns false if no other node can take the shards or
     /// `timeout` elapses. The remaining shards then move when the node's lease expires.
     pub async fn drain_self(&self, timeout: Duration) -> bool {
+        if self.is_removed() {
+            return true;
+        }
         if !self.has_peers() {
             return self.shards_of(self.node) == 0;
         }
@@ -106,9 +105,13 @@ impl Handle {
             return false;
         }
         let view = self.proposer.publisher.current();
-        let voters = view.nodes.iter().filter(|node| node.voter);
+        let voters = view.nodes.iter().filter(|node| node.voter).map(|node| node.id).collect();
+        self.is_majority_reachable(voters).await
+    }
+
+    pub(super) async fn is_majority_reachable(&self, voters: Vec<NodeId>) -> bool {
         let mut answers: FuturesUnordered<_> =
-            voters.map(|voter| self.is_reachable(voter.id)).collect();
+            voters.into_iter().map(|voter| self.is_reachable(voter)).collect();
         let mut missing = answers.len() / 2 + 1;
         while missing > 0
             && let Some(answered) = answers.next().await
@@ -128,7 +131,7 @@ impl Handle {
     }
 
     /// Waits until the node owns no shards or no other node can take them. Returns true if it owns none.
-    async fn until_drained(&self, node: NodeId) -> bool {
+    pub(super) async fn until_drained(&self, node: NodeId) -> bool {
         let mut view = self.view();
         let ended = view.wait_for(|view| {
             count_owned_shards(view, node) == 0 || !others_take_shards(view, node)
@@ -147,55 +150,6 @@ impl Handle {
         let command = Command::RemoveType(RemoveType { system, name, node: self.node });
         self.proposer.check_admitted(&command)?;
         self.proposer.propose(&command).await.map(drop)
-    }
-
-    /// Removes a node permanently. A node that is not down is drained first, for at most `timeout`.
-    ///
-    /// # Errors
-    /// Fails if the node could not be drained in time or is the last node. Can also fail with
-    /// [`ErrorKind::StoreUnavailable`]. After an error, the node may still be a member, and may still be draining.
-    #[boxed]
-    pub async fn remove_node(&self, node: NodeId, timeout: Duration) -> Result<(), CallError> {
-        let view = self.proposer.publisher.current();
-        let is_up = view.node_of(node).is_some_and(|known| known.state != NodeState::Down);
-        if is_up {
-            if view.nodes.len() > 1 {
-                self.set_draining(node, true).await?;
-            }
-            let drained = tokio::time::timeout(timeout, self.until_drained(node)).await;
-            if drained != Ok(true) && view.nodes.len() > 1 {
-                let text = format!(
-                    "node {node} still owns {} shards: no other node can take them, or calls on those shards are \
-                     still running. The node continues to drain. Try again when `callboard cluster status` shows \
-                     that the node owns no shards. Alternatively, stop the node and try again when it is shown as \
-                     down",
-                    self.shards_of(node)
-                );
-                return Err(CallError::new(ErrorKind::StoreUnavailable, text));
-            }
-        }
-        self.proposer.propose(&Command::RemoveNode(RemoveNode { node })).await?;
-        let out = async {
-            let mut metrics = self.proposer.raft.metrics();
-            loop {
-                let inside = {
-                    let metrics = metrics.borrow_watched();
-                    metrics.membership_config.membership().get_node(&node.0).is_some()
-                };
-                if !inside || metrics.changed().await.is_err() {
-                    return;
-                }
-            }
-        };
-        tokio::time::timeout(REMOVAL_TIMEOUT, out).await.map_err(|_| {
-            CallError::new(
-                ErrorKind::StoreUnavailable,
-                format!(
-                    "node {node} was removed, but the leader has not yet taken it out of the consensus \
-                         group; the leader keeps trying"
-                ),
-            )
-        })
     }
 
     /// Balances each type's shards across the nodes that have a host of the type, and returns the number of moving

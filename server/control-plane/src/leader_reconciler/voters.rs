@@ -89,6 +89,10 @@ pub(crate) fn next(
         .filter(|(node, _)| group.addresses.contains_key(node))
         .map(|(node, _)| *node)
         .collect();
+    // Every voter has left. A learner must vote before the leader can transfer the leadership to it.
+    if group.voters.iter().all(|voter| !wanted.contains_key(voter)) {
+        return ready.first().map(|successor| Change::Promote([*successor].into()));
+    }
     let substitutes = substitution(group, wanted, &ready).map(Change::Elect);
     substitutes.or_else(|| promotion(group, ready, voters_max).map(Change::Promote))
 }
@@ -174,6 +178,13 @@ mod tests {
         assert_eq!(next(&group(&[1, 2, 3], &[]), &all, 5), Some(learn(4)));
         all.get_mut(&4).expect("there").ready = false;
         assert_eq!(next(&group(&[1, 2, 3], &[4]), &all, 5), None, "4 has not caught up");
+    }
+
+    #[test]
+    fn a_learner_succeeds_the_only_voter() {
+        let rest = wanted(&[2], &[]);
+        assert_eq!(next(&group(&[1], &[2]), &rest, 1), Some(Change::Promote([2].into())));
+        assert_eq!(next(&group(&[1, 2], &[]), &rest, 1), Some(Change::Demote([1].into())));
     }
 
     fn learn(node: u64) -> Change {

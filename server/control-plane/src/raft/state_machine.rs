@@ -58,6 +58,11 @@ pub(crate) struct SnapshotBuilder {
 // === impl State ===
 
 impl State {
+    /// Returns true if the node votes in the applied Raft membership, or in either half of a joint one.
+    pub(crate) fn is_voter(&self, node: callboard_types::NodeId) -> bool {
+        self.membership.membership().voter_ids().any(|voter| voter == node.0)
+    }
+
     /// Returns the index of the last applied log entry, or 0 before the first entry.
     pub(crate) fn applied_index(&self) -> u64 {
         self.applied.as_ref().map_or(0, |log_id| log_id.index)

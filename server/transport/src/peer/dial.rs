@@ -132,6 +132,7 @@ impl PeerConnection {
             .max_decoding_message_size(HANDSHAKE_BYTES_MAX);
         let response = first_call(identity, to, client.open(request)).await?;
         let token = check(identity, to, &offer, &response, secret)?;
+        identity.0.last_seen.record(NodeId(response.node_id), to.address.parse().ok());
         let peer_info =
             PeerInfo { cluster_id: response.cluster_id, node: NodeId(response.node_id) };
         Ok(Self {
@@ -258,7 +259,7 @@ impl Http2Connection {
         identity: &PeerIdentity,
         to: &Target,
     ) -> Result<(Self, Option<Binding>), PeerError> {
-        let encrypted = identity.0.tls.connect(connect_tcp(to).await?, &to.address);
+        let encrypted = identity.0.tls.connect(connect_tcp(identity, to).await?, &to.address);
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, encrypted).await {
             Ok(Ok((stream, binding))) => {
                 Ok((Self::start_http2(to, Either::Right(stream)).await?, Some(binding)))
@@ -269,9 +270,10 @@ impl Http2Connection {
             // An older release without peer TLS closes the connection, so retry in plain text. An attacker cannot use
             // this to force a downgrade. The handshake proof covers this node's newest protocol version, so a peer that
             // supports TLS sees that this node does too, and rejects plain text.
-            Ok(Err(_)) => {
-                Ok((Self::start_http2(to, Either::Left(connect_tcp(to).await?)).await?, None))
-            }
+            Ok(Err(_)) => Ok((
+                Self::start_http2(to, Either::Left(connect_tcp(identity, to).await?)).await?,
+                None,
+            )),
             Err(_) => Err(unreachable(to, &timeout_message(HANDSHAKE_TIMEOUT))),
         }
     }
@@ -311,8 +313,15 @@ fn is_alert(error: &io::Error) -> bool {
     matches!(cause, Some(rustls::Error::AlertReceived(_)))
 }
 
-async fn connect_tcp(to: &Target) -> Result<TcpStream, PeerError> {
-    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&to.address))
+async fn connect_tcp(identity: &PeerIdentity, to: &Target) -> Result<TcpStream, PeerError> {
+    match (connect_at(&to.address, to).await, identity.0.last_seen.fallback(to)) {
+        (Err(error), Some(seen)) => connect_at(&seen.to_string(), to).await.map_err(|_| error),
+        (connected, _) => connected,
+    }
+}
+
+async fn connect_at(address: &str, to: &Target) -> Result<TcpStream, PeerError> {
+    let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
         .await
         .map_err(|_| unreachable(to, &timeout_message(CONNECT_TIMEOUT)))?
         .map_err(|error| unreachable(to, &error))?;

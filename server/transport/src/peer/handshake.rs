@@ -81,6 +81,7 @@ impl Handshake {
         let answer = Answer { protocol, cluster_id, node: own.0, nonce: &own_nonce };
         let token = secret.token(&offer, &answer);
         self.identity.0.sessions.open(token, NodeId(request.from_node), remote);
+        self.identity.0.last_seen.record(NodeId(request.from_node), remote);
         Ok(OpenResponse {
             protocol,
             cluster_id: cluster_id.to_owned(),

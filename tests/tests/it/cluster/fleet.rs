@@ -130,6 +130,11 @@ impl Member {
         std::fs::read_to_string(self.folder.path().join("log")).unwrap_or_default()
     }
 
+    /// Waits for the process to exit by itself, and returns its exit code.
+    pub(super) fn exit_code(&mut self) -> Option<i32> {
+        wait_for_exit(self.process.take().expect("it runs")).status.code()
+    }
+
     /// Sends a signal, waits for the process to exit, and returns its exit code.
     pub(super) fn end(&mut self, signal: &str) -> Option<i32> {
         let mut process = self.process.take().expect("it runs");
@@ -248,14 +253,19 @@ impl Fleet {
 
     /// Starts a node and returns once it serves.
     pub(super) async fn start_again(&mut self, at: usize) {
-        self.spawn(at);
+        self.start_with(at, &[]);
+    }
+
+    /// Starts a node with additional settings, and returns once it serves.
+    pub(super) fn start_with(&mut self, at: usize, extra: &[(&str, &str)]) {
+        self.spawn(at, extra);
         let member = &mut self.members[at];
         tokio::task::block_in_place(|| member.wait_until_ready());
     }
 
     pub(super) async fn start_all_again(&mut self) {
         for at in 0..self.members.len() {
-            self.spawn(at);
+            self.spawn(at, &[]);
         }
         tokio::task::block_in_place(|| self.members.iter_mut().for_each(Member::wait_until_ready));
     }
@@ -267,10 +277,10 @@ impl Fleet {
         self.members[at].command_of(verb, &settings).output().expect("the binary runs")
     }
 
-    fn spawn(&mut self, at: usize) {
+    fn spawn(&mut self, at: usize, extra: &[(&str, &str)]) {
         let settings = self.settings();
         let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, &**value)).collect();
-        self.members[at].spawn(&settings);
+        self.members[at].spawn(&[&settings[..], extra].concat());
     }
 
     /// Waits until the cluster status from the first responding node satisfies the condition, and returns that status.

@@ -20,6 +20,12 @@ impl RemoveNode {
         let Some(member) = machine.members.get(&node) else {
             return Ok(false);
         };
+        if machine.members.len() == 1 {
+            return Err(CallError::new(
+                ErrorKind::InvalidArgument,
+                "the last node of a cluster cannot be removed; delete its data directory instead",
+            ));
+        }
         if member.up {
             let shards = machine.shards_of(node);
             if shards > 0 {
@@ -29,12 +35,6 @@ impl RemoveNode {
                 );
                 return Err(CallError::new(ErrorKind::InvalidArgument, text).with("shards", shards));
             }
-        }
-        if machine.members.len() == 1 {
-            return Err(CallError::new(
-                ErrorKind::InvalidArgument,
-                "the last node of a cluster cannot be removed; delete its data directory instead",
-            ));
         }
         machine.members.remove(&node);
         for record in machine.systems.values_mut().flat_map(BTreeMap::values_mut) {

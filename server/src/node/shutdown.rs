@@ -1,0 +1,106 @@
+//! Stops a node gracefully: moves its shards, sends its clients away, finishes its calls and stops its components.
+
+use std::time::Duration;
+
+use async_recursion::async_recursion as boxed;
+use callboard_control_plane::Handle as ControlHandle;
+
+use super::{Node, isolation::Isolation};
+
+/// How long a stopping node keeps trying to move its shards after its lease has expired. It then checks whether it is
+/// isolated from the cluster, and gives up if so.
+const SHARDS_GRACE: Duration = Duration::from_millis(100);
+/// How long a stopping node that is isolated from the cluster waits before it cancels its calls, counted from the
+/// expiry of its lease. The node waits because some calls can complete without other nodes.
+const CALLS_GRACE: Duration = Duration::from_millis(300);
+/// How long a removed node waits for its last requests. It has no lease, but other nodes still reply to it.
+const REMOVED_GRACE: Duration = Duration::from_secs(2);
+/// How long a stopping node tries to leave its cluster, in addition to the drain timeout.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Node {
+    /// Shuts the node down gracefully. It moves its shards to other nodes while still accepting calls, then rejects new
+    /// calls, waits for running calls, saves all state and stops its components. Returns true if every call completed
+    /// in time.
+    pub async fn stop(self) -> bool {
+        let timeout = self.drain;
+        Box::pin(self.stop_within(timeout)).await
+    }
+
+    /// Like [`stop`](Self::stop), but waits at most `timeout` in total for shard moves and running calls.
+    #[boxed]
+    pub async fn stop_within(self, timeout: Duration) -> bool {
+        let begun = tokio::time::Instant::now();
+        self.leaving.cancel();
+        self.clients.disable_keep_alive();
+        let _ = self.readiness_monitor.await;
+        self.data.start_draining();
+        let control = &self.control_handle;
+        let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
+        // Spend at most half of the time on moving shards. The rest is for finishing calls on the shards that remain.
+        let moving = Box::pin(self.control_handle.drain_self(timeout / 2));
+        match isolation.run_unless_isolated(SHARDS_GRACE, moving).await {
+            Some(true) => {}
+            Some(false) => {
+                tracing::info!(
+                    "some shards could not be moved; other nodes will take them over later"
+                );
+            }
+            None => {
+                tracing::warn!(
+                    "cannot reach a majority of the cluster; shutting down without moving shards"
+                );
+            }
+        }
+        // Send callers to other nodes, or a busy gateway would never become idle.
+        if self.peer_address.is_some() {
+            let limit = timeout.saturating_sub(begun.elapsed()) / 2;
+            let grace = if control.is_removed() { REMOVED_GRACE } else { CALLS_GRACE };
+            let closing = Box::pin(self.clients.close(&self.closing, limit));
+            isolation.run_unless_isolated(grace, closing).await;
+        }
+        self.closing.cancel();
+        let ending = Box::pin(self.data.drain(timeout.saturating_sub(begun.elapsed())));
+        let drained = match isolation.run_unless_isolated(CALLS_GRACE, ending).await {
+            Some(drained) => drained,
+            // Disconnect hosts and callers immediately.
+            None => self.data.drain(Duration::ZERO).await,
+        };
+        // Leave last, because a removed node loses its lease and can no longer authenticate callers.
+        if self.leave_on_stop {
+            leave(control).await;
+        }
+        drop(self.data);
+        self.observers.close().await;
+        self.control.shutdown().await;
+        self.stop.cancel();
+        self.store.close().await;
+        drop(self.background);
+        let threads = self.threads;
+        let joined = tokio::task::spawn_blocking(move || {
+            for thread in threads {
+                let _ = thread.join();
+            }
+        });
+        let _ = joined.await;
+        drained
+    }
+}
+
+/// Removes this node from its cluster, unless it is the last node.
+async fn leave(control: &ControlHandle) {
+    let node = control.node();
+    if control.is_removed() || control.view().borrow().nodes.len() < 2 {
+        return;
+    }
+    let removal = tokio::time::timeout(LEAVE_TIMEOUT, control.remove_node(node, LEAVE_TIMEOUT));
+    let why = match removal.await {
+        Ok(Ok(())) => return tracing::info!(%node, "this node has left the cluster"),
+        Ok(Err(error)) => error.message,
+        Err(_) => format!("timed out after {} s", LEAVE_TIMEOUT.as_secs()),
+    };
+    tracing::warn!(
+        why,
+        "failed to leave the cluster; start this node again, or run `callboard cluster remove {node}`"
+    );
+}

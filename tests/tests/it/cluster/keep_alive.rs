@@ -1,0 +1,111 @@
+//! Tests a rolling restart behind a load balancer, with clients that keep their connections and never retry.
+
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use callboard_tests::local::caller::call;
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    task::JoinSet,
+};
+
+use super::{Client, Fleet, Hosts, RECOVERY_TIMEOUT, fleet};
+
+/// Each client's pause between calls, in milliseconds. The node must not close a connection during a pause.
+const PAUSES_MS: [u64; 3] = [0, 5, 200];
+
+/// Relays each new connection to the current backend. Like a Kubernetes Service, it leaves open connections alone.
+async fn balance(listener: TcpListener, backend: watch::Receiver<String>) -> io::Result<()> {
+    loop {
+        let (mut client, _) = listener.accept().await?;
+        let address = backend.borrow().clone();
+        let mut node = TcpStream::connect(address).await?;
+        client.set_nodelay(true).and(node.set_nodelay(true))?;
+        tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut node).await });
+    }
+}
+
+/// Makes one HTTP/1.1 call. Returns true if the connection may be used again.
+async fn post(connection: &mut BufReader<TcpStream>, key: usize) -> io::Result<bool> {
+    let request = format!(
+        "POST /v1/default/Counter/k{key}/add HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n1"
+    );
+    connection.write_all(request.as_bytes()).await?;
+    let mut head = String::new();
+    while connection.read_line(&mut head).await? > "\r\n".len() {}
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    let mut body = vec![0; length.unwrap_or(0)];
+    connection.read_exact(&mut body).await?;
+    if !head.starts_with("HTTP/1.1 200") {
+        let body = String::from_utf8_lossy(&body);
+        return Err(io::Error::other(format!("unexpected HTTP/1.1 response: {head:?} {body}")));
+    }
+    Ok(!head.contains("connection: close"))
+}
+
+async fn http_client(address: String, pause: Duration, calls: Arc<AtomicUsize>) -> io::Result<()> {
+    loop {
+        let mut connection = BufReader::new(TcpStream::connect(&address).await?);
+        while post(&mut connection, calls.fetch_add(1, Relaxed) % 24).await? {
+            tokio::time::sleep(pause).await;
+        }
+    }
+}
+
+async fn grpc_client(address: String, pause: Duration, calls: Arc<AtomicUsize>) -> io::Result<()> {
+    let client = Client::new(&[address]);
+    loop {
+        let key = format!("k{}", calls.fetch_add(1, Relaxed) % 24);
+        client.invoke_once(call("Counter", &key, "add", "1")).await.map_err(io::Error::other)?;
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn until_each_is_served(clients: &[Arc<AtomicUsize>]) {
+    let goals: Vec<usize> = clients.iter().map(|calls| calls.load(Relaxed) + 3).collect();
+    let served = || clients.iter().zip(&goals).all(|(calls, goal)| calls.load(Relaxed) >= *goal);
+    fleet::eventually("every client is served", served).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rolling_restart_fails_no_call_of_clients_that_never_retry() {
+    let mut fleet = Fleet::start(3).await;
+    let gateways = fleet.gateways();
+    let _hosts = Hosts::start(&gateways).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("bound").to_string();
+    let backend = watch::Sender::new(gateways[0].clone());
+    let (mut tasks, mut clients) = (JoinSet::new(), Vec::new());
+    tasks.spawn(balance(listener, backend.subscribe()));
+    for pause in PAUSES_MS.map(Duration::from_millis) {
+        let (http, grpc) = (Arc::default(), Arc::default());
+        tasks.spawn(http_client(address.clone(), pause, Arc::clone(&http)));
+        tasks.spawn(grpc_client(address.clone(), pause, Arc::clone(&grpc)));
+        clients.extend([http, grpc]);
+    }
+    let roll = async {
+        for at in 0..3 {
+            until_each_is_served(&clients).await;
+            backend.send_replace(gateways[(at + 1) % 3].clone());
+            fleet.terminate(at);
+            fleet.start_again(at).await;
+            fleet.until_at(at, "it serves", |status| status["leaseHeld"] == true).await;
+            fleet.until(RECOVERY_TIMEOUT, "all are up", |it| it["lossesTolerated"] == 1).await;
+        }
+        until_each_is_served(&clients).await;
+    };
+    tokio::select! {
+        () = roll => {}
+        failed = tasks.join_next() => panic!("a call failed: {failed:?}"),
+    }
+    let calls: usize = clients.iter().map(|calls| calls.load(Relaxed)).sum();
+    eprintln!("measured: none of {calls} calls failed");
+}
