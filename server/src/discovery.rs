@@ -1,7 +1,9 @@
-//! Discovers the addresses of other nodes from the settings and from periodic DNS lookups.
+//! Discovers the addresses of other nodes from the settings, from periodic DNS lookups, and by [`udp`].
 //!
 //! The results are only hints. A node contacts each address to learn which node is there and whether it belongs to the
 //! same cluster, so stale or foreign addresses are harmless. The results may include the node's own address.
+
+pub mod udp;
 
 use std::{
     collections::BTreeSet,
@@ -39,6 +41,8 @@ pub enum PeerSource {
     },
     /// `srv:_service._tcp.name`: hosts and ports from SRV records.
     Srv(String),
+    /// `udp[:address][:port]`: the nodes on the local network. [`Discovery`] leaves this entry to [`udp`].
+    Udp(udp::Destination),
 }
 
 /// Resolves the entries of `cluster.peers` to addresses.
@@ -54,9 +58,13 @@ impl FromStr for PeerSource {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "\"{text}\" is not a valid peer address; use host:port, dns:name:port or srv:_service._tcp.name"
+                "\"{text}\" is not a valid peer address; use host:port, dns:name:port, srv:_service._tcp.name or udp"
             )
         };
+        let (scheme, rest) = text.split_once(':').unwrap_or((text, ""));
+        if scheme.trim().eq_ignore_ascii_case("udp") {
+            return rest.parse().map(Self::Udp);
+        }
         if let Some(name) = text.strip_prefix("srv:") {
             let sound = name.starts_with('_') && name.contains("._tcp.") && !name.contains(':');
             return if sound { Ok(Self::Srv(name.to_owned())) } else { Err(wrong()) };
@@ -88,7 +96,9 @@ impl Discovery {
     /// Creates a discovery that uses the system's name servers.
     #[must_use]
     pub fn new(sources: Vec<PeerSource>) -> Self {
-        let names = sources.iter().any(|source| !matches!(source, PeerSource::Address(_)));
+        let names = sources
+            .iter()
+            .any(|source| matches!(source, PeerSource::Dns { .. } | PeerSource::Srv(_)));
         let resolver = names.then(|| {
             let builder = TokioResolver::builder_tokio();
             builder.and_then(|builder| Self::tuned(builder).build())
@@ -155,12 +165,13 @@ impl Discovery {
         let (Some(resolver), source) = (&self.resolver, source) else {
             return Ok(match source {
                 PeerSource::Address(address) => vec![address.clone()],
-                PeerSource::Dns { .. } | PeerSource::Srv(_) => Vec::new(),
+                PeerSource::Dns { .. } | PeerSource::Srv(_) | PeerSource::Udp(_) => Vec::new(),
             });
         };
         Ok(match source {
             PeerSource::Address(address) => vec![address.clone()],
             PeerSource::Dns { name, port } => addresses_of(resolver, name, *port).await?,
+            PeerSource::Udp(_) => Vec::new(),
             PeerSource::Srv(name) => {
                 let lookup = resolver.lookup(name.as_str(), RecordType::SRV).await?;
                 let mut all = Vec::new();

@@ -13,6 +13,7 @@ mod isolation;
 mod join_token;
 mod jwks_fetch;
 mod key_usage;
+mod lan;
 mod listeners;
 mod membership;
 mod monitoring;
@@ -163,9 +164,9 @@ impl Node {
             secrets.start(background).await?;
         }
         let (alarm, failed) = watch::channel(None);
-        let (gateway, peer) = addresses.advertised(config);
         let options =
-            membership::control_options(config, gateway, peer, identity.as_ref(), store).await?;
+            membership::control_options(config, addresses, identity.as_ref(), store, background)
+                .await?;
         startup::report("waiting for the cluster: finding peers, joining, or electing a leader");
         let opened = ControlPlane::open(options).await?;
         let forwarding = LateForwarding::default();

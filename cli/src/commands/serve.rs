@@ -37,7 +37,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["peers", "bootstrap_expect"])]
     join: Vec<String>,
 
-    /// Comma-separated peer addresses: host:port, dns:name:port or srv:_service._tcp.name (cluster.peers)
+    /// Comma-separated peer addresses: host:port, dns:name:port, srv:_service._tcp.name, or `udp[:address][:port]` to
+    /// find nodes on the local network (cluster.peers)
     #[arg(long, value_name = "PLACES")]
     peers: Option<String>,
 

@@ -109,6 +109,13 @@ def every_node_that_joins_is_greeted_by_every_host(tmp_path: Path) -> None:
         until(lambda: book(server) == greeted, lambda: book(server))
 
 
+def a_cluster_without_addresses_greets_all_its_nodes() -> None:
+    (documented,) = re.findall(r"```text\n(.*?)```", (HERE / "README.md").read_text(), re.DOTALL)
+    with database() as store:
+        command = [sys.executable, "cluster.py", store]
+        assert subprocess.check_output(command, cwd=HERE, text=True, timeout=TIMEOUT) == documented
+
+
 def the_readme_commands_print_the_documented_output() -> None:
     readme = (HERE / "README.md").read_text()
     ((command, says),) = re.findall(r"^(callboard invoke .*?) +# (.*)$", readme, re.MULTILINE)

@@ -89,7 +89,7 @@ pub enum FirstStart {
 
 /// The `host:port` addresses of other nodes' peer listeners. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Seeds(watch::Receiver<Vec<String>>);
+pub struct Seeds(Vec<watch::Receiver<Vec<String>>>);
 
 // === impl Options ===
 
@@ -165,19 +165,26 @@ impl Seeds {
     #[must_use]
     pub fn fixed(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let (_, seen) = watch::channel(addresses.into_iter().map(Into::into).collect());
-        Self(seen)
+        Self::watched(seen)
     }
 
     /// Creates seeds that follow the addresses found by discovery.
     #[must_use]
     pub fn watched(addresses: watch::Receiver<Vec<String>>) -> Self {
-        Self(addresses)
+        Self(vec![addresses])
+    }
+
+    /// Adds the addresses that another kind of discovery finds.
+    #[must_use]
+    pub fn and(mut self, addresses: Option<watch::Receiver<Vec<String>>>) -> Self {
+        self.0.extend(addresses);
+        self
     }
 
     /// Returns the current addresses.
     #[must_use]
     pub fn current(&self) -> Vec<String> {
-        self.0.borrow().clone()
+        self.0.iter().flat_map(|source| source.borrow().clone()).collect()
     }
 }
 

@@ -6,15 +6,15 @@ use callboard_transport::peer::SECRET_BYTES_MIN;
 use serde::{Deserialize, Serialize};
 
 use super::{Config, Error, Secret, secret};
-use crate::discovery::PeerSource;
+use crate::discovery::{PeerSource, udp};
 
 /// Cluster settings. All nodes of a cluster must use the same secret and timing settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ClusterConfig {
-    /// The addresses of other nodes: `host:port`, `dns:name:port` (every address of the name), or
-    /// `srv:_peer._tcp.name`. The list may include this node. If `bootstrap_expect` is 0, the node joins the cluster
-    /// that it finds at these addresses.
+    /// The addresses of other nodes: `host:port`, `dns:name:port` (every address of the name),
+    /// `srv:_peer._tcp.name`, or `udp[:address][:port]` (broadcast or multicast on the local network). The list may
+    /// include this node. If `bootstrap_expect` is 0, the node joins the cluster that it finds at these addresses.
     pub peers: Vec<String>,
     /// The number of new nodes that must discover each other before one of them creates the cluster. With 1, this node
     /// creates the cluster immediately. With 0, it can only join an existing cluster. The setting is ignored once the
@@ -167,9 +167,20 @@ impl ClusterConfig {
         secret::read_optional("cluster.previous_secret", inline, file, SECRET_BYTES_MIN)
     }
 
+    /// Returns the `udp` entries of `peers`.
+    pub(crate) fn udp_entries(&self) -> impl Iterator<Item = udp::Destination> {
+        self.peers.iter().filter_map(|peer| match peer.parse() {
+            Ok(PeerSource::Udp(destination)) => Some(destination),
+            _ => None,
+        })
+    }
+
     pub(super) fn check(&self, config: &Config) -> Result<(), Error> {
         for peer in &self.peers {
             peer.parse::<PeerSource>().map_err(Error::Invalid)?;
+        }
+        if self.udp_entries().count() > 1 {
+            return invalid("cluster.peers has several udp entries; keep one");
         }
         let usable = self.lease_ms.saturating_sub(self.lease_margin_ms + self.renewal());
         if usable <= 2 * self.election_max_ms {
@@ -224,6 +235,10 @@ impl ClusterConfig {
             );
         }
         match config.pending_join_token()? {
+            Some(_) if self.udp_entries().count() == self.peers.len() => invalid(
+                "UDP discovery needs the cluster secret, which a node with a join token does not have yet; add the \
+                 address of a node to cluster.peers, or set cluster.secret",
+            ),
             Some(_) => Ok(()),
             None => config.read_secrets().map(drop),
         }

@@ -1,7 +1,7 @@
 //! Binds the ports for callers, hosts and other nodes. The module `monitoring` binds the admin port, which opens
 //! earlier.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use callboard_transport::accept;
 
@@ -65,11 +65,12 @@ impl Listeners {
 }
 
 impl Addresses {
-    /// Returns the advertised gateway address and peer address.
-    pub(super) fn advertised(&self, config: &Config) -> (String, String) {
-        let advertised = |given: &str, bound: SocketAddr| match given {
-            "" => bound.to_string(),
-            given => given.to_owned(),
+    /// Returns the advertised gateway address and peer address. `own_ip` replaces an unspecified listen address.
+    pub(super) fn advertised(&self, config: &Config, own_ip: Option<Ipv4Addr>) -> (String, String) {
+        let advertised = |given: &str, bound: SocketAddr| match (given, own_ip) {
+            ("", Some(ip)) if bound.ip().is_unspecified() => format!("{ip}:{}", bound.port()),
+            ("", _) => bound.to_string(),
+            (given, _) => given.to_owned(),
         };
         let gateway = advertised(&config.listen.advertise, self.gateway);
         let peer = self.peer.map(|bound| advertised(&config.listen.advertise_peer, bound));

@@ -13,7 +13,7 @@ use callboard_transport::peer::PeerIdentity;
 use callboard_types::NodeId;
 use tokio::sync::watch;
 
-use super::{Error, config_error};
+use super::{Addresses, Background, Error, config_error, lan::Lan};
 use crate::{
     Config, VERSION,
     discovery::{Discovery, PeerSource},
@@ -111,19 +111,22 @@ pub(crate) fn base_options(config: &Config, address: String) -> Result<Options, 
     Ok(options)
 }
 
-/// Builds the control plane options of this node. `identity` is set if the node is configured for a cluster.
+/// Starts discovery, and builds the control plane options of this node. `identity` is set if the node is configured for
+/// a cluster.
 pub(super) async fn control_options(
     config: &Config,
-    address: String,
-    peer_address: String,
+    bound: Addresses,
     identity: Option<&PeerIdentity>,
     store: &SqlStore,
+    background: &mut Background,
 ) -> Result<Options, Error> {
+    let lan = Lan::discover(config, bound, identity, background).await?;
+    let (address, peer_address) = bound.advertised(config, lan.ip);
     let mut options = base_options(config, address)?;
     if let Some(identity) = identity {
         options.peer = identity.clone();
         options.peer_address = peer_address;
-        options.first_start = first_start(config, store).await?;
+        options.first_start = first_start(config, store, lan).await?;
     }
     Ok(options)
 }
@@ -141,7 +144,7 @@ pub(super) fn peer_sources(config: &Config) -> Result<Vec<PeerSource>, Error> {
 
 /// Decides whether a node with an empty data directory creates a cluster or joins one. The node never creates a cluster
 /// if its store already belongs to a cluster.
-async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Error> {
+async fn first_start(config: &Config, store: &SqlStore, lan: Lan) -> Result<FirstStart, Error> {
     let taken = retry_while_unavailable(|| store.cluster_id()).await?;
     let is_new = is_new(config);
     let places = peer_sources(config)?;
@@ -159,7 +162,7 @@ async fn first_start(config: &Config, store: &SqlStore) -> Result<FirstStart, Er
     let (found, seen) = watch::channel(discovery.resolve().await);
     // The task ends when the control plane drops the receiver.
     tokio::spawn(discovery.run(found));
-    let seeds = Seeds::watched(seen);
+    let seeds = Seeds::watched(seen).and(lan.seeds);
     let count = config.cluster.bootstrap_expect;
     if count == 0 {
         return Ok(FirstStart::Join { seeds });

@@ -20,6 +20,8 @@ pub const PEER_SESSIONS_OPENED: &str = "callboard_peer_sessions_opened_total";
 pub const PEER_REFUSED: &str = "callboard_peer_refused_total";
 /// Failed attempts to connect to other nodes; label `reason`.
 pub const PEER_DIALS_FAILED: &str = "callboard_peer_dials_failed_total";
+/// UDP discovery packets that were ignored; label `reason`.
+pub const DISCOVERY_IGNORED: &str = "callboard_discovery_packets_ignored_total";
 /// Background tasks that ended with an error or a panic; label `task`.
 pub const TASKS_FAILED: &str = "callboard_tasks_failed_total";
 
@@ -56,6 +58,7 @@ pub fn describe() {
         Unit::Count,
         "Sessions that other nodes opened with this one"
     );
+    describe_counter!(DISCOVERY_IGNORED, Unit::Count, "UDP discovery packets ignored, by reason");
     describe_counter!(PEER_REFUSED, Unit::Count, "Requests rejected on the peer port, by reason");
     describe_counter!(
         PEER_DIALS_FAILED,

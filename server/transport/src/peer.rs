@@ -62,6 +62,7 @@ pub use guard::PeerGuard;
 pub use handshake::Handshake;
 pub use join_token::JoinToken;
 pub use mutual_tls::MutualTls;
+pub use proof::DiscoveryKey;
 
 use dial_failure_log::DialFailureLog;
 use last_seen::LastSeen;
@@ -191,6 +192,16 @@ impl PeerIdentity {
             current: Secret::new(secret.as_ref()),
             previous: previous.map(|previous| Secret::new(previous.as_ref())),
         }));
+    }
+
+    /// Returns the discovery keys of the current secret and, during a rotation, of the previous one.
+    #[must_use]
+    pub fn discovery_keys(&self) -> Vec<DiscoveryKey> {
+        let secrets = self.0.secrets.load();
+        std::iter::once(&secrets.current)
+            .chain(&secrets.previous)
+            .map(DiscoveryKey::derive)
+            .collect()
     }
 
     /// Replaces the certificates for new connections. Applies only to an identity created by

@@ -21,6 +21,7 @@ const OFFER: &[u8] = b"callboard.peer.v1 offer";
 const ANSWER: &[u8] = b"callboard.peer.v1 answer";
 const SESSION: &[u8] = b"callboard.peer.v1 session";
 const JOIN_KEY: &[u8] = b"callboard.peer.v1 join key";
+const DISCOVERY_KEY: &[u8] = b"callboard.peer.v1 discovery key";
 const REDEEM: &[u8] = b"callboard.peer.v1 redeem";
 const GRANT: &[u8] = b"callboard.peer.v1 grant";
 
@@ -64,6 +65,30 @@ pub(super) struct Answer<'a> {
     pub(super) cluster_id: &'a str,
     pub(super) node: u64,
     pub(super) nonce: &'a Nonce,
+}
+
+/// The key that authenticates discovery packets. It is derived from a cluster secret, and is useless for a handshake.
+#[derive(Clone, Debug)]
+pub struct DiscoveryKey(Secret);
+
+// === impl DiscoveryKey ===
+
+impl DiscoveryKey {
+    pub(super) fn derive(secret: &Secret) -> Self {
+        Self(Secret::new(&digest(secret.mac_of(&[DISCOVERY_KEY]))))
+    }
+
+    /// Returns the HMAC of the fields.
+    #[must_use]
+    pub fn sign(&self, fields: &[&[u8]]) -> [u8; 32] {
+        digest(self.0.mac_of(fields))
+    }
+
+    /// Verifies the HMAC of the fields in constant time.
+    #[must_use]
+    pub fn verify(&self, fields: &[&[u8]], tag: &[u8]) -> bool {
+        self.0.mac_of(fields).verify_slice(tag).is_ok()
+    }
 }
 
 // === impl Secrets ===
