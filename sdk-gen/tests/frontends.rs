@@ -113,6 +113,21 @@ message Image { bytes data = 1; }
 }
 
 #[test]
+fn a_spawn_task_is_a_keyed_type_whose_turns_may_take_an_hour() {
+    let text = r#"syntax = "proto3";
+import "spawn/actors/extensions.proto";
+service Render {
+  option (spawn.actors.actor) = { kind: TASK };
+  rpc Run(Job) returns (Job);
+}
+message Job {}
+"#;
+    let model = compile(&[("render.proto", text)]).unwrap();
+    let settings = model.targets().next().unwrap().actors().next().unwrap().1;
+    assert_eq!((settings.kind, settings.turn_timeout_ms), (ActorKind::Unnamed, 3_600_000));
+}
+
+#[test]
 fn plugin_and_descriptor_set_give_the_model_that_the_sources_give() {
     let mut compiler = protox::Compiler::new([
         incrementor(),

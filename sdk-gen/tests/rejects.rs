@@ -152,7 +152,7 @@ service A {
     t.proto:4:1: 'subjects' is for Spawn projections, which Callboard does not support
       help: remove 'subjects' from (spawn.actors.actor)
     t.proto:4:1: kind PROJECTION is not supported
-      help: use NAMED, UNNAMED or POOLED
+      help: use NAMED, UNNAMED, POOLED or TASK
     t.proto:6:3: method 'All' queries a Spawn projection, which Callboard does not support
       help: remove the option (spawn.actors.view)
     "#);

@@ -288,6 +288,7 @@ fn actor_options(
     for (name, value) in [
         ("idle_timeout_ms", settings.idle_timeout_ms),
         ("snapshot_interval_ms", settings.snapshot_interval_ms),
+        ("turn_timeout_ms", settings.turn_timeout_ms),
     ] {
         if value != 0 {
             set(name, Value::U64(value));

@@ -16,6 +16,10 @@ const SPAWN_ACTOR: &str = "spawn.actors.actor";
 const SPAWN_KINDS: [&str; 7] =
     ["UNKNOW_KIND", "NAMED", "UNNAMED", "POOLED", "PROXY", "TASK", "PROJECTION"];
 
+/// The number of Spawn's kind for long-running actors, and the turn timeout that such a type gets.
+const SPAWN_TASK: u64 = 5;
+const TASK_TURN_TIMEOUT_MS: u64 = 3_600_000;
+
 /// Returns the value of an extension in an options message, if it is set.
 pub(super) fn extension(options: &DynamicMessage, full_name: &str) -> Option<Value> {
     options
@@ -191,14 +195,14 @@ fn spawn_settings(
     let fields = Fields(message);
     let kind = match fields.number("kind") {
         0 | 1 => ActorKind::Named,
-        2 => ActorKind::Unnamed,
+        2 | SPAWN_TASK => ActorKind::Unnamed,
         3 => ActorKind::Pooled,
         other => {
             let name = usize::try_from(other).ok().and_then(|index| SPAWN_KINDS.get(index));
             diagnostics.push(Diagnostic::new(
                 position,
                 format!("kind {} is not supported", name.copied().unwrap_or("(unknown)")),
-                "use NAMED, UNNAMED or POOLED",
+                "use NAMED, UNNAMED, POOLED or TASK",
             ));
             ActorKind::Unnamed
         }
@@ -231,7 +235,7 @@ fn spawn_settings(
         state_type,
         idle_timeout_ms: fields.number("deactivate_timeout"),
         snapshot_interval_ms: if durability == Durability::Snapshot { interval } else { 0 },
-        turn_timeout_ms: 0,
+        turn_timeout_ms: if fields.number("kind") == SPAWN_TASK { TASK_TURN_TIMEOUT_MS } else { 0 },
         mailbox_limit: 0,
         shards: 0,
         speculation_off: false,
