@@ -163,14 +163,17 @@ class Contract:
         broker.publish(topic, numbered([1]))
         assert app.wait_for_items("Ledger", "k0") == [1]
 
-    def test_nothing_is_fetched_without_a_host(self, app, broker, topic):
-        app.apply(sources={"in": broker.source(topic) | LEDGER})
+    def test_only_one_event_is_fetched_without_a_host(self, app, broker, topic):
+        """That event is the demand on which an autoscaler starts a host."""
         app.host.kill()
-        assert "no host" in app.wait_for("in", state="waiting")["cause"]
+        app.apply(sources={"in": broker.source(topic) | LEDGER})
+        app.wait_for("in", state="running")
+        broker.publish(topic, numbered([-1]))
+        assert "no host" in app.wait_for("in", state="waiting", pending=1)["cause"]
         broker.publish(topic, numbered(range(30)))
         self.assert_still_in_broker(app, broker, topic, 30)
         app.host.start()
-        assert app.wait_for_items("Ledger", "k0", 30) == list(range(30))
+        assert app.wait_for_items("Ledger", "k0", 31) == list(range(-1, 30))
 
     def assert_still_in_broker(self, app, broker, topic, count):
-        assert app.wait_for("in", lag=count)["counts"]["accepted"] == 0
+        assert app.wait_for("in", lag=count)["counts"]["accepted"] == 1

@@ -61,7 +61,7 @@ class TestHttp(contract.Contract):
         broker.publish(topic, numbered([1]))
         assert app.wait_for_items("Ledger", "k0") == [1]
 
-    def test_nothing_is_fetched_without_a_host(self, app, broker, topic):
+    def test_only_one_event_is_fetched_without_a_host(self, app, broker, topic):
         """Some senders never retry, so Callboard must store the events instead."""
         app.apply(sources={"in": broker.source(topic) | LEDGER})
         app.host.kill()

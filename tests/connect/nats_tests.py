@@ -148,7 +148,7 @@ class TestCore(contract.Contract):
         fault()
         publishing.result()
 
-    def test_nothing_is_fetched_without_a_host(self, app, broker, topic):
+    def test_only_one_event_is_fetched_without_a_host(self, app, broker, topic):
         """The server keeps nothing, so Callboard must store the messages instead."""
         app.apply(sources={"in": broker.source(topic) | LEDGER})
         app.host.kill()

@@ -62,6 +62,7 @@ class TestRabbitMq(contract.Contract):
         app.add_connector(broker)
         app.apply(sources={"in": broker.source(name, prefetch=3) | LEDGER})
         app.host.kill()
+        broker.publish(name, numbered([10], 11))
         app.wait_for("in", state="waiting")
         app.host.start()
         for _ in range(3):

@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Obstacle {
     pub(super) state: State,
     pub(super) cause: Option<String>,
-    /// True if events that cannot wait in their broker may still be stored.
+    /// True if only a host is missing, so that events can still be routed and stored.
     pub(super) can_store: bool,
 }
 

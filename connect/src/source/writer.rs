@@ -45,6 +45,8 @@ pub(super) struct Writer {
     busiest: String,
     failure_reported_at: Option<Instant>,
     obstacle: Option<Obstacle>,
+    /// True if an event has been stored since the type last had a host.
+    has_requested_host: bool,
 }
 
 /// Returns how many of the items fit into one batch. A single item always fits.
@@ -75,6 +77,7 @@ impl Writer {
             busiest: String::new(),
             failure_reported_at: None,
             obstacle: None,
+            has_requested_host: false,
         }
     }
 
@@ -86,10 +89,20 @@ impl Writer {
             Some(Obstacle::new(State::Failing, error.to_string()))
         });
         let obstacle = self.target.obstacle();
-        let is_open =
-            full.is_none() && obstacle.as_ref().is_none_or(|it| it.can_store && !can_wait);
-        self.obstacle = obstacle.or(full);
-        if is_open { self.capacity.free.try_into().unwrap_or(BATCH_ITEMS_MAX) } else { 0 }
+        let lacks_host = obstacle.as_ref().is_some_and(|it| it.can_store);
+        let is_idle = self.capacity.pending == 0;
+        self.has_requested_host &= lacks_host && !is_idle;
+        let admitted = if full.is_some() || (obstacle.is_some() && !lacks_host) {
+            0
+        } else if lacks_host && can_wait {
+            // An autoscaler starts a host only for work that the node knows of, so the first event leaves the broker.
+            usize::from(!self.has_requested_host)
+        } else {
+            self.capacity.free.try_into().unwrap_or(BATCH_ITEMS_MAX)
+        };
+        // A type that was scaled to zero is no problem until an event waits for it.
+        self.obstacle = obstacle.filter(|_| !(lacks_host && is_idle)).or(full);
+        admitted
     }
 
     /// Reports the state that [`admit`](Self::admit) has found.
@@ -190,6 +203,7 @@ impl Writer {
                 _ => counts.accepted += 1,
             }
         }
+        self.has_requested_host |= counts.accepted > 0;
         self.capacity.add(counts.accepted + counts.dead_letters, batch.encoded_len() as u64);
         task.monitor().set_pending(self.partition, self.capacity.pending);
         task.monitor().count(counts);
