@@ -10,6 +10,9 @@ tests:
       - { series: 'callboard_type_host_sessions{job="callboard", instance="a", system="s", type="Elsewhere"}', values: 0x10 }
       - { series: 'callboard_type_host_sessions{job="callboard", instance="b", system="s", type="Elsewhere"}', values: 1x10 }
       - { series: 'callboard_type_host_sessions{job="callboard", instance="a", system="s", type="Deployed"}', values: 1x7 0x2 }
+      - { series: 'callboard_type_actors_waiting{job="callboard", instance="a", system="s", type="Gone"}', values: 0 1 0 0 1 0 0 1 0 0 1 }
+      - { series: 'callboard_type_host_sessions{job="callboard", instance="a", system="s", type="Idle"}', values: 0x10 }
+      - { series: 'callboard_type_actors_waiting{job="callboard", instance="a", system="s", type="Idle"}', values: 0x10 }
     promql_expr_test:
       - expr: &firing sum without (alertstate, severity, look_at) (ALERTS{alertstate="firing"})
         eval_time: 10m

@@ -19,7 +19,8 @@ use callboard_proto::{
     control::v1::{
         actors_service_server::ActorsServiceServer,
         dead_letters_service_server::DeadLettersServiceServer,
-        hosts_service_server::HostsServiceServer, insight_service_server::InsightServiceServer,
+        demand_service_server::DemandServiceServer, hosts_service_server::HostsServiceServer,
+        insight_service_server::InsightServiceServer,
     },
     gateway::v1::gateway_service_server::GatewayServiceServer,
     host::v1::host_service_server::HostServiceServer,
@@ -254,6 +255,7 @@ fn start_node(
                 .add_service(HostServiceServer::new(data.hosts.clone()))
                 .add_service(ActorsServiceServer::new(data.actors.clone()))
                 .add_service(HostsServiceServer::new(data.actors.clone()))
+                .add_service(DemandServiceServer::new(data.insight.clone()))
                 .add_service(InsightServiceServer::new(data.insight.clone()))
                 .add_service(DeadLettersServiceServer::new(data.dead_letters.clone()))
                 .serve_with_incoming(incoming.pop().expect("one connection stream"));

@@ -21,7 +21,7 @@ use std::{
 };
 
 use callboard_types::{CallError, Durability, ErrorKind, NodeId, Tick, limits, shard::key_hash};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 pub(crate) use peers::{Client, Peers};
 pub use queue::Forwarder;
@@ -30,6 +30,7 @@ use crate::{
     call::{Link, ReplyTo},
     catalog::{Catalog, CatalogReader},
     deliveries::outcome_call,
+    demand::Demand,
     replies::ReplyBuffer,
     workers::{RoutedCall, Workers},
 };
@@ -70,6 +71,8 @@ pub(crate) enum ForwardEvent {
     CallersGone(Cancelled),
     /// Calls that a peer's task has returned for rerouting.
     Returned(Vec<PendingForward>),
+    /// Count the actors whose calls wait for an owner.
+    Demand(oneshot::Sender<Demand>),
 }
 
 /// A call in the forwarding queue.
@@ -193,6 +196,13 @@ impl ForwardQueue {
             }
             idle.await;
         }
+    }
+
+    /// Counts the actors whose calls wait for an owner. Returns `None` if the forwarder has stopped.
+    pub(crate) async fn demand(&self) -> Option<Demand> {
+        let (to, counted) = oneshot::channel();
+        self.inbox.send(ForwardEvent::Demand(to)).await.ok()?;
+        counted.await.ok()
     }
 
     /// Creates a queue whose events a test can receive.

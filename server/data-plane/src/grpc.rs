@@ -5,6 +5,7 @@ pub mod control;
 pub mod convert;
 mod data;
 pub mod dead_letters;
+mod demand;
 pub mod forward;
 pub mod gateway;
 pub mod host;

@@ -15,6 +15,7 @@ pub mod budget;
 pub mod call;
 pub mod catalog;
 pub mod convert;
+pub mod demand;
 pub mod insight;
 pub mod key_field;
 pub mod metrics;

@@ -82,7 +82,7 @@ pub struct Handle {
     pub actors: Actors,
     /// `DeadLettersService` of `callboard.control.v1`.
     pub dead_letters: DeadLetters,
-    /// `InsightService` of `callboard.control.v1`.
+    /// `InsightService` and `DemandService` of `callboard.control.v1`.
     pub insight: StatsCollector,
     /// The test clock. Only a node for tests may expose it.
     pub test_clock: TestClock,

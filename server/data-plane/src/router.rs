@@ -8,6 +8,7 @@ use callboard_types::{
     ActorId, CallError, Caller, ClusterClock, ErrorKind, Kind, Lease, NodeId, ShardOwner, Target,
     Tick, actor_id::check_key, shard::key_hash,
 };
+use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
     call::Call,
     catalog::{Catalog, CatalogReader, TypeRuntime},
     convert,
+    demand::Demand,
     forward::ForwardQueue,
     pools::{PoolPermit, PoolRequest},
     workers::{Message, RoutedCall, Workers},
@@ -30,6 +32,7 @@ pub struct Router {
     lease: Lease,
     budget: Budget,
     readers_cut_off: CancellationToken,
+    host_arrived: Arc<Notify>,
 }
 
 /// The destination of an actor's calls.
@@ -82,6 +85,7 @@ impl Router {
             lease,
             budget,
             readers_cut_off: CancellationToken::new(),
+            host_arrived: Arc::default(),
         }
     }
 
@@ -302,6 +306,26 @@ impl Router {
     pub fn callers_gone(&self, worker: usize) {
         let _ = self.workers.try_send(worker, Message::CallersGone);
         self.forwards.callers_gone(&HashSet::new());
+    }
+
+    /// Counts the demand for hosts in all call queues. Returns `None` if the node is stopping.
+    pub(crate) async fn demand(&self) -> Option<Demand> {
+        let mut shares = Vec::new();
+        for worker in 0..self.workers.count() {
+            let (to, share) = oneshot::channel();
+            self.workers.send(worker, Message::Demand(to)).await;
+            shares.push(share);
+        }
+        let mut demand = self.forwards.demand().await?;
+        for share in shares {
+            demand.merge(share.await.ok()?);
+        }
+        Some(demand)
+    }
+
+    /// Returns the signal that tells the scheduler that a host has registered its types.
+    pub(crate) fn host_arrived(&self) -> &Notify {
+        &self.host_arrived
     }
 
     /// Returns the token that [`cut_off_readers`](Self::cut_off_readers) cancels.

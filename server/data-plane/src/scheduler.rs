@@ -144,6 +144,7 @@ impl Scheduler {
                     followed = news.is_ok();
                     self.firings.request_pass();
                 }
+                () = self.router.host_arrived().notified() => self.firings.on_host_arrived(),
                 () = catalog.changed() => self.firings.request_pass(),
                 query = self.activity_queries.1.recv() => {
                     // The report must cover every schedule that exists now.
@@ -157,6 +158,7 @@ impl Scheduler {
             let now = self.now();
             for DeliveryOutcome { ticket, outcome } in round.drain(..) {
                 let ending = match result::classify(&outcome) {
+                    DeliveryResult::Again if result::lacks_host(&outcome) => AttemptResult::NoHost,
                     DeliveryResult::Again => AttemptResult::Again,
                     DeliveryResult::ByPolicy(policy) => {
                         AttemptResult::Failed(policy, outcome.err())
@@ -172,6 +174,7 @@ impl Scheduler {
                 };
                 metrics::schedule_answered(match &ending {
                     AttemptResult::Again
+                    | AttemptResult::NoHost
                     | AttemptResult::Unknown(_)
                     | AttemptResult::Failed(..) => "again",
                     AttemptResult::Completed(None) => "ok",

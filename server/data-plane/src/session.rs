@@ -6,7 +6,7 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, AtomicU32, Ordering},
+    atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
 };
 
 use callboard_proto::host::v1::NodeFrame;
@@ -18,6 +18,8 @@ use tokio::sync::mpsc;
 pub struct HostInfo {
     /// The id of the host process.
     pub instance_id: String,
+    /// The name that deployment tools know the host by. Empty if the host reported none.
+    pub name: String,
     /// The SDK and its version.
     pub sdk: String,
     /// The language runtime of the host.
@@ -40,6 +42,8 @@ pub struct SessionLink {
     frames: mpsc::Sender<Vec<NodeFrame>>,
     credits: AtomicU32,
     in_flight: AtomicU32,
+    turns: AtomicU64,
+    failed_turns: AtomicU64,
     /// True if a worker tried to reserve credit and got none.
     starved: AtomicBool,
     draining: AtomicBool,
@@ -61,6 +65,8 @@ impl SessionLink {
             frames,
             credits: AtomicU32::new(credits),
             in_flight: AtomicU32::new(0),
+            turns: AtomicU64::new(0),
+            failed_turns: AtomicU64::new(0),
             starved: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             closed: AtomicBool::new(false),
@@ -101,6 +107,22 @@ impl SessionLink {
     #[must_use]
     pub fn in_flight(&self) -> u32 {
         self.in_flight.load(Ordering::Relaxed)
+    }
+
+    /// Counts a turn that has ended.
+    pub fn count_turn(&self, has_failed: bool) {
+        self.turns.fetch_add(1, Ordering::Relaxed);
+        if has_failed {
+            self.failed_turns.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// Returns the number of turns that have ended, and how many of them have failed.
+    #[must_use]
+    pub fn turn_counts(&self) -> (u64, u64) {
+        // Read the failures first, so that they never exceed the total.
+        let failed = self.failed_turns.load(Ordering::Acquire);
+        (self.turns.load(Ordering::Relaxed), failed)
     }
 
     /// Returns the maximum number of turns in flight.

@@ -16,6 +16,7 @@
 //! | `executor` | activations and their timers |
 //! | `backlog` | the index of accepted calls that are only in the store |
 //! | `deliveries` | side effects that are being delivered |
+//! | `unhosted` | actors whose deliveries wait for a host |
 //! | `statistics` | turn counts, failures and traces |
 //! | `context` | shared by all: the clocks, the shard index and the send buffer |
 
@@ -28,6 +29,7 @@ mod claims;
 mod commits;
 mod context;
 mod deliveries;
+mod demand;
 mod dispatch;
 mod drain;
 mod errors;
@@ -41,6 +43,7 @@ mod shards;
 mod statistics;
 mod table;
 mod turn_calls;
+mod unhosted;
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -63,8 +66,9 @@ use crate::{
     forward::ForwardQueue,
     metrics::WorkerMetrics,
     ports::Directory,
+    session::SessionLink,
     store::{ReadQueue, WriteQueue},
-    workers::{Message, Workers, WriteKind, WriteResult},
+    workers::{Message, Offered, Workers, WriteKind, WriteResult},
 };
 use admission::Admission;
 use broadcasts::Broadcasts;
@@ -222,13 +226,7 @@ impl Worker {
             }
             Message::Broadcast(published) => broadcasts.on_published(executor, published),
 
-            Message::Offered { session, types } => {
-                for offered in &types {
-                    host_events::on_offered(executor, &session, offered);
-                    ownership::start_type(executor, offered.type_id);
-                }
-                dispatcher.retry_types_of(&executor.cx.shards, session.id);
-            }
+            Message::Offered { session, types } => self.on_offered(&session, &types),
             Message::Results { session, results } => {
                 for (turn_id, end) in results {
                     host_events::on_result(executor, &session, turn_id, end);
@@ -291,6 +289,7 @@ impl Worker {
                 let busy = executor.busy_slots();
                 drop(to.send(self.query().run(&about, from, busy)));
             }
+            Message::Demand(to) => drop(to.send(demand::count(executor, admission))),
             Message::LiveTrace(trace) => executor.stats.add_live_trace(trace),
             Message::Sample(sampler) => executor.stats.set_sampler(sampler),
             Message::Drain(to) => {
@@ -299,6 +298,15 @@ impl Worker {
                 self.drained = Some(to);
             }
         }
+    }
+
+    fn on_offered(&mut self, session: &Arc<SessionLink>, types: &[Offered]) {
+        for offered in types {
+            host_events::on_offered(&mut self.executor, session, offered);
+            ownership::start_type(&mut self.executor, offered.type_id);
+            self.broadcasts.retry_now(offered.type_id);
+        }
+        self.dispatcher.retry_types_of(&self.executor.cx.shards, session.id);
     }
 
     fn on_catalog(&mut self, catalog: Arc<Catalog>) {

@@ -25,6 +25,7 @@ use crate::{
     channels::Publication,
     deliveries::OUTCOME_ACTION,
     deliveries::machine::Page,
+    demand::Demand,
     insight::{LiveTrace, Sampler},
     pools::PoolPermit,
     session::SessionLink,
@@ -82,6 +83,11 @@ pub struct RoutedCall {
 }
 
 impl RoutedCall {
+    /// Returns true if the call is for an action of the user's code, and not for one that the node runs itself.
+    pub(crate) fn needs_host(&self) -> bool {
+        self.actor_type.definition.actions.contains_key(&self.call.action)
+    }
+
     /// Routes a call that this node makes, to the actor with this key or to an instance of a pool.
     ///
     /// # Errors
@@ -371,6 +377,8 @@ pub enum Message {
         /// The channel for the reply.
         to: oneshot::Sender<ActorStats>,
     },
+    /// Count the actors that run on a host or wait for one.
+    Demand(oneshot::Sender<Demand>),
     /// Run a stats query.
     StatsQuery {
         /// The query.

@@ -23,6 +23,7 @@ use callboard_proto::{
         actors_service_server::ActorsServiceServer, backup_service_server::BackupServiceServer,
         cluster_service_server::ClusterServiceServer, data_service_server::DataServiceServer,
         dead_letters_service_server::DeadLettersServiceServer,
+        demand_service_server::DemandServiceServer,
         evolution_service_server::EvolutionServiceServer, hosts_service_server::HostsServiceServer,
         insight_service_server::InsightServiceServer, node_service_server::NodeServiceServer,
         quotas_service_server::QuotasServiceServer,
@@ -195,6 +196,7 @@ pub(super) async fn routes(
         .add_service(DataServiceServer::new(data.actors.clone()).max_decoding_message_size(most))
         .add_service(BackupServiceServer::new(Backups::new(control.clone(), store)))
         .add_service(HostsServiceServer::new(data.actors.clone()))
+        .add_service(DemandServiceServer::new(data.insight.clone()))
         .add_service(InsightServiceServer::new(data.insight.clone()))
         .add_service(DeadLettersServiceServer::new(data.dead_letters.clone()))
         .add_service(SystemsServiceServer::new(Systems::new(view.clone())))

@@ -37,6 +37,10 @@ const TYPE_ACTORS_ACTIVE: &str = "callboard_type_actors_active";
 const TYPE_ACTORS_BUSY: &str = "callboard_type_actors_busy";
 /// Actors that have pending calls and have completed none for five seconds, by `system` and `type`.
 const TYPE_ACTORS_STUCK: &str = "callboard_type_actors_stuck";
+/// Actors whose turn is running on a host, by `system` and `type`.
+const TYPE_ACTORS_RUNNING: &str = "callboard_type_actors_running";
+/// Actors that could start a turn if a host had capacity, by `system` and `type`.
+const TYPE_ACTORS_WAITING: &str = "callboard_type_actors_waiting";
 /// Calls that are waiting in mailboxes or running, by `system` and `type`.
 const TYPE_MAILBOX_CALLS: &str = "callboard_type_mailbox_calls";
 /// Accepted asynchronous calls that wait in the store until memory is available, by `system` and `type`.
@@ -135,10 +139,12 @@ impl Parts {
 type Level = fn(&TypeActivity) -> u64;
 type Times = fn(&ActionActivity) -> &Option<Timing>;
 
-const LEVELS: [(&str, &str, Level); 6] = [
+const LEVELS: [(&str, &str, Level); 8] = [
     (TYPE_ACTORS_ACTIVE, "Actors in memory", |it| it.active),
     (TYPE_ACTORS_BUSY, "Actors with pending calls", |it| it.busy),
     (TYPE_ACTORS_STUCK, "Actors with pending calls that make no progress", |it| it.stuck),
+    (TYPE_ACTORS_RUNNING, "Actors whose turn is running on a host", |it| it.running),
+    (TYPE_ACTORS_WAITING, "Actors that are waiting for a host", |it| it.waiting),
     (TYPE_MAILBOX_CALLS, "Calls that are waiting in mailboxes or running", |it| it.mailbox_calls),
     (TYPE_STORED_CALLS, "Accepted calls that are waiting in the store", |it| it.stored_calls),
     (TYPE_HOST_SESSIONS, "Host sessions that offer the type", |it| it.sessions.into()),

@@ -158,6 +158,7 @@ test("an action that hangs raises an alert whose advice names the actor, and so 
     open();
     await gates.stop({ permanent: true });
   }
+  assert.equal((await node.send("Gate/south/pass", null, { prefer: "respond-async" })).status, 202);
   await eventually(async () => {
     assert.doesNotMatch(await followAdvice("CallboardTypeWithoutHost", { type: "Gate" }), /Gate/);
     assert.deepEqual(await raised("CallboardTypeWithoutHost", { type: "Counter" }), []);

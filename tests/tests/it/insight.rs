@@ -44,7 +44,7 @@ fn add(key: &str, amount: &str) -> InvokeRequest {
 }
 
 /// Polls until the closure returns a value, and panics on timeout.
-async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
+pub(crate) async fn until<T>(what: &str, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let found = async {
         loop {
             match poll().await {
@@ -74,7 +74,7 @@ pub(crate) async fn crash(host: &ScriptedHost, turn: &Turn, message: &str, stack
     host.send(vec![host_frame::Frame::Result(result)]).await;
 }
 
-async fn get(address: std::net::SocketAddr, path: &str, headers: &str) -> String {
+pub(crate) async fn get(address: std::net::SocketAddr, path: &str, headers: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(address).await.expect("it listens");
     let request =
         format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\r\n");

@@ -13,6 +13,7 @@ mod cli_values;
 mod cluster;
 mod data;
 mod dead_letters;
+mod demand;
 mod encryption;
 mod end_users;
 mod evolution;

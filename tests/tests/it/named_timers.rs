@@ -45,7 +45,7 @@ fn changing(timers: Vec<TimerChange>) -> Workflow {
     Workflow { timers, ..Workflow::default() }
 }
 
-async fn answer(host: &ScriptedHost, turn: &Turn, workflow: Workflow) {
+pub(crate) async fn answer(host: &ScriptedHost, turn: &Turn, workflow: Workflow) {
     let (outcome, workflow) = (Some(Outcome::Reply(json("1"))), Some(workflow));
     let result = TurnResult { turn_id: turn.turn_id, outcome, workflow, ..TurnResult::default() };
     host.send(vec![Frame::Result(result)]).await;

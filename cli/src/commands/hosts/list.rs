@@ -24,6 +24,7 @@ struct Host {
     remote_address: String,
     version: String,
     node_id: u64,
+    name: String,
 }
 
 impl From<control::Host> for Host {
@@ -41,6 +42,7 @@ impl From<control::Host> for Host {
             remote_address: host.remote_address,
             version: host.version,
             node_id: host.node_id,
+            name: host.name,
         }
     }
 }
@@ -58,6 +60,7 @@ impl Printable for Host {
         "ADDRESS",
         "VERSION",
         "NODE",
+        "NAME",
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -72,6 +75,7 @@ impl Printable for Host {
             self.remote_address.clone(),
             self.version.clone(),
             self.node_id.to_string(),
+            self.name.clone(),
         ]
     }
 
@@ -113,6 +117,7 @@ mod tests {
             remote_address: "127.0.0.1:50123".into(),
             version: "v2".into(),
             node_id: 1,
+            name: "shop-0".into(),
         });
         let mut out = Vec::new();
         Printer::new(format, &mut out).list(&[host], false).expect("writing to a Vec cannot fail");
@@ -140,7 +145,8 @@ mod tests {
               "connectedAtMs": 1763632800000,
               "remoteAddress": "127.0.0.1:50123",
               "version": "v2",
-              "nodeId": 1
+              "nodeId": 1,
+              "name": "shop-0"
             }
           ],
           "truncated": false
@@ -151,8 +157,8 @@ mod tests {
     #[test]
     fn hosts_are_listed_in_columns_for_people() {
         insta::assert_snapshot!(printed(Format::Table), @"
-        SESSION  SDK           RUNTIME       TYPES                IN FLIGHT  STATUS  CONNECTED             ADDRESS          VERSION  NODE
-        3        python/0.1.0  CPython 3.11  default/Incrementor  2/256      ready   2025-11-20T10:00:00Z  127.0.0.1:50123  v2       1
+        SESSION  SDK           RUNTIME       TYPES                IN FLIGHT  STATUS  CONNECTED             ADDRESS          VERSION  NODE  NAME
+        3        python/0.1.0  CPython 3.11  default/Incrementor  2/256      ready   2025-11-20T10:00:00Z  127.0.0.1:50123  v2       1     shop-0
         ");
     }
 }

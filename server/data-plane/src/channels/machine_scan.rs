@@ -163,6 +163,13 @@ impl<M: Clone> Scanner<M> {
         self.current.as_ref().map_or(Tick::NEVER, |scan| scan.retry_at)
     }
 
+    /// Ends all retry delays, and makes the next ones short again.
+    pub fn retry_now(&mut self) {
+        for pending in self.current.iter_mut().flat_map(|scan| &mut scan.actors) {
+            (pending.not_before, pending.failures) = (Tick(0), 0);
+        }
+    }
+
     /// Handles a page of rows. `last` is the last sequence number that was read, `more` is true if further rows may
     /// exist, and `rows` are the rows whose message could be decoded.
     pub fn on_rows(&mut self, (last, more): (u64, bool), rows: Vec<MessageRow<M>>) {

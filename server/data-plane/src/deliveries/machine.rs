@@ -11,6 +11,7 @@
 //! If a row does not fit into memory, its queue is marked as *absent*. An absent queue takes no newly committed rows,
 //! because they would overtake the row that was left in the store.
 
+mod backoff;
 mod confirms;
 mod depth;
 mod messages;
@@ -58,8 +59,6 @@ pub const MEMORY_ROWS_MAX: usize = 65_536;
 pub const MEMORY_BYTES_MAX: usize = 128 * 1_024 * 1_024;
 /// The maximum number of rows of one target queue in memory.
 const QUEUE_ROWS_MAX: usize = 256;
-/// The initial and maximum delay before the head of a queue is retried, in milliseconds.
-const PAUSE_MS: (u64, u64) = (20, 5_000);
 /// The age in milliseconds above which an item is *restamped*: its attempts use the current time as their creation
 /// time. The target would otherwise reject the call as too old.
 const RESTAMP_AGE_MS: i64 = limits::OUTCOME_WINDOW_MS / 2;
@@ -380,7 +379,9 @@ impl Deliveries {
         };
         let found = self.queues.get_mut(queue);
         if again && !planted::is(Bug::RowDeletedEarly) {
-            let pause = asked_pause.unwrap_or_else(|| pause_ms(found.attempts, ticket));
+            let longest = backoff::longest_ms(outcome, self.pauses.len());
+            let pause =
+                asked_pause.unwrap_or_else(|| backoff::pause_ms(found.attempts, longest, ticket));
             let at = now.tick.plus_millis(pause);
             found.state = State::Paused(at);
             self.pauses.insert((at, queue));
@@ -563,13 +564,6 @@ impl Deliveries {
         held.rows -= rows.len();
         held.bytes -= rows.iter().map(|row| row.bytes).sum::<usize>();
     }
-}
-
-/// Returns the retry delay for a queue. The ticket adds jitter, which spreads out queues that failed together.
-fn pause_ms(attempts: u32, ticket: u64) -> u64 {
-    let base = PAUSE_MS.0.saturating_mul(1 << attempts.saturating_sub(1).min(16)).min(PAUSE_MS.1);
-    let spread = ticket.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40;
-    base * 3 / 4 + spread % (base / 2).max(1)
 }
 
 /// Converts a wall-clock time to the monotonic clock, assuming that the wall clock does not jump.

@@ -52,6 +52,12 @@ pub fn is_rejected(error: &CallError) -> bool {
     error.is_crash() && error.metadata.contains_key(MARK_DEAD_LETTER)
 }
 
+/// Returns true if the attempt did not run because the target's type has no host.
+#[must_use]
+pub fn lacks_host(outcome: &Outcome) -> bool {
+    matches!(outcome, Err(error) if error.kind == ErrorKind::NoHost && error.from_actor.is_none())
+}
+
 fn requests_retry(error: &CallError) -> bool {
     error.retry() != Retry::Never
 }

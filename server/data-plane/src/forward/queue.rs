@@ -7,7 +7,7 @@ use std::{
 };
 
 use callboard_types::{CallError, NodeId, Tick};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use tokio::{sync::mpsc, task::JoinSet};
 
 use super::{
@@ -18,6 +18,7 @@ use super::{
 use crate::{
     call::{MessageSink, interrupted},
     catalog::{Catalog, CatalogReader, TypeRuntime},
+    demand::Demand,
     replies::ReplyBuffer,
     transcode,
     workers::{Message, RoutedCall, Workers},
@@ -140,6 +141,7 @@ impl Forwarder {
                         }
                     }
                     ForwardEvent::CallersGone(cancelled) => self.drop_unwanted(&cancelled),
+                    ForwardEvent::Demand(to) => drop(to.send(self.demand())),
                 }
             }
             self.send_to_peers();
@@ -277,6 +279,18 @@ impl Forwarder {
     }
 
     // === calls without a destination ===
+
+    /// Counts only the held calls. A call that was sent is counted by its actor's owner.
+    fn demand(&self) -> Demand {
+        let (mut demand, mut seen) = (Demand::default(), HashSet::new());
+        for PendingForward { routed, .. } in self.held.values() {
+            let type_id = routed.actor_type.view.id;
+            if routed.needs_host() && seen.insert((type_id, routed.key_hash)) {
+                demand.of_type(type_id).waiting += 1;
+            }
+        }
+        demand
+    }
 
     fn hold(&mut self, mut pending: PendingForward) {
         if pending.expires_at <= self.now {

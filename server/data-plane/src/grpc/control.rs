@@ -26,7 +26,10 @@ use callboard_transport::{auth::AuthContext, status::to_status};
 use callboard_types::{CallError, ErrorKind, Target};
 use tonic::{Request, Response, Status};
 
-use super::{convert, stats_query::StatsCollector};
+use super::{
+    convert,
+    stats_query::{StatsCollector, sees_host},
+};
 use crate::{
     activation::operate::AdminOperation,
     call::Payload,
@@ -239,16 +242,8 @@ impl HostsService for Actors {
             true => self.stats.query_cluster(About::Hosts(asked)).await,
             false => (self.stats.query_local(About::Hosts(asked)).await, Vec::new()),
         };
-        let sees = |offered: &String| {
-            let (system, name) = offered.split_once('/').unwrap_or_default();
-            auth.sees(&Target::of_type(system, name))
-        };
-        // A host is visible to callers that may view all of its types. A host without types is visible to callers that
-        // may view the cluster.
         let mut hosts = all.hosts;
-        hosts.retain(|host| {
-            host.types.iter().all(sees) && (!host.types.is_empty() || auth.sees(&Target::CLUSTER))
-        });
+        hosts.retain(|host| sees_host(&auth, &host.types));
         hosts.sort_by_key(|host| (host.node_id, host.session_id));
         Ok(Response::new(ListHostsResponse { hosts, silent_nodes }))
     }

@@ -7,6 +7,7 @@ mod access;
 mod reader;
 mod register;
 mod schemas;
+mod type_filter;
 
 use std::{
     collections::HashMap,
@@ -36,6 +37,7 @@ use prost::Message as _;
 use tokio::sync::{Semaphore, mpsc};
 use tonic::{Request, Response, Status, Streaming};
 
+use self::type_filter::TypeFilter;
 use crate::{
     catalog::CatalogReader,
     metrics,
@@ -50,6 +52,8 @@ const PROTOCOL: (u32, u32) = (1, 1);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size in bytes after which no more frames are added to a stream message.
 const MESSAGE_SOFT_BYTES: usize = 512 * 1024;
+/// The length at which a host's name is cut off. It is that of the longest DNS name.
+const NAME_CHARS_MAX: usize = 253;
 /// The maximum number of batches per message.
 const MESSAGE_BATCHES: usize = 64;
 
@@ -60,7 +64,9 @@ pub struct SessionEntry {
     pub link: Arc<SessionLink>,
     /// The hosted types, as (system, type).
     pub types: Vec<(String, String)>,
-    /// The schema of each hosted type, by type id.
+    /// The types that the host has registered but does not run.
+    pub excluded_types: Vec<(String, String)>,
+    /// The schema of each registered type, by type id.
     schemas: Arc<HashMap<u32, Arc<schemas::HostSchema>>>,
 }
 
@@ -241,13 +247,15 @@ impl HostService for Hosts {
         let (auth, remote) = (AuthContext::of(&request), request.remote_addr());
         let mut stream = request.into_inner();
         let (hello, early) = self.hello(&mut stream).await.map_err(|error| to_status(&error))?;
+        let filter = TypeFilter::parse(hello.labels.get("types").map_or("", String::as_str));
+        let filter = filter.map_err(|error| to_status(&error))?;
         let id = SessionId(self.ids.fetch_add(1, Ordering::Relaxed));
         let (sender, batches) = mpsc::channel(limits::SESSION_SEND_BUFFER_BATCHES);
         let link = SessionLink::new(id, host_info(&hello, remote), hello.credits, sender);
         let nodes = addresses(&self.router.catalog().view);
         let welcome = self.welcome(id, nodes.clone());
         link.send(vec![NodeFrame { frame: Some(Frame::Welcome(welcome)) }]);
-        let reader = reader::Reader::new(self.clone(), auth, Arc::clone(&link));
+        let reader = reader::Reader::new(self.clone(), auth, Arc::clone(&link), filter);
         // The session receives updates of the node list only from here on. If the list has changed since the Welcome
         // frame was built, send the missed update now.
         let view = Arc::clone(&self.router.catalog().view);
@@ -271,6 +279,11 @@ fn host_info(hello: &Hello, remote: Option<SocketAddr>) -> HostInfo {
     let short = |text: &str| text.chars().take(128).collect::<String>();
     HostInfo {
         instance_id: short(&hello.instance_id),
+        name: hello
+            .labels
+            .get("name")
+            .map(|name| name.trim().chars().take(NAME_CHARS_MAX).collect())
+            .unwrap_or_default(),
         sdk: format!("{} {}", short(&hello.sdk_name), short(&hello.sdk_version)),
         runtime: short(&hello.runtime),
         version: hello.labels.get("version").map(|version| short(version)).unwrap_or_default(),

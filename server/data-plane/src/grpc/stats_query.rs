@@ -7,7 +7,8 @@ use callboard_proto::{
     control::v1::{ActorOrder, GetActivityRequest, Host, TypeActivity},
     peer::v1::{SurveyRequest, SurveyResponse, survey_request::About},
 };
-use callboard_types::{NodeId, NodeState, limits};
+use callboard_transport::auth::AuthContext;
+use callboard_types::{NodeId, NodeState, Target, limits};
 use futures::future::{join, join_all};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -28,7 +29,7 @@ pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct StatsCollector {
     pub(super) router: Router,
     peers: Peers,
-    sessions: Sessions,
+    pub(super) sessions: Sessions,
     /// A permit for each live trace.
     pub(super) traces: Arc<Semaphore>,
 }
@@ -53,6 +54,10 @@ impl StatsCollector {
             all.hosts = sessions.values().map(|entry| host(entry, self.router.node())).collect();
             return all;
         }
+        if let About::Demand(_) = about {
+            all.demand = self.own_demand().await;
+            return all;
+        }
         let (workers, mut about) = (self.router.workers(), Arc::new(about));
         for worker in 0..workers.count() {
             let mut from = 0;
@@ -71,6 +76,9 @@ impl StatsCollector {
             }
         }
         all.types = insight::merge_activity(all.types);
+        if let About::Activity(_) = *about {
+            self.add_demand(&mut all.types).await;
+        }
         // Keep only the newest failures, so that the response fits into a message.
         all.failures.sort_by_key(|turn| std::cmp::Reverse(super::insight::ended_at(turn)));
         all.failures.truncate(limits::FAILURES_LISTED_MAX as usize);
@@ -127,17 +135,34 @@ fn narrow(all: &mut SurveyResponse, about: &mut Arc<About>) {
     }
 }
 
+/// Formats types as "system/type", in order.
+pub(super) fn qualified_names(types: &[(String, String)]) -> Vec<String> {
+    let mut names: Vec<_> = types.iter().map(|(system, name)| format!("{system}/{name}")).collect();
+    names.sort();
+    names
+}
+
+/// Returns true if the caller may view all types of a host, which are given as "system/type". A host without types is
+/// visible to callers that may view the cluster.
+pub(super) fn sees_host<'a>(
+    auth: &AuthContext,
+    types: impl IntoIterator<Item = &'a String>,
+) -> bool {
+    let mut types = types.into_iter().map(|it| it.split_once('/').unwrap_or_default()).peekable();
+    if types.peek().is_none() {
+        return auth.sees(&Target::CLUSTER);
+    }
+    types.all(|(system, name)| auth.sees(&Target::of_type(system, name)))
+}
+
 fn host(entry: &SessionEntry, node: NodeId) -> Host {
     let link = &entry.link;
-    let mut types: Vec<String> =
-        entry.types.iter().map(|(system, name)| format!("{system}/{name}")).collect();
-    types.sort();
     Host {
         session_id: link.id.0,
         instance_id: link.info.instance_id.clone(),
         sdk: link.info.sdk.clone(),
         runtime: link.info.runtime.clone(),
-        types,
+        types: qualified_names(&entry.types),
         in_flight: link.in_flight(),
         credits: link.credits(),
         draining: link.is_draining(),
@@ -145,5 +170,6 @@ fn host(entry: &SessionEntry, node: NodeId) -> Host {
         version: link.info.version.clone(),
         remote_address: link.info.remote_address.clone(),
         node_id: node.0,
+        name: link.info.name.clone(),
     }
 }

@@ -79,6 +79,8 @@ struct Firing {
     failures: u32,
     /// When an attempt first failed because the action was unknown.
     unknown_since: Option<Tick>,
+    /// True if the last attempt found no host.
+    lacks_host: bool,
     fired_at: Millis,
     /// The target and the request id, for the confirmation.
     target: ActorId,
@@ -122,6 +124,8 @@ pub(super) enum AttemptResult {
     Completed(Option<CallError>),
     /// The attempt failed temporarily and is retried.
     Again,
+    /// The target's type has no host. The attempt is retried, at the latest when a host connects to this node.
+    NoHost,
     /// The action is unknown. The attempt is retried for as long as a delivery would be.
     Unknown(Option<CallError>),
     /// The action failed and is retried according to its policy.
@@ -172,6 +176,17 @@ impl Firings {
     /// Requests a new pass over all due occurrences, because earlier ones may have changed.
     pub(super) fn request_pass(&mut self) {
         self.stale = true;
+    }
+
+    /// Ends the retry delays of the firings that found no host. They are fired by their target's owner, which is the
+    /// node that the host must connect to.
+    pub(super) fn on_host_arrived(&mut self) {
+        for firing in self.known.values_mut().filter(|firing| firing.lacks_host) {
+            if let Stage::Pausing(until) = &mut firing.stage {
+                *until = Tick::default();
+                self.stale = true;
+            }
+        }
     }
 
     /// Returns true if a new pass is needed.
@@ -299,6 +314,7 @@ impl Firings {
     pub(super) fn on_result(&mut self, now: Now, ticket: u64, ending: AttemptResult, jitter: u64) {
         let Some(name) = self.tickets.remove(&ticket) else { return };
         let Some(firing) = self.known.get_mut(&name) else { return };
+        firing.lacks_host = matches!(ending, AttemptResult::NoHost);
         let ending = match ending {
             AttemptResult::Failed(policy, error) => {
                 firing.failures += 1;
@@ -326,7 +342,7 @@ impl Firings {
                 firing.stage = Stage::Ended;
                 self.results.push(firing.end(name, error));
             }
-            AttemptResult::Again => {
+            AttemptResult::Again | AttemptResult::NoHost => {
                 let doubled = PAUSE_MS.0 << firing.attempts.saturating_sub(1).min(10);
                 let pause = doubled.min(PAUSE_MS.1);
                 let pause = pause / 2 + jitter % (pause / 2 + 1);
@@ -419,6 +435,7 @@ impl Firing {
             attempts: 0,
             failures: 0,
             unknown_since: None,
+            lacks_host: false,
             fired_at: Millis::default(),
             target: occurrence.target.clone(),
             request_id: occurrence.request_id(),

@@ -6,10 +6,6 @@ use super::{
 };
 use crate::{activation::machine::Condition, activity::Activity};
 
-/// How long after its rejection a delivery counts as waiting for a host, in milliseconds. Every sender retries sooner,
-/// unless the delivery was cancelled.
-const HOST_WANTED_MS: u64 = 11_000;
-
 /// Builds the report. It visits every activation, which is acceptable on a node for tests.
 #[cold]
 pub(super) fn report(
@@ -33,11 +29,9 @@ pub(super) fn report(
 }
 
 /// Describes a type without a host that has pending deliveries. Skipping their retry delays would never end.
-fn missing_host(Executor { cx, host_missed_at, .. }: &Executor) -> Option<String> {
-    let (type_id, _) = host_missed_at.iter().find(|(type_id, at)| {
-        !cx.shards.has_host(**type_id) && cx.round.now < at.plus_millis(HOST_WANTED_MS)
-    })?;
-    let name = &cx.shards.actor_type(*type_id)?.runtime.view.name;
+fn missing_host(Executor { cx, unhosted, .. }: &Executor) -> Option<String> {
+    let (shard, _) = unhosted.actors().find(|(shard, _)| !cx.shards.has_host(shard.0))?;
+    let name = &cx.shards.actor_type(shard.0)?.runtime.view.name;
     Some(format!("calls are due, but no host of type {name} is connected"))
 }
 

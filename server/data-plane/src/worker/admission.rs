@@ -66,6 +66,10 @@ impl Admission {
         self.parked.contains(shard)
     }
 
+    pub(super) fn parked(&self) -> impl Iterator<Item = &RoutedCall> {
+        self.parked.iter()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.parked.len() == 0 && self.unleased.is_empty()
     }
@@ -110,7 +114,10 @@ impl Admission {
             // Do not load an actor just to remove a delivery marker. The marker expires by itself.
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
-        if let Err(error) = checks::charge_quota(&routed, executor.cx.round.now) {
+        if routed.call.delivery && !executor.cx.shards.has_host(shard.0) && routed.needs_host() {
+            // The actor is about to reject this attempt, so it must not use up the system's quota.
+            executor.unhosted.add(shard, routed.key_hash, executor.cx.round.now);
+        } else if let Err(error) = checks::charge_quota(&routed, executor.cx.round.now) {
             return executor.cx.reject(routed.call.reply_to, error);
         }
         if executor.backlog.blocks(&routed) {

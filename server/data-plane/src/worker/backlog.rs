@@ -56,6 +56,15 @@ impl Backlog {
         self.shards.range((type_id, 0)..=(type_id, u32::MAX)).map(|(_, it)| it.len()).sum()
     }
 
+    pub(super) fn has_actor(&self, shard: TypeShard, key_hash: u64) -> bool {
+        self.shards.get(&shard).is_some_and(|backlog| backlog.count_for(key_hash) > 0)
+    }
+
+    /// Iterates over the type id and the number of actors of each shard's backlog.
+    pub(super) fn actor_counts(&self) -> impl Iterator<Item = (u32, usize)> {
+        self.shards.iter().map(|(shard, backlog)| (shard.0, backlog.actor_count()))
+    }
+
     /// Returns the number of calls in all backlogs.
     pub(super) fn len(&self) -> usize {
         self.shards.values().map(ShardBacklog::len).sum()

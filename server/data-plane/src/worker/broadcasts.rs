@@ -61,6 +61,11 @@ impl Broadcasts {
         self.recorder.on_claimed(cx, (&self.scans, &mut self.writes), shard);
     }
 
+    /// Ends the retry delays of a type, because one of its hosts has connected.
+    pub(super) fn retry_now(&mut self, type_id: u32) {
+        self.scans.retry_now(type_id);
+    }
+
     /// Forgets a shard that is moving or whose epoch has ended.
     pub(super) fn forget(&mut self, shard: TypeShard) {
         self.scans.forget(shard);

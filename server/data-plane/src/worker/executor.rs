@@ -1,22 +1,18 @@
 //! Runs the state machines of a worker's activations and applies their effects.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BinaryHeap},
-    sync::Arc,
-};
+use std::{cmp::Reverse, collections::BinaryHeap, sync::Arc};
 
 use callboard_statestore::InboxInsert;
-use callboard_types::{ActorId, CallError, ClusterView, ErrorKind, Kind, Tick, shard::key_hash};
+use callboard_types::{ActorId, CallError, ClusterView, Kind, Tick, shard::key_hash};
 
 use super::{
     actor_type::ShardStatus, backlog::Backlog, context::Context, deliveries::DeliveryRunner,
-    statistics::Statistics, table::Table,
+    statistics::Statistics, table::Table, unhosted::UnhostedActors,
 };
 use crate::{
     activation::machine::{Activation, Effect, Env, TurnCall, WakeResult},
     budget::MemoryCategory,
-    call::{Call, Link, ReplyTo},
+    call::{Call, Link},
     catalog::TypeShard,
     deliveries::outcome_call,
     store::{ReadJob, WriteJob},
@@ -38,8 +34,7 @@ pub(super) struct Executor {
     pub(super) backlog: Backlog,
     pub(super) deliveries: DeliveryRunner,
     pub(super) stats: Statistics,
-    /// When each type last rejected a delivery because it had no host. The test clock waits for such types.
-    pub(super) host_missed_at: BTreeMap<u32, Tick>,
+    pub(super) unhosted: UnhostedActors,
     timers: BinaryHeap<Reverse<(Tick, Slot)>>,
     /// A buffer for effects, which is reused between steps to avoid an allocation.
     effects: Vec<Effect>,
@@ -60,7 +55,7 @@ impl Executor {
             backlog: Backlog::default(),
             deliveries,
             stats: Statistics::default(),
-            host_missed_at: BTreeMap::new(),
+            unhosted: UnhostedActors::default(),
             timers: BinaryHeap::new(),
             effects: Vec::new(),
             touched: Vec::new(),
@@ -152,11 +147,6 @@ impl Executor {
     fn apply(&mut self, slot: Slot, shard: TypeShard, effect: Effect) {
         match effect {
             Effect::Reply { to, outcome } => {
-                if let (Err(error), ReplyTo::Delivery(_) | ReplyTo::Scan(Some(_))) = (&outcome, &to)
-                    && error.kind == ErrorKind::NoHost
-                {
-                    self.host_missed_at.insert(shard.0, self.cx.round.now);
-                }
                 self.cx.metrics.answered(&outcome);
                 self.cx.out.reply(to, outcome);
             }
@@ -357,6 +347,7 @@ impl Executor {
     }
 
     pub(super) fn on_tick(&mut self) {
+        self.unhosted.expire(self.cx.round.now);
         self.stats.on_tick(&self.cx, self.busy.iter().filter_map(|slot| self.table.get(*slot)));
         if self.busy.len() > 2 * self.table.len() + BUSY_SLACK {
             self.compact_busy();

@@ -24,6 +24,7 @@ pub(super) fn on_offered(executor: &mut Executor, session: &Arc<SessionLink>, of
         differs: false,
     });
     actor_type.compare_offers();
+    executor.unhosted.forget_type(offered.type_id);
     executor.deliveries.retry_now(&offered.definition.name);
     executor.cx.out.add_session(session);
 }

@@ -33,6 +33,10 @@ use crate::{
 use low_water::LowWater;
 use moves::Moves;
 
+/// The number of ticks in which the background claims should visit all types, and the most types per tick.
+const CLAIM_CYCLE_TICKS: u32 = 20;
+const CLAIM_TYPES_MAX: u32 = 16;
+
 /// The components that hold per-shard state and must follow changes of ownership.
 #[derive(Debug)]
 pub(super) struct ShardUsers<'a> {
@@ -65,10 +69,14 @@ impl Ownership {
     }
 
     pub(super) fn on_tick(&mut self, executor: &mut Executor) {
-        // Claim the shards of one type per tick, even if the type gets no calls. Only a claimed shard raises its
+        // Claim the shards of a few types per tick, even if they get no calls. Only a claimed shard raises its
         // low-water mark, and the store deletes an outcome only once the marks of all shards have passed it.
-        self.claim_cursor = (self.claim_cursor + 1) % executor.cx.shards.type_ids().max(1);
-        start_type(executor, self.claim_cursor);
+        // A claim also finds the stored work of a type without a host, which an autoscaler needs to see.
+        let types = executor.cx.shards.type_ids();
+        for _ in 0..types.div_ceil(CLAIM_CYCLE_TICKS).min(CLAIM_TYPES_MAX) {
+            self.claim_cursor = (self.claim_cursor + 1) % types;
+            start_type(executor, self.claim_cursor);
+        }
         self.moves.repeat_reports(&executor.cx);
         self.low_water.raise(&mut executor.cx);
     }
@@ -101,6 +109,7 @@ impl Ownership {
             if epoch_ended {
                 *state = ShardState { epoch, moving, ..ShardState::default() };
                 executor.backlog.forget(shard);
+                executor.unhosted.forget_shard(shard);
                 self.moves.forget(shard);
                 broadcasts.forget(shard);
                 evict_all(executor, &std::mem::take(&mut slots));

@@ -14,6 +14,7 @@ use super::{context::Context, table::Entry};
 use crate::{
     activation::machine::TurnCompletion,
     call::Call,
+    deliveries::result::is_rejected,
     insight::{LiveTrace, Sampler, SpanIds, TRACEPARENT},
     session::SessionLink,
     workers::Slot,
@@ -83,6 +84,7 @@ impl Statistics {
                 "the turn was cancelled by its caller or by an operator",
             ))),
         };
+        host.count_turn(matches!(&end.outcome, Some(Err(error)) if is_host_fault(error)));
         let ids = self.record(cx, entry, Some(host), error.as_ref(), end);
         // Side effects continue the turn's trace.
         if let (Some(ids), Some(Ok(flow))) = (ids, &mut end.workflow) {
@@ -116,6 +118,9 @@ impl Statistics {
     pub(super) fn on_timer(&mut self, cx: &Context, slot: Slot, entry: &Entry) {
         let Some(actor_type) = cx.shards.actor_type(entry.type_id) else { return };
         if entry.activation.is_turn_overdue(actor_type.env(&cx.round, entry.shard, &entry.key)) {
+            if let Some(host) = running_host(cx, entry) {
+                host.count_turn(true);
+            }
             let cause = "the host did not reply within the turn timeout";
             self.record_lost(cx, (slot, entry), "TURN_TIMED_OUT", cause);
         }
@@ -200,6 +205,12 @@ impl Statistics {
         }
         self.traces.capture(&record)
     }
+}
+
+/// Returns true if the error points to a bug in the host's code, and is neither deliberate nor the caller's fault.
+fn is_host_fault(error: &CallError) -> bool {
+    (error.is_crash() && !is_rejected(error))
+        || (error.is_host_mismatch() && error.kind == ErrorKind::StateUnreadable)
 }
 
 /// Returns the session that is running the activation's turn.

@@ -15,6 +15,7 @@ use super::{
     Fleet, Hosts, RECOVERY_TIMEOUT,
     fleet::{self, callboard},
 };
+use crate::demand;
 
 const ADMIN: &str = "the-admin-key-of-the-restart-tests";
 
@@ -112,4 +113,20 @@ async fn a_node_replaced_at_once_joins_and_counts_only_when_it_votes() {
     let tolerant = |status: &Value| status["lossesTolerated"] == 1;
     let status = fleet.until(2 * RECOVERY_TIMEOUT, "a loss is tolerated", tolerant).await;
     assert_ne!(fleet::node(&status, fleet.number(replaced))["role"], "learner", "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stored_work_is_demand_after_all_nodes_restarted_without_hosts() {
+    let mut fleet = Fleet::start(3).await;
+    let channel = |gateway: &String| {
+        Endpoint::from_shared(format!("http://{gateway}")).expect("a URI").connect_lazy()
+    };
+    demand::store_due_work(&channel(&fleet.gateways()[0])).await;
+    (0..3).for_each(|at| fleet.kill(at));
+    for at in 0..3 {
+        start_alone(&mut fleet, at, &[("cluster.host_grace_ms", "1")]).await;
+    }
+    let channels: Vec<_> = fleet.gateways().iter().map(channel).collect();
+    demand::demand(&channels[1], demand::STORED_DEMAND).await;
+    eprintln!("the stored work took {:?}", demand::run_stored_work(&channels).await);
 }

@@ -12,7 +12,7 @@ const TESTS_LINES_MAX: usize = 800;
 
 /// The one file that may be longer, and its limit. SDKs export its messages under the file's name, so they cannot move.
 /// Add new messages to other files.
-const PUBLISHED: (&str, usize) = ("proto/callboard/control/v1/control.proto", 693);
+const PUBLISHED: (&str, usize) = ("proto/callboard/control/v1/control.proto", 696);
 
 /// The maximum width of a comment line. Rustfmt limits code to 100 columns but does not wrap comments.
 const COMMENT_COLUMNS_MAX: usize = 125;

@@ -2,7 +2,7 @@
 
 use callboard_types::{ErrorKind, Revision, SessionId, Tick, limits};
 
-use super::{Activation, Env, Phase, QueuedCall};
+use super::{Activation, Env, Phase, QueuedCall, Work};
 use crate::call::Call;
 
 /// An actor's current activity, or the reason why its next call is waiting.
@@ -163,6 +163,21 @@ impl Activation {
         ];
         let oldest = fronts.into_iter().flatten().map(|item| item.arrived).min();
         oldest.is_some_and(|at| at.max(busy.ended_at).plus_millis(limits::STUCK_AFTER_MS) <= now)
+    }
+
+    /// Returns true if a call is running or needs a host now. Interval timers and `init` alone do not count, because
+    /// they run only while a host is connected anyway. Neither does a call that waits for its next attempt.
+    #[must_use]
+    pub fn has_due_call(&self, now: Tick) -> bool {
+        let Some(busy) = self.busy.as_ref() else { return false };
+        let needs_host = |item: &QueuedCall| match item.work {
+            Work::Turn { .. } => item.timer.is_none() && item.not_before <= now,
+            Work::Read | Work::Admin(_) => self.init.is_pending() && self.phase == Phase::Active,
+            Work::Init => false,
+        };
+        let pauses = busy.paused_until(now).is_some() || self.init.delayed_until(now).is_some();
+        busy.run.iter().any(|running| needs_host(&running.item))
+            || (!pauses && busy.mailbox.iter().any(needs_host))
     }
 
     /// Returns the actor's current activity.

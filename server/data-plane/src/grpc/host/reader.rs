@@ -11,7 +11,9 @@ use callboard_types::{CallError, limits};
 use tokio::time::MissedTickBehavior;
 use tonic::Streaming;
 
-use super::{Hosts, SessionEntry, access::HostAccess, protocol_error, register::Registration};
+use super::{
+    Hosts, SessionEntry, TypeFilter, access::HostAccess, protocol_error, register::Registration,
+};
 use crate::{
     budget::MemoryCategory,
     call::StreamedMessage,
@@ -27,6 +29,7 @@ pub(super) struct Reader {
     hosts: Hosts,
     auth: AuthContext,
     link: Arc<SessionLink>,
+    filter: TypeFilter,
     /// The registered types, as (system, type).
     offered: HashSet<(String, String)>,
     /// The number of pings sent, and the number of the latest one that got a pong.
@@ -46,12 +49,21 @@ struct FramesByWorker {
 }
 
 impl Reader {
-    pub(super) fn new(hosts: Hosts, auth: AuthContext, link: Arc<SessionLink>) -> Self {
-        let entry =
-            SessionEntry { link: Arc::clone(&link), types: Vec::new(), schemas: Arc::default() };
+    pub(super) fn new(
+        hosts: Hosts,
+        auth: AuthContext,
+        link: Arc<SessionLink>,
+        filter: TypeFilter,
+    ) -> Self {
+        let entry = SessionEntry {
+            link: Arc::clone(&link),
+            types: Vec::new(),
+            excluded_types: Vec::new(),
+            schemas: Arc::default(),
+        };
         hosts.sessions.change(|sessions| drop(sessions.insert(link.id.0, entry.clone())));
         let offered = HashSet::new();
-        Self { hosts, auth, link, offered, pings: 0, pongs: 0, permanent_drain: false }
+        Self { hosts, auth, link, filter, offered, pings: 0, pongs: 0, permanent_drain: false }
     }
 
     pub(super) async fn run(
@@ -257,7 +269,7 @@ impl Reader {
 
     async fn register(&mut self, register: Register) {
         let register_id = register.register_id;
-        match self.hosts.register(&self.auth, &self.link, register).await {
+        match self.hosts.register(&self.auth, &self.link, &self.filter, register).await {
             Ok(Registration { view_version, names, offered }) => {
                 self.offered.extend(names);
                 let registered = Registered { register_id, error: None, view_version };
@@ -266,6 +278,7 @@ impl Reader {
                 let offer =
                     || Message::Offered { session: Arc::clone(&self.link), types: offered.clone() };
                 self.hosts.router.workers().send_all(offer).await;
+                self.hosts.router.host_arrived().notify_one();
             }
             Err(error) => {
                 tracing::warn!(session = %self.link.id, %error, "registration refused");
@@ -283,18 +296,13 @@ impl Drop for Reader {
         let id = self.link.id;
         self.hosts.sessions.change(|sessions| drop(sessions.remove(&id.0)));
         let hosts = self.hosts.clone();
-        let offered: Vec<(String, String)> = self.offered.drain().collect();
+        let offered: Vec<(String, String)> =
+            self.offered.drain().filter(|(_, name)| self.filter.runs(name)).collect();
         let now = if self.permanent_drain { Hosting::NoneForGood } else { Hosting::None };
         // Spawn a task, because the workers must be notified even if their inboxes are full, and `drop` cannot wait.
         tokio::spawn(async move {
             hosts.router.workers().send_all(|| Message::SessionClosed(id)).await;
-            let lost: Vec<(String, String)> = offered
-                .into_iter()
-                .filter(|(system, name)| hosts.sessions.hosts_of(system, name) == 0)
-                .collect();
-            if !lost.is_empty() {
-                hosts.directory.set_hosted(lost, now).await;
-            }
+            hosts.report_unhosted(offered, now).await;
         });
     }
 }

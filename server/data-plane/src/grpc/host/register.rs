@@ -19,7 +19,7 @@ use callboard_types::{
 };
 
 use super::{
-    Hosts, protocol_error,
+    Hosts, TypeFilter, protocol_error,
     schemas::{ConnectedHosts, HostSchema},
 };
 use crate::{grpc::convert, ports::Hosting, session::SessionLink, workers::Offered};
@@ -54,6 +54,7 @@ impl Hosts {
         &self,
         auth: &AuthContext,
         link: &SessionLink,
+        filter: &TypeFilter,
         register: Register,
     ) -> Result<Registration, CallError> {
         let system = convert::system_or_default(&register.system).to_owned();
@@ -73,7 +74,14 @@ impl Hosts {
             self.commit(system, move |view, connected| checked.plan(view, connected)).await?
         };
         let names: Vec<_> = definitions().map(|it| (system.clone(), it.name.clone())).collect();
-        self.directory.set_hosted(names.clone(), Hosting::Some).await;
+        let (hosted, excluded): (Vec<_>, Vec<_>) =
+            names.iter().cloned().partition(|(_, name)| filter.runs(name));
+        if hosted.is_empty() {
+            tracing::warn!(session = %link.id, ?excluded, "the host's label \"types\" excludes all types that it registered");
+        }
+        self.directory.set_hosted(hosted.clone(), Hosting::Some).await;
+        // Registering has made this node eligible for the shards of all these types, even if it cannot run them.
+        self.report_unhosted(excluded.clone(), Hosting::NoneForGood).await;
         self.router.clone().wait_for_view(view_version).await;
 
         let (view, set) = (self.view(), self.sessions.shared(&checked.set));
@@ -81,18 +89,40 @@ impl Hosts {
         for (candidate, settings) in checked.types.iter().cloned() {
             let Some(known) = view.type_of(system, &candidate.definition.name) else { continue };
             let (type_id, definition) = (known.id, Arc::new(candidate.definition.clone()));
-            offered.push(Offered { type_id, definition, settings: Arc::new(settings) });
+            if filter.runs(&definition.name) {
+                offered.push(Offered { type_id, definition, settings: Arc::new(settings) });
+            }
             schemas.push((type_id, Arc::new(HostSchema { candidate, set: set.clone() })));
         }
         self.sessions.change(|sessions| {
             if let Some(entry) = sessions.get_mut(&link.id.0) {
-                entry.types.extend_from_slice(&names);
-                entry.types.sort();
-                entry.types.dedup();
+                for (all, new) in
+                    [(&mut entry.types, &hosted), (&mut entry.excluded_types, &excluded)]
+                {
+                    all.extend_from_slice(new);
+                    all.sort();
+                    all.dedup();
+                }
                 Arc::make_mut(&mut entry.schemas).extend(schemas.iter().cloned());
             }
         });
+        // Until now, another session could take these types for unhosted, and undo the first report.
+        self.directory.set_hosted(hosted, Hosting::Some).await;
         Ok(Registration { view_version, names, offered })
+    }
+
+    /// Tells the control plane which of these types have no host on this node.
+    pub(super) async fn report_unhosted(&self, mut types: Vec<(String, String)>, hosting: Hosting) {
+        types.retain(|(system, name)| self.sessions.hosts_of(system, name) == 0);
+        if types.is_empty() {
+            return;
+        }
+        self.directory.set_hosted(types.clone(), hosting).await;
+        // A host may have registered since the check.
+        types.retain(|(system, name)| self.sessions.hosts_of(system, name) > 0);
+        if !types.is_empty() {
+            self.directory.set_hosted(types, Hosting::Some).await;
+        }
     }
 
     pub(super) fn view(&self) -> Arc<ClusterView> {

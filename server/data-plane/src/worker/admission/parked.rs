@@ -23,6 +23,10 @@ impl ParkedCalls {
         self.by_shard.keys().copied().collect()
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &RoutedCall> {
+        self.by_shard.values().flatten()
+    }
+
     pub(super) fn push(&mut self, routed: RoutedCall) {
         self.by_shard.entry(routed.shard_key()).or_default().push(routed);
         self.len += 1;

@@ -75,6 +75,10 @@ impl ShardBacklog {
         unknown_ids == 0 && !self.ids.contains(&(key_hash, id_hash))
     }
 
+    pub(super) fn actor_count(&self) -> usize {
+        self.actors.len()
+    }
+
     /// Returns the number of calls in the backlog.
     pub(super) fn len(&self) -> usize {
         self.rows.len()

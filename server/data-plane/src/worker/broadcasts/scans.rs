@@ -111,6 +111,13 @@ impl Scans {
         }
     }
 
+    pub(super) fn retry_now(&mut self, type_id: u32) {
+        for (shard, scan) in self.shards.range_mut((type_id, 0)..=(type_id, u32::MAX)) {
+            scan.machine.retry_now();
+            self.ready.insert(*shard);
+        }
+    }
+
     pub(super) fn forget(&mut self, shard: TypeShard) {
         if let Some(scan) = self.shards.remove(&shard) {
             self.by_number.remove(&scan.number);

@@ -52,7 +52,7 @@ impl Query<'_> {
             About::Actors(request) => {
                 (response.actors, next) = self.search(request, from, busy).unwrap_or_default();
             }
-            About::Hosts(_) => {}
+            About::Hosts(_) | About::Demand(_) => {}
         }
         (response, next)
     }
