@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use callboard_proto::host::v1::{NodeFrame, TurnCallResult, node_frame::Frame, turn_call_result};
-use callboard_types::{CallError, ErrorKind, SessionId};
+use callboard_types::{CallError, ErrorKind, SessionId, error::MARK_DEAD_LETTER};
 use hashbrown::HashMap;
 use tokio::sync::oneshot;
 
@@ -155,7 +155,11 @@ impl TurnCallReply {
             Ok(reply) => turn_call_result::Outcome::Reply(
                 convert::payload_to_proto(reply.payload).unwrap_or_default(),
             ),
-            Err(error) => turn_call_result::Outcome::Error(convert::error_to_proto(&error)),
+            Err(mut error) => {
+                // The mark applies only to the nested call. A caller that rethrows the error must keep its retries.
+                error.metadata.remove(MARK_DEAD_LETTER);
+                turn_call_result::Outcome::Error(convert::error_to_proto(&error))
+            }
         };
         let (turn_id, call_index) = (self.turn_id, self.call_index);
         let result = TurnCallResult { turn_id, call_index, outcome: Some(outcome) };

@@ -1,6 +1,8 @@
 //! Tests how dead letters are created, listed, retried and dropped on a real node, through the gRPC service and the
 //! CLI.
 
+mod rejections;
+
 use std::time::Duration;
 
 use callboard_proto::{

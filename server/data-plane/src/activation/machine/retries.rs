@@ -8,13 +8,13 @@ use std::collections::VecDeque;
 
 use callboard_types::{
     CallError, ErrorKind, Retry, SessionId, Tick,
-    error::{ActorFailure, MARK_DEAD_LETTER, MARK_POLICY, MARK_TRY_AGAIN},
+    error::{ActorFailure, MARK_POLICY, MARK_TRY_AGAIN},
     host_settings::RetryPolicy,
     limits,
 };
 
 use super::{Activation, Effect, Env, QueuedCall, TurnCompletion, Work};
-use crate::call::Payload;
+use crate::{call::Payload, deliveries::result::is_rejected};
 
 /// The result of a turn: a reply or an error.
 type TurnOutcome = Result<Payload, CallError>;
@@ -49,8 +49,7 @@ impl Activation {
         let policy = named.map(|action| action.retry).unwrap_or_default();
         if item.call.asynchronous {
             let pause = policy.pause_after(item.failures + 1);
-            let Some(pause) = pause.filter(|_| !error.metadata.contains_key(MARK_DEAD_LETTER))
-            else {
+            let Some(pause) = pause.filter(|_| !is_rejected(&error)) else {
                 return Some((item, Err(error)));
             };
             self.postpone(env, item, pause.max(u64::from(error.retry_after_ms)), fx);

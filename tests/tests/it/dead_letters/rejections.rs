@@ -1,0 +1,62 @@
+//! Tests the dead letters that a host asks for, as a connector does for a bad event.
+
+use callboard_proto::{
+    host::v1::{TurnCall, TurnResult, host_frame, node_frame, turn_call_result, turn_result},
+    types::v1 as pb,
+};
+use callboard_tests::local::{ScriptedHost, caller::actor};
+use callboard_types::error::MARK_DEAD_LETTER;
+
+use super::*;
+
+async fn fail_with_mark(host: &ScriptedHost, turn: &Turn, crashed: bool) {
+    let error = pb::CallError {
+        code: 2,
+        reason: "BAD_EVENT".into(),
+        from_actor: true,
+        crashed,
+        metadata: [(MARK_DEAD_LETTER.into(), String::new())].into(),
+        ..pb::CallError::default()
+    };
+    let outcome = Some(turn_result::Outcome::Error(error));
+    let result = TurnResult { turn_id: turn.turn_id, outcome, ..TurnResult::default() };
+    host.send(vec![host_frame::Frame::Result(result)]).await;
+}
+
+async fn reject_next(host: &mut ScriptedHost) {
+    let turn = host.turn().await;
+    fail_with_mark(host, &turn, true).await;
+}
+
+#[tokio::test]
+async fn the_mark_applies_only_to_a_crash_of_the_call_itself() {
+    let node = LocalNode::start().await;
+    let mut outer = definition("Outer", Durability::Durable, &["note"]);
+    outer.actions[0].retry =
+        Some(pb::RetryPolicy { reasons: vec!["BAD_EVENT".into()], ..Default::default() });
+    let mut host = node.host(outer).await;
+    let mut sink = node.host(workflow_type("Out", Durability::Volatile)).await;
+    let mut request = call("Outer", "a", "note", "1");
+    request.set_mode(InvokeMode::Async);
+    node.caller().await.invoke(request).await.expect("accepted");
+    let (turn, target) = (host.turn().await, Some(actor("Out", "a")));
+    host.call(TurnCall {
+        turn_id: turn.turn_id,
+        target,
+        action: "note".into(),
+        ..TurnCall::default()
+    })
+    .await;
+    reject_next(&mut sink).await;
+    let Some(node_frame::Frame::CallResult(result)) = host.next().await else {
+        panic!("no result")
+    };
+    let Some(turn_call_result::Outcome::Error(error)) = result.outcome else { panic!("no error") };
+    assert_eq!((error.reason.as_str(), error.metadata.get(MARK_DEAD_LETTER)), ("BAD_EVENT", None));
+
+    fail_with_mark(&host, &turn, false).await;
+    tokio::time::timeout(TIMEOUT, reject_next(&mut host))
+        .await
+        .expect("a declared error is retried");
+    DeadLetterClient::at(node.channel().await).until(1).await;
+}
