@@ -153,16 +153,9 @@ impl Node {
         membership::retry_while_unavailable(|| store.check_restore_finished()).await?;
         // Bind the ports first, because the control plane advertises the bound addresses. No connection is accepted
         // yet.
-        let listeners = Listeners::bind(config)?;
+        let mut listeners = Listeners::bind(config)?;
         let addresses = listeners.addresses();
-        let identity = listeners.secrets.as_ref().map(Secrets::identity);
-        if let Some(certificates) = listeners.certificates {
-            background.spawn(reload::reload_periodically(certificates));
-        }
-        if let Some(secrets) = listeners.secrets {
-            startup::report("waiting for a node of the cluster to accept the join token");
-            secrets.start(background).await?;
-        }
+        let identity = listeners.start_credentials(background).await?;
         let (alarm, failed) = watch::channel(None);
         let options =
             membership::control_options(config, addresses, identity.as_ref(), store, background)

@@ -8,7 +8,6 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-
 from network import ROOT, Database, Network
 
 
@@ -16,7 +15,9 @@ from network import ROOT, Database, Network
 def database() -> Iterator[Database]:
     """Runs PostgreSQL until its standard input closes."""
     command = [str(ROOT / "tests/scripts/postgres.sh"), "run"]
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as server:
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+    ) as server:
         assert server.stdout
         yield Database(server.stdout.readline().strip(), server.stdout.readline().strip())
 

@@ -8,7 +8,6 @@ import subprocess
 from functools import partial
 
 import pytest
-
 from network import OBSERVER, SECRET, TIMEOUT, Database, Network, Node, until
 
 BROADCAST = "10.9.0.255"
@@ -23,7 +22,9 @@ def until_cluster(nodes: list[Node], hosts: list[str] | None = None) -> None:
     def is_complete(node: Node) -> bool:
         status = node.status()
         up = [member for member in status["nodes"] if member["state"] == "up"]
-        advertised = [sorted(it[key].split(":")[0] for it in up) for key in ("address", "peerAddress")]
+        advertised = [
+            sorted(it[key].split(":")[0] for it in up) for key in ("address", "peerAddress")
+        ]
         return bool(status["leaseHeld"]) and advertised == [expected, expected]
 
     for node in nodes:
@@ -44,7 +45,9 @@ def has_packet(opened: socket.socket) -> bool:
     return bool(select.select([opened], [], [], 0)[0])
 
 
-def a_lan_is_shared_by_two_clusters_with_different_secrets(network: Network, database: Database) -> None:
+def a_lan_is_shared_by_two_clusters_with_different_secrets(
+    network: Network, database: Database
+) -> None:
     one, two = network.machine(1), network.machine(2)
     first = [network.node(machine, f"a{at}") for at, machine in enumerate([one, one, two])]
     other = OTHER_SECRET | {"store.url": database.create(), "cluster.bootstrap_expect": "2"}
@@ -56,7 +59,9 @@ def a_lan_is_shared_by_two_clusters_with_different_secrets(network: Network, dat
 
 
 @pytest.mark.parametrize("peers", ["UDP:7100", "udp:239.1.2.3:7100", "udp:10.9.0.255"])
-def a_node_with_several_networks_advertises_the_one_with_its_peers(network: Network, peers: str) -> None:
+def a_node_with_several_networks_advertises_the_one_with_its_peers(
+    network: Network, peers: str
+) -> None:
     machines = [network.machine(1), network.machine(2)]
     for machine in machines:
         # This network sorts first and has the default route, but leads nowhere.
@@ -74,6 +79,14 @@ def a_node_with_several_networks_advertises_the_one_with_its_peers(network: Netw
     until_cluster(nodes)
 
 
+def a_node_that_only_joins_may_start_before_the_founder(network: Network) -> None:
+    early = network.node(network.machine(1), "early", {"cluster.bootstrap_expect": "0"})
+    until(lambda: "no cluster has admitted" in early.log.read_text(), early.log.read_text)
+    until_cluster(
+        [early, network.node(network.machine(2), "founder", {"cluster.bootstrap_expect": "2"})]
+    )
+
+
 def a_node_joins_during_a_rotation_with_either_secret(network: Network) -> None:
     joins = {"cluster.bootstrap_expect": "0"}
     rotating = OTHER_SECRET | joins | {"cluster.previous_secret": SECRET}
@@ -81,7 +94,10 @@ def a_node_joins_during_a_rotation_with_either_secret(network: Network) -> None:
     both = network.node(network.machine(2), "both", rotating)
     until_cluster([old, both])
     peer = both.ready["peerAddress"].replace("0.0.0.0", both.machine.address)
-    until(lambda: peer in old.log.read_text().rpartition("peer addresses changed")[2], old.log.read_text)
+    until(
+        lambda: peer in old.log.read_text().rpartition("peer addresses changed")[2],
+        old.log.read_text,
+    )
     assert network.node(network.machine(3), "new", OTHER_SECRET | joins).ready["nodeId"] == 3
 
 
@@ -100,7 +116,7 @@ def a_malformed_or_replayed_packet_is_counted_and_adds_no_peer(network: Network)
     def expect(reason: str, count: int) -> None:
         until(lambda: node.ignored(reason) == count, lambda: (reason, node.ignored(reason)))
 
-    # The first two processes run in the test's namespace, so that it can reuse their ports afterwards.
+    # The first two nodes run in the test's namespace, so that it can reuse their ports.
     machine = network.machine(1)
     capture = udp_socket(network, ("0.0.0.0", 0))
     capture.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -139,15 +155,23 @@ def a_malformed_or_replayed_packet_is_counted_and_adds_no_peer(network: Network)
 
 @pytest.mark.parametrize(
     ("peers", "cause"),
-    [("udp:70000", "udp:PORT"), ("udp,udp:7100", "keep one"), ("udp:10.8.0.255", "not on a connected")],
+    [
+        ("udp:70000", "udp:PORT"),
+        ("udp,udp:7100", "keep one"),
+        ("udp:10.8.0.255", "not on a connected"),
+    ],
 )
-def an_unusable_entry_stops_the_node_with_its_cause(network: Network, peers: str, cause: str) -> None:
+def an_unusable_entry_stops_the_node_with_its_cause(
+    network: Network, peers: str, cause: str
+) -> None:
     node = network.node(network.machine(1), "node", {"cluster.peers": peers})
     assert node.process.wait(TIMEOUT) != 0
     assert cause in node.log.read_text()
 
 
-def a_restarted_node_is_reached_while_its_name_resolves_to_its_old_address(network: Network) -> None:
+def a_restarted_node_is_reached_while_its_name_resolves_to_its_old_address(
+    network: Network,
+) -> None:
     names = ["shop-1", "shop-2", "shop-3"]
     hosts = network.directory / "hosts"
     hosts.write_text("".join(f"10.9.0.{at} {name}\n" for at, name in enumerate(names, 1)))

@@ -1,6 +1,6 @@
 """A private LAN of machines that run nodes.
 
-Each machine is a network namespace, connected by a veth pair to a bridge in the test's own namespace.
+Each machine is a network namespace, with a veth pair to a bridge in the test's own namespace.
 No namespace has a link to the real network. Nodes reach the database through its Unix socket.
 """
 
@@ -51,7 +51,9 @@ class Database:
     def create(self) -> str:
         """Creates a database and returns its URL."""
         name, socket = f"test_{uuid.uuid4().hex}", f"?host={self.socket_directory}"
-        subprocess.run(["psql", "-q", self.url + socket, "-c", f"CREATE DATABASE {name}"], check=True)
+        subprocess.run(
+            ["psql", "-q", self.url + socket, "-c", f"CREATE DATABASE {name}"], check=True
+        )
         return f"{self.url.rpartition('/')[0]}/{name}{socket}"
 
 
@@ -65,7 +67,9 @@ class Machine:
 
     def ip(self, *commands: str) -> None:
         """Runs `ip` commands."""
-        subprocess.run([*self.enter, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True)
+        subprocess.run(
+            [*self.enter, "ip", "-batch", "-"], input="\n".join(commands), text=True, check=True
+        )
 
 
 @dataclass
@@ -88,7 +92,16 @@ class Node:
     def status(self) -> Any:
         """Returns the cluster status."""
         server = self.ready["address"].replace("0.0.0.0", "127.0.0.1")
-        command = [*self.machine.enter, CALLBOARD, "-o", "json", "--server", server, "cluster", "status"]
+        command = [
+            *self.machine.enter,
+            CALLBOARD,
+            "-o",
+            "json",
+            "--server",
+            server,
+            "cluster",
+            "status",
+        ]
         return json.loads(subprocess.check_output(command))
 
     def ignored(self, reason: str) -> int:
@@ -97,7 +110,9 @@ class Node:
         with closing(HTTPConnection(self.machine.address, port, timeout=TIMEOUT)) as admin:
             admin.request("GET", "/metrics")
             metrics = admin.getresponse().read().decode()
-        found = re.search(rf'callboard_discovery_packets_ignored_total{{reason="{reason}"}} (\d+)', metrics)
+        found = re.search(
+            rf'callboard_discovery_packets_ignored_total{{reason="{reason}"}} (\d+)', metrics
+        )
         return int(found[1]) if found else 0
 
     def kill(self) -> None:
@@ -122,9 +137,15 @@ class Network:
         holder = self._spawn(["unshare", "--net", "--mount", "sh", "-c", "echo; exec cat"])
         assert holder.stdout
         assert holder.stdout.readline(), "unshare failed"
-        machine = Machine(f"10.9.0.{number}", ["nsenter", "--net", "--mount", f"--target={holder.pid}"])
-        self.switch.ip(f"link add p{number} up master lan type veth peer name eth0 netns {holder.pid}")
-        machine.ip("link set lo up", f"address add {machine.address}/24 dev eth0", "link set eth0 up")
+        machine = Machine(
+            f"10.9.0.{number}", ["nsenter", "--net", "--mount", f"--target={holder.pid}"]
+        )
+        self.switch.ip(
+            f"link add p{number} up master lan type veth peer name eth0 netns {holder.pid}"
+        )
+        machine.ip(
+            "link set lo up", f"address add {machine.address}/24 dev eth0", "link set eth0 up"
+        )
         show = [*machine.enter, "ip", "link", "show", "eth0"]
         until(lambda: b"state UP" in subprocess.check_output(show), lambda: "eth0 is down")
         return machine
@@ -146,7 +167,9 @@ class Network:
             return Node(machine, self._spawn(command, errors.fileno()), log)
 
     def _spawn(self, command: list[str], errors: int | None = None) -> subprocess.Popen[bytes]:
-        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors)
+        process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors
+        )
         self.stack.enter_context(process)
         self.stack.callback(process.kill)
         return process

@@ -167,10 +167,11 @@ impl JoiningNode<'_> {
     }
 
     /// Returns true if this node should found the cluster. That requires at least `count` nodes, including this one.
-    /// Among them, the node with the smallest data directory id is the founder.
+    /// Among those that may found a cluster, the node with the smallest data directory id is the founder.
     fn is_founder(&self, seen: &[SeedReply], count: usize) -> bool {
         let own = self.peer_context.data_dir_id();
-        seen.len() + 1 >= count && seen.iter().all(|seen| own < seen.answer.folder_id.as_str())
+        let mut candidates = seen.iter().filter(|seen| !seen.answer.promised);
+        seen.len() + 1 >= count && candidates.all(|seen| own < seen.answer.folder_id.as_str())
     }
 
     /// Asks the other nodes to promise that they will not found another cluster. Returns false if too few of them

@@ -31,6 +31,8 @@ pub(crate) struct PeerContext(Arc<Inner>);
 struct Inner {
     data_dir_id: String,
     peers: Peers,
+    /// True if this node never founds a cluster.
+    joins_only: bool,
     promise: Mutex<Option<Promise>>,
     /// Set once this node has loaded the committed state, before it takes part in Raft.
     committed: OnceLock<(Proposer, Incarnations)>,
@@ -53,9 +55,9 @@ pub(crate) struct PeerHandlers {
 }
 
 impl PeerContext {
-    pub(crate) fn new(data_dir_id: String, peers: Peers) -> Self {
+    pub(crate) fn new(data_dir_id: String, peers: Peers, joins_only: bool) -> Self {
         let (promise, known, member) = (Mutex::default(), OnceLock::new(), OnceLock::new());
-        Self(Arc::new(Inner { data_dir_id, peers, promise, committed: known, member }))
+        Self(Arc::new(Inner { data_dir_id, peers, joins_only, promise, committed: known, member }))
     }
 
     pub(crate) fn data_dir_id(&self) -> &str {
@@ -106,7 +108,12 @@ impl PeerContext {
         let mut answer =
             GreetResponse { folder_id: self.0.data_dir_id.clone(), ..GreetResponse::default() };
         let Some(identity) = self.0.peers.identity() else {
-            answer.promised = request.founding && self.promise(&request.folder_id, now);
+            // A node that only joins promises without being asked, so that no other node waits for it to found a cluster.
+            answer.promised = if request.founding {
+                self.promise(&request.folder_id, now)
+            } else {
+                self.0.joins_only
+            };
             return answer;
         };
         answer.cluster_id.clone_from(&identity.cluster_id);
@@ -158,7 +165,7 @@ mod tests {
     #[test]
     fn a_node_follows_one_founder_at_a_time_and_none_once_it_has_a_cluster() {
         let secret = PeerIdentity::new("a secret of the cluster");
-        let peer_context = PeerContext::new("me".into(), Peers::new(secret));
+        let peer_context = PeerContext::new("me".into(), Peers::new(secret), false);
         assert!(!ask(&peer_context, "a", false, Tick(0)).promised, "no promise was requested");
         assert!(ask(&peer_context, "a", true, Tick(0)).promised);
         assert!(!ask(&peer_context, "b", true, Tick(0).plus_millis(PROMISE_MILLIS - 1)).promised);

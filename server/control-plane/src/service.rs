@@ -17,7 +17,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use crate::{
-    Error, Fatal, Handle, Options,
+    Error, Fatal, FirstStart, Handle, Options,
     confirm::Confirmer,
     first_start::JoiningNode,
     grpc::{membership::Membership, peer::PeerService},
@@ -172,7 +172,8 @@ impl ControlPlane {
         if let Some(identity) = &known {
             peers.set_identity(identity);
         }
-        let peer_context = PeerContext::new(folder_id, peers);
+        let joins_only = matches!(options.first_start, FirstStart::Join { .. });
+        let peer_context = PeerContext::new(folder_id, peers, joins_only);
         Ok(OpenedControlPlane { options, directory, peer_context, known, files })
     }
 

@@ -3,19 +3,21 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use callboard_transport::accept;
+use callboard_transport::{accept, peer::PeerIdentity};
 
-use super::{Error, Secrets, certificates::Certificates, config_error, peers};
+use super::{
+    Background, Error, Secrets, certificates::Certificates, config_error, peers, reload, startup,
+};
 use crate::Config;
 
 /// The bound ports of a node.
 pub(super) struct Listeners {
     pub(super) gateway: (accept::Acceptor, Vec<accept::Incoming>),
     /// The gateway's certificates, if it uses TLS.
-    pub(super) certificates: Option<Certificates>,
+    certificates: Option<Certificates>,
     pub(super) peer: Option<(accept::Acceptor, accept::Incoming)>,
     /// The credentials for authenticating to other nodes. `None` on a standalone node.
-    pub(super) secrets: Option<Secrets>,
+    secrets: Option<Secrets>,
 }
 
 /// The addresses that the ports are bound to.
@@ -54,6 +56,22 @@ impl Listeners {
             peer = incoming_streams.pop().map(|incoming| (acceptor, incoming));
         }
         Ok(Self { gateway, certificates, peer, secrets })
+    }
+
+    /// Redeems the join token, if any, and starts reloading certificates and secrets. Returns the node's peer
+    /// credentials, or `None` on a standalone node.
+    pub(super) async fn start_credentials(
+        &mut self,
+        background: &mut Background,
+    ) -> Result<Option<PeerIdentity>, Error> {
+        if let Some(certificates) = self.certificates.take() {
+            background.spawn(reload::reload_periodically(certificates));
+        }
+        let Some(secrets) = self.secrets.take() else { return Ok(None) };
+        let identity = secrets.identity();
+        startup::report("waiting for a node of the cluster to accept the join token");
+        secrets.start(background).await?;
+        Ok(Some(identity))
     }
 
     pub(super) fn addresses(&self) -> Addresses {
