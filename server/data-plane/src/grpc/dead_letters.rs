@@ -2,8 +2,10 @@
 
 mod batch;
 mod filter;
+mod retried_call;
+mod running;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use callboard_proto::control::v1::{
     DeadLetter, DeadLetterFilter, DropDeadLetterRequest, DropDeadLetterResponse,
@@ -22,25 +24,19 @@ use callboard_types::{
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status};
 
-use self::{batch::Batch, filter::Scan};
+use self::{batch::Batch, filter::Scan, retried_call::RetriedCall, running::RunningRetries};
 use super::{control::page_size, convert};
 use crate::{
-    call::{Call, ReplyTo},
     channels::Publication,
     deliveries::{
         BroadcastItem, CallItem, Item,
         dead_letter::{DeadLetterBody, Origin},
-        result::{self, DeliveryResult},
     },
     fanout::{FanOutQueue, PublishJob, PublishWaiter},
     router::{Router, not_synced},
     store::read_error,
     transcode,
-    workers::RoutedCall,
 };
-
-/// The timeout for a target to accept a retried dead letter.
-const ACCEPT_TIMEOUT: Duration = Duration::from_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
 
 /// The service of one node. Cheap to clone.
 #[derive(Clone)]
@@ -48,6 +44,7 @@ pub struct DeadLetters {
     router: Router,
     store: Arc<dyn StateStore>,
     fan_out: FanOutQueue,
+    running: RunningRetries,
 }
 
 impl std::fmt::Debug for DeadLetters {
@@ -60,7 +57,7 @@ impl DeadLetters {
     /// Creates the service. The fan-out queue is used to retry channel messages.
     #[must_use]
     pub fn new(router: Router, store: Arc<dyn StateStore>, message: FanOutQueue) -> Self {
-        Self { router, store, fan_out: message }
+        Self { router, store, fan_out: message, running: RunningRetries::default() }
     }
 
     /// Checks that the caller may access the dead letters of a system or source type, and starts a scan of them.
@@ -141,7 +138,7 @@ impl DeadLetters {
         })
     }
 
-    /// Retries a dead letter. It is deleted once its target has accepted it, or every subscribed shard has recorded it.
+    /// Retries a dead letter. It is deleted once its target has stored or run it, or every subscribed shard has recorded it.
     async fn retry(&self, auth: &AuthContext, id: &str) -> Result<(), CallError> {
         if !self.router.clock().is_set() {
             return Err(not_synced());
@@ -156,10 +153,16 @@ impl DeadLetters {
                 let target = Target::actor(&target.system, &target.actor_type, &target.key);
                 self.router.admit(auth, &target)?;
                 let item = call_for_retry(*item, &error, origin, id);
-                self.retry_call(&row.source, origin, item).await?;
+                self.retry_call(id, &row.source, origin, item).await
             }
-            Item::Broadcast(item) => self.republish(row.source, *item).await?,
+            Item::Broadcast(item) => {
+                self.republish(row.source, *item).await?;
+                self.delete(id).await
+            }
         }
+    }
+
+    async fn delete(&self, id: &str) -> Result<(), CallError> {
         self.store.drop_dead_letter(id).await.map_err(|error| read_error(&error))?;
         Ok(())
     }
@@ -168,41 +171,24 @@ impl DeadLetters {
     /// request id. `item` must come from [`call_for_retry`], which assigns a new id where necessary.
     async fn retry_call(
         &self,
+        id: &str,
         source: &ActorId,
         origin: Origin,
         item: CallItem,
     ) -> Result<(), CallError> {
-        let (to, outcome) = oneshot::channel();
-        let catalog = Arc::clone(&self.router.catalog());
-        let actor_type = catalog.require(&item.target.system, &item.target.actor_type)?;
+        let target = &item.target;
+        let actor_type =
+            Arc::clone(self.router.catalog().require(&target.system, &target.actor_type)?);
         // The argument of a delayed call may still be JSON, because it did not match the action at the time.
-        let argument = transcode::to_argument(actor_type, &item.action, &item.argument)?;
+        let argument = transcode::to_argument(&actor_type, &item.action, &item.argument)?;
         let item = CallItem { argument, ..item };
-        let key = item.target.key.to_string();
-        let attempt = item.attempt(source, self.router.clock().now(), ReplyTo::Unary(to));
-        let deadline = Tick::now().plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
-        // Send an ordinary asynchronous call instead of a delivery. A delivery leaves a marker at the target until its
-        // outbox row is deleted, and this call has no outbox row any more.
-        // A connector's sink would hold an accepted call only in memory, so its dead letter stays until the call has run.
-        let asynchronous = !item.target.actor_type.starts_with("sink.")
-            || actor_type.definition.durability == callboard_types::Durability::Durable;
-        let mut call = Call { asynchronous, delivery: false, deadline, ..attempt };
-        if origin == Origin::Outside {
-            call.lineage = None;
-        }
-        let aimed = RoutedCall::route(self.router.node(), Arc::clone(actor_type), &key, call);
-        let routed = aimed.map_err(|refused| refused.1)?;
-        self.router.send(self.router.queue_for(&routed), vec![routed]).await;
-        match tokio::time::timeout(ACCEPT_TIMEOUT, outcome).await {
-            // An error from the action means that the call has run.
-            Ok(Ok(outcome)) if result::classify(&outcome) == DeliveryResult::Delivered => Ok(()),
-            Ok(Ok(outcome)) => outcome.map(drop),
-            Ok(Err(_)) | Err(_) => {
-                let text =
-                    "the target did not accept the call in time; the dead letter is kept. Retry it";
-                Err(CallError::new(ErrorKind::DeadlineExceeded, text))
-            }
-        }
+        let call = RetriedCall { actor_type, source: source.clone(), origin, item };
+        let (this, letter, is_stored) = (self.clone(), id.to_owned(), call.is_stored());
+        let retry = async move {
+            call.send(&this.router).await?;
+            this.delete(&letter).await
+        };
+        if is_stored { retry.await } else { self.running.run(id, retry).await }
     }
 
     /// Republishes the message of a dead letter with its original id, so that shards that already recorded it do not

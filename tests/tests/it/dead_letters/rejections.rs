@@ -60,3 +60,32 @@ async fn the_mark_applies_only_to_a_crash_of_the_call_itself() {
         .expect("a declared error is retried");
     DeadLetterClient::at(node.channel().await).until(1).await;
 }
+
+#[tokio::test]
+async fn a_dead_letter_stays_until_a_volatile_target_has_run_its_retry() {
+    tokio::join!(retry_at_volatile_target("note"), retry_at_volatile_target("note*"));
+}
+
+async fn retry_at_volatile_target(action: &str) {
+    let node = LocalNode::start().await;
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
+    let mut host = node.host(definition("Out", Durability::Volatile, &[action, "count"])).await;
+    let caller = node.caller().await;
+    tell(&caller, "Out/a/0..1").await;
+    reject_next(&mut host).await;
+    let letters = DeadLetterClient::at(node.channel().await);
+    let id = letters.until(1).await.remove(0).id;
+    let (failed, ()) = tokio::join!(letters.retry(&id), reject_next(&mut host));
+    assert_eq!(failed.expect_err("the action failed").reason(), "BAD_EVENT");
+
+    letters.retry(&id).await.expect("a slow action does not fail the request");
+    letters.retry(&id).await.expect("it is already running");
+    assert_eq!(letters.list().await.len(), 1);
+    host.answer_all(|_, state| {
+        let runs = state.unwrap_or_default() + "1";
+        (runs.clone(), Some(runs))
+    });
+    letters.until(0).await;
+    let runs = caller.invoke(call("Out", "a", "count", "1")).await.expect("served");
+    assert_eq!(text(&runs), "11", "the retry ran once");
+}

@@ -1,0 +1,50 @@
+//! Runs the retries that must wait until their action has finished, which can take longer than a request may.
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use callboard_types::{CallError, ErrorKind};
+
+/// How long a request waits for the result of a retry. After that, the retry continues in the background.
+const RESULT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The maximum number of unfinished retries per node.
+const RUNNING_MAX: usize = 1_024;
+
+/// The ids of the dead letters whose retries are unfinished. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct RunningRetries(Arc<ArcSwap<HashSet<Arc<str>>>>);
+
+impl RunningRetries {
+    /// Starts a retry unless one is running for this dead letter. Returns its error if it fails quickly.
+    pub(super) async fn run(
+        &self,
+        id: &str,
+        retry: impl Future<Output = Result<(), CallError>> + Send + 'static,
+    ) -> Result<(), CallError> {
+        let (running, id) = (Arc::clone(&self.0), Arc::<str>::from(id));
+        let before = running.rcu(|ids| {
+            let added = (ids.len() < RUNNING_MAX).then_some(&id);
+            ids.iter().chain(added).cloned().collect::<HashSet<_>>()
+        });
+        if before.contains(&id) {
+            return Ok(());
+        }
+        if before.len() >= RUNNING_MAX {
+            let text =
+                "too many retried dead letters have not finished; this one is kept. Retry it later";
+            return Err(CallError::new(ErrorKind::MailboxFull, text).with("limit", RUNNING_MAX));
+        }
+        let task = tokio::spawn(async move {
+            let result = retry.await;
+            running.rcu(|ids| ids.iter().filter(|it| **it != id).cloned().collect::<HashSet<_>>());
+            result.inspect_err(
+                |error| tracing::warn!(%id, %error, "retry failed; keeping the dead letter"),
+            )
+        });
+        match tokio::time::timeout(RESULT_TIMEOUT, task).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(error)) => Err(CallError::new(ErrorKind::OutcomeUnknown, error.to_string())),
+            Err(_) => Ok(()),
+        }
+    }
+}
