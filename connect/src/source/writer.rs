@@ -43,6 +43,7 @@ pub(super) struct Writer {
     measured_at: Instant,
     full_since: Option<Instant>,
     busiest: String,
+    dead_letters_full: bool,
     failure_reported_at: Option<Instant>,
     obstacle: Option<Obstacle>,
     /// True if an event has been stored since the type last had a host.
@@ -75,6 +76,7 @@ impl Writer {
             measured_at: Instant::now(),
             full_since: None,
             busiest: String::new(),
+            dead_letters_full: false,
             failure_reported_at: None,
             obstacle: None,
             has_requested_host: false,
@@ -102,6 +104,11 @@ impl Writer {
         };
         // A type that was scaled to zero is no problem until an event waits for it.
         self.obstacle = obstacle.filter(|_| !(lacks_host && is_idle)).or(full);
+        if self.dead_letters_full && !self.target.task.connector.paused {
+            // Other events continue, until the failed ones have filled the outbox.
+            let cause = "too many dead letters; retry or drop some with `callboard dead-letters`";
+            self.obstacle = Some(Obstacle::new(State::Failing, cause.into()));
+        }
         admitted
     }
 
@@ -140,6 +147,7 @@ impl Writer {
         let task = &self.target.task;
         let outbox = task.process.cluster.outbox(self.cursor.clone()).await?;
         self.capacity.measure(&outbox);
+        self.dead_letters_full = outbox.dead_letters_full;
         if !outbox.failing.is_empty()
             && self.failure_reported_at.is_none_or(|time| time.elapsed() > FAILURE_INTERVAL)
         {

@@ -3,6 +3,7 @@
 //! Workers submit jobs without waiting and receive the results as messages. All SQL runs on these tasks, so no request
 //! can cancel it.
 
+mod dead_letters;
 mod reader;
 mod writer;
 

@@ -265,6 +265,9 @@ impl Worker {
             Message::OutboxRead { place, page } => {
                 executor.deliveries.on_page(&mut executor.cx, place, page);
             }
+            Message::DeadLettersCounted(type_id, by_shard) => {
+                executor.deliveries.on_dead_letters_counted(&executor.cx, type_id, &by_shard);
+            }
             Message::ScanRead(read) => broadcasts.on_read(&executor.cx, read),
             Message::Claimed { type_id, number, shards } => {
                 let (ownership, mut users) = self.ownership();

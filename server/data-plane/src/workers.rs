@@ -356,6 +356,8 @@ pub enum Message {
         /// The rows.
         page: Page,
     },
+    /// A type id, and the number of dead letters of each of its shards. The list is empty if the count failed.
+    DeadLettersCounted(u32, Vec<usize>),
     /// A channel message for shards of this worker.
     Broadcast(WorkerBroadcast),
     /// Messages or actor keys that were read for a broadcast scan.

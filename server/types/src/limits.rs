@@ -226,8 +226,8 @@ pub const DELIVERY_AGE_MAX_MS: i64 = 3 * 24 * 3_600 * 1_000;
 /// Longest time that an actor keeps the outcome of a side effect that was delivered to it, in milliseconds. It applies
 /// only if the sender never confirms that it has removed the side effect from its outbox.
 pub const DELIVERED_WINDOW_MS: i64 = 7 * 24 * 3_600 * 1_000;
-/// Maximum number of dead letters that one shard creates. The count restarts when the shard changes owner. Beyond the
-/// limit, failed deliveries stay in the outbox and are retried. The limit does not apply to the events of sources.
+/// Maximum number of stored dead letters per shard. At the limit, failed side effects stay in the outbox and are retried
+/// until dead letters are deleted. A shard can exceed the limit until its new owner has counted them.
 pub const DEAD_LETTERS_MAX: usize = 10_000;
 
 /// Maximum number of shards that one channel message goes to, summed over all subscribed types. A message that would go

@@ -13,6 +13,7 @@
 
 mod backoff;
 mod confirms;
+mod dead_letter_counts;
 mod depth;
 mod messages;
 mod outbox_scan;
@@ -31,6 +32,7 @@ use hashbrown::HashMap;
 
 use self::{
     confirms::ConfirmationBatches,
+    dead_letter_counts::DeadLetterCounts,
     outbox_scan::Shard,
     target_queues::{QueueKey, Row, State, TargetQueue, TargetQueues},
 };
@@ -98,6 +100,7 @@ pub struct Deliveries {
     flights: HashMap<u64, Option<usize>>,
     deletions: HashMap<u64, PendingDeletion>,
     confirms: ConfirmationBatches,
+    pub(crate) dead_letters: DeadLetterCounts,
     stored: RowUsage,
     memory: RowUsage,
     /// The size limits in bytes for outbox rows and for memory-only outputs.
@@ -123,6 +126,7 @@ impl Default for Deliveries {
             flights: HashMap::new(),
             deletions: HashMap::new(),
             confirms: ConfirmationBatches::default(),
+            dead_letters: DeadLetterCounts::default(),
             stored: RowUsage::default(),
             memory: RowUsage::default(),
             bytes_max: (ROWS_BYTES_MAX, MEMORY_BYTES_MAX),
@@ -162,6 +166,7 @@ impl Deliveries {
         if self.shards.remove(&place).is_none() {
             return;
         }
+        self.dead_letters.forget(place);
         let queues: BTreeSet<usize> = self.queues.of_shard(place).into_iter().collect();
         self.ready.retain(|queue| !queues.contains(queue));
         queues.into_iter().for_each(|queue| self.drop_queue(queue));
@@ -371,11 +376,13 @@ impl Deliveries {
             asked_pause = pause.map(|pause| pause.max(u64::from(advice)));
         }
         let again = match result {
-            DeliveryResult::ByPolicy(_) => asked_pause.is_some() || self.dead_letters_full(place),
-            DeliveryResult::Delivered | DeliveryResult::Rejected => false,
-            DeliveryResult::Dead => self.dead_letters_full(place),
-            DeliveryResult::Again => !too_old || self.dead_letters_full(place),
-            DeliveryResult::AgainUntilTimeout => within_timeout || self.dead_letters_full(place),
+            DeliveryResult::ByPolicy(_) => {
+                asked_pause.is_some() || self.dead_letters.refuses(place)
+            }
+            DeliveryResult::Delivered => false,
+            DeliveryResult::Dead | DeliveryResult::Rejected => self.dead_letters.refuses(place),
+            DeliveryResult::Again => !too_old || self.dead_letters.refuses(place),
+            DeliveryResult::AgainUntilTimeout => within_timeout || self.dead_letters.refuses(place),
         };
         let found = self.queues.get_mut(queue);
         if again && !planted::is(Bug::RowDeletedEarly) {
@@ -449,11 +456,6 @@ impl Deliveries {
         }
     }
 
-    /// Returns true if a shard has reached the limit on dead letters, so failed rows must stay in the outbox.
-    pub(super) fn dead_letters_full(&self, place: TypeShard) -> bool {
-        self.shards.get(&place).is_some_and(Shard::has_too_many_dead_letters)
-    }
-
     /// Completes the head of a queue. `error` is set if the delivery was abandoned.
     fn complete_head(
         &mut self,
@@ -510,7 +512,9 @@ impl Deliveries {
     ) {
         let Some(shard) = self.shards.get_mut(&place) else { return };
         let epoch = shard.epoch;
-        shard.dead += usize::from(dead.as_ref().is_some_and(|it| !result::is_rejected(&it.error)));
+        if dead.is_some() {
+            self.dead_letters.add(place);
+        }
         self.tickets += 1;
         let ticket = self.tickets;
         let is_dead = dead.is_some();

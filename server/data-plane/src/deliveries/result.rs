@@ -26,8 +26,7 @@ pub enum DeliveryResult {
     ByPolicy(RetryPolicy),
     /// The delivery can never succeed and becomes a dead letter.
     Dead,
-    /// The host has asked for a dead letter. The limit on dead letters does not apply, because it would stop a
-    /// connector's sink after a fixed number of bad events.
+    /// The host has asked for a dead letter, without retries.
     Rejected,
 }
 

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use callboard_statestore::{
     ActorRecord, ClaimResult, Error, InboxEntry, ShardClaim, StateStore, is_full_page,
 };
-use callboard_types::{ActorId, Epoch, Millis, ShardId, limits, shard::key_hash};
+use callboard_types::{ActorId, Epoch, Millis, ShardId, TypeView, limits, shard::key_hash};
 use futures::{
     StreamExt as _,
     future::{BoxFuture, OptionFuture},
@@ -72,6 +72,8 @@ pub enum ReadJob {
     Inbox(InboxRead),
     /// Read a page of a shard's outbox rows.
     Outbox(OutboxRead),
+    /// Count the dead letters of a type.
+    CountDeadLetters(Arc<TypeView>),
     /// Read a page for a broadcast scan.
     Scan {
         /// The id of the scanner, which is returned with the result.
@@ -188,6 +190,7 @@ struct JobsByKind {
     low_water: Vec<(Vec<ShardClaim>, Millis)>,
     outboxes: Vec<(usize, OutboxRead)>,
     inboxes: Vec<(usize, InboxRead)>,
+    dead_letters: Vec<(usize, Arc<TypeView>)>,
 }
 
 impl Reader {
@@ -239,6 +242,9 @@ impl Reader {
                     }
                     for (worker, scanner, shard, read) in std::mem::take(&mut sorted.scans) {
                         claims.push(Box::pin(reads.scan(worker, scanner, shard, read)));
+                    }
+                    for (worker, of) in std::mem::take(&mut sorted.dead_letters) {
+                        claims.push(Box::pin(reads.count_dead_letters(worker, of)));
                     }
                     look_ups = Some(Box::pin(reads.look_up_all(sorted)));
                     Some(())
@@ -360,6 +366,12 @@ impl Reads {
         });
         let page = Page { number, rows: rows.collect(), more, next_due };
         self.workers.send(worker, Message::OutboxRead { place, page }).await;
+        Some(())
+    }
+
+    async fn count_dead_letters(&self, worker: usize, of: Arc<TypeView>) -> Option<()> {
+        let by_shard = super::dead_letters::count(&*self.store, &of).await;
+        self.workers.send(worker, Message::DeadLettersCounted(of.id, by_shard)).await;
         Some(())
     }
 
@@ -495,6 +507,7 @@ impl JobsByKind {
             ReadJob::Claim { type_id, number, claims } => {
                 self.claims.push((worker, (type_id, number), claims));
             }
+            ReadJob::CountDeadLetters(of) => self.dead_letters.push((worker, of)),
             ReadJob::Inbox(read) => self.inboxes.push((worker, read)),
             ReadJob::Outbox(read) => self.outboxes.push((worker, read)),
             ReadJob::Scan { scanner, shard, read } => {

@@ -120,6 +120,12 @@ impl DeliveryRunner {
     pub(super) fn advance(&mut self, cx: &mut Context) {
         self.machine.pause(!cx.round.leased);
         self.step(cx, |machine, now, fx| machine.poll(now, fx));
+        if let Some(type_id) = self.machine.dead_letters.begin_count(cx.round.now) {
+            match cx.shards.actor_type(type_id) {
+                Some(it) => cx.out.read(ReadJob::CountDeadLetters(Arc::clone(&it.runtime.view))),
+                None => self.on_dead_letters_counted(cx, type_id, &[]),
+            }
+        }
     }
 
     /// Retries waiting deliveries early, because a host of this type has connected.
@@ -167,10 +173,11 @@ impl DeliveryRunner {
 
     /// Replies with the number of an actor's undelivered side effects.
     pub(super) fn count(&self, cx: &mut Context, shard: TypeShard, actor: &ActorId, to: ReplyTo) {
-        let OutboxDepth { moving, stalled, busiest, failing, incomplete } =
+        let OutboxDepth { moving, stalled, busiest, failing, incomplete, dead_letters_full } =
             OutboxDepth::of(&self.machine, shard, &actor.key, now(cx).tick);
         let payload = octets(
-            GetOutboxResponse { moving, stalled, busiest, failing, incomplete }.encode_to_vec(),
+            GetOutboxResponse { moving, stalled, busiest, failing, incomplete, dead_letters_full }
+                .encode_to_vec(),
         );
         cx.out.reply(to, Ok(Reply { payload, ..Reply::default() }));
     }
@@ -219,6 +226,15 @@ impl DeliveryRunner {
         self.step(cx, |machine, now, fx| {
             machine.on_result(result.ticket, &result.outcome, now, fx);
         });
+    }
+
+    pub(super) fn on_dead_letters_counted(
+        &mut self,
+        cx: &Context,
+        type_id: u32,
+        by_shard: &[usize],
+    ) {
+        self.machine.dead_letters.on_counted(type_id, by_shard, cx.round.now);
     }
 
     pub(super) fn on_page(&mut self, cx: &mut Context, shard: TypeShard, page: Page) {

@@ -1,13 +1,19 @@
 //! Tests the dead letters that a host asks for, as a connector does for a bad event.
 
 use callboard_proto::{
+    control::v1::{GetOutboxRequest, insight_service_client::InsightServiceClient},
     host::v1::{TurnCall, TurnResult, host_frame, node_frame, turn_call_result, turn_result},
     types::v1 as pb,
 };
-use callboard_tests::local::{ScriptedHost, caller::actor};
-use callboard_types::error::MARK_DEAD_LETTER;
+use callboard_statestore::DeadLetterRow;
+use callboard_tests::{
+    local::{ScriptedHost, caller::actor},
+    mesh::Mesh,
+};
+use callboard_types::{ActorId, Millis, error::MARK_DEAD_LETTER, limits::DEAD_LETTERS_MAX};
 
 use super::*;
+use crate::insight::until;
 
 async fn fail_with_mark(host: &ScriptedHost, turn: &Turn, crashed: bool) {
     let error = pb::CallError {
@@ -88,4 +94,48 @@ async fn retry_at_volatile_target(action: &str) {
     letters.until(0).await;
     let runs = caller.invoke(call("Out", "a", "count", "1")).await.expect("served");
     assert_eq!(text(&runs), "11", "the retry ran once");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_limit_counts_stored_dead_letters_and_lifts_when_they_are_dropped() {
+    let mesh = Mesh::start(1).await;
+    let (store, caller, channel) = (mesh.store(), mesh.caller(1).await, mesh.channel(1).await);
+    let source = ActorId::parse("default", "Log", "source").expect("valid");
+    let row = |number| DeadLetterRow {
+        id: format!("old-{number}"),
+        source: source.clone(),
+        payload: "old".into(),
+        died_at: Millis(1),
+    };
+    store.insert_dead_letters((0..DEAD_LETTERS_MAX).map(row).collect()).await.expect("stored");
+    serve_workflows(mesh.host(1, workflow_type("Log", Durability::Durable)).await);
+    let mut host = mesh.host(1, workflow_type("Out", Durability::Volatile)).await;
+    let _rejecting = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(async move {
+        loop {
+            reject_next(&mut host).await;
+        }
+    }));
+    let outbox = async || {
+        let request = GetOutboxRequest { actor: Some(actor("Log", "source")) };
+        InsightServiceClient::new(channel.clone())
+            .get_outbox(request)
+            .await
+            .expect("counted")
+            .into_inner()
+    };
+    let mut told = 0;
+    until("the limit holds up a delivery", async || {
+        told += 1;
+        tell(&caller, "Out/a/0..1").await;
+        outbox().await.dead_letters_full.then_some(())
+    })
+    .await;
+    for number in 0..=2 * told {
+        store.drop_dead_letter(&row(number).id).await.expect("dropped");
+    }
+    until("the outbox is empty", async || {
+        let depth = outbox().await;
+        (depth.moving.is_empty() && depth.stalled.is_empty()).then_some(())
+    })
+    .await;
 }

@@ -14,6 +14,7 @@ pub struct OutboxDepth {
     pub(crate) busiest: String,
     pub(crate) failing: String,
     pub(crate) incomplete: bool,
+    pub(crate) dead_letters_full: bool,
 }
 
 impl OutboxDepth {
@@ -45,6 +46,8 @@ impl OutboxDepth {
             let list = if is_stalled { &mut depth.stalled } else { &mut depth.moving };
             list.push(u32::try_from(rows).unwrap_or(u32::MAX));
         }
+        depth.dead_letters_full =
+            !depth.stalled.is_empty() && deliveries.dead_letters.is_full(place);
         depth
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use callboard_types::{ActorId, Epoch, Millis, Tick, access::is_connector_type, limits};
+use callboard_types::{ActorId, Epoch, Millis, Tick};
 use hashbrown::{HashMap, HashSet};
 
 use super::{
@@ -45,8 +45,6 @@ pub(super) struct Shard {
     /// When to read the rows that did not fit into memory.
     again_at: Tick,
     pause_ms: u64,
-    /// The number of dead letters since the shard was acquired.
-    pub(super) dead: usize,
 }
 
 /// A scan in progress.
@@ -78,7 +76,6 @@ impl Shard {
             next_due: None,
             again_at: Tick::NEVER,
             pause_ms: SCAN_PAUSE_MS.0,
-            dead: 0,
         }
     }
 
@@ -88,11 +85,6 @@ impl Shard {
         if deleted && self.scan.is_some() {
             self.deleted.insert(sequence);
         }
-    }
-
-    /// The limit does not apply to a connector's cursors, because it would stop a source after a fixed number of bad events.
-    pub(super) fn has_too_many_dead_letters(&self) -> bool {
-        self.dead >= limits::DEAD_LETTERS_MAX && !is_connector_type(&self.actor_type)
     }
 
     pub(super) fn is_scanning(&self) -> bool {
@@ -322,7 +314,6 @@ impl Deliveries {
     }
 
     fn read_row(&mut self, place: TypeShard, row: StoredRow, now: Now, fx: &mut Vec<Effect>) {
-        let crowded = self.dead_letters_full(place);
         let Some(shard) = self.shards.get_mut(&place) else { return };
         if shard.known.contains(&row.sequence) || shard.deleted.contains(&row.sequence) {
             return;
@@ -344,7 +335,7 @@ impl Deliveries {
                 }
             }
             // The shard has reached the limit on dead letters, so the row stays in the outbox.
-            Err(_) if crowded => {}
+            Err(_) if self.dead_letters.refuses(place) => {}
             Err(why) => {
                 // Make the row a dead letter, so that it does not block the others.
                 shard.known.insert(sequence);

@@ -43,32 +43,6 @@ fn targets_that_hang_do_not_keep_other_rows_out_of_memory() {
 }
 
 #[test]
-fn a_cursor_continues_beyond_the_limit_on_dead_letters() {
-    for (actor_type, continues) in [("Counter", false), ("callboard.connect.Cursor", true)] {
-        let mut stage = Fixture::new();
-        stage.machine.open(
-            SHARD,
-            Epoch(2),
-            ("default".into(), actor_type.into()),
-            stage.now,
-            &mut stage.fx,
-        );
-        let number = stage.reads()[0];
-        stage.read(Page { number, ..Page::default() });
-        stage.machine.shards.get_mut(&SHARD).expect("it is open").dead = limits::DEAD_LETTERS_MAX;
-        stage.fresh("a", Some(1), vec![call("b", "bad"), call("b", "good")]);
-        let (ticket, _) = stage.sent()[0];
-        stage.machine.on_result(
-            ticket,
-            &error(ErrorKind::InvalidArgument),
-            stage.now,
-            &mut stage.fx,
-        );
-        assert_eq!(stage.sent().iter().any(|(_, id)| id == "good"), continues, "{actor_type}");
-    }
-}
-
-#[test]
 fn a_host_of_another_type_does_not_use_up_the_attempts_of_a_failed_action() {
     let mut stage = Fixture::new();
     stage.fresh("a", Some(1), vec![call("b", "bad")]);
