@@ -118,13 +118,18 @@ impl Cluster {
         })
     }
 
-    /// Returns a type, or `None` if no host has ever registered it.
+    /// Returns a type, or `None` if no host has ever registered it. Its descriptors are omitted if they have `known_hash`.
     pub(crate) async fn actor_type(
         &self,
         system: &str,
         name: &str,
+        known_hash: &str,
     ) -> Result<Option<GetActorTypeResponse>> {
-        let request = GetActorTypeRequest { system: system.into(), r#type: name.into() };
+        let request = GetActorTypeRequest {
+            system: system.into(),
+            r#type: name.into(),
+            known_descriptor_hash: known_hash.into(),
+        };
         let response = self.client.rpc(request, |channel, request| async {
             ActorTypesServiceClient::new(channel).get_actor_type(request).await
         });

@@ -76,7 +76,7 @@ pub(crate) async fn run(task: &Arc<Task>, definition: &Definition) -> Result<()>
 /// Never returns for a paused sink.
 async fn connect(task: &Task, definition: &Definition) -> Result<Arc<dyn Sink>> {
     // A call to an unknown type soon becomes a dead letter, so the type must exist even if the broker is down.
-    if task.process.cluster.actor_type(&definition.system, &type_name(task)).await?.is_none() {
+    if task.process.cluster.actor_type(&definition.system, &type_name(task), "").await?.is_none() {
         serve(task, Arc::new(NotConnected)).await?.drain().await;
     }
     if task.connector.paused {

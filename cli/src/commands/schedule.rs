@@ -68,7 +68,8 @@ async fn check_action(connection: &Connection, global: &Global, spec: &ScheduleS
     let Some(target) = &spec.target else { return };
     let (name, action) = (&target.r#type, spec.action.as_str());
     let system = if target.system.is_empty() { &global.system } else { &target.system };
-    let request = GetActorTypeRequest { system: system.clone(), r#type: name.clone() };
+    let request =
+        GetActorTypeRequest { system: system.clone(), r#type: name.clone(), ..Default::default() };
     let problem = match connection.call(connection.types().get_actor_type(request)).await {
         Ok(found) => {
             let definition = found.r#type.and_then(|it| it.definition).unwrap_or_default();

@@ -184,8 +184,11 @@ async fn other_actions(connection: &Connection, asked: &TraceTurnsRequest) -> Op
     if asked.action.is_empty() {
         return None;
     }
-    let request =
-        GetActorTypeRequest { system: asked.system.clone(), r#type: asked.r#type.clone() };
+    let request = GetActorTypeRequest {
+        system: asked.system.clone(),
+        r#type: asked.r#type.clone(),
+        ..Default::default()
+    };
     let found = connection.call(connection.types().get_actor_type(request)).await.ok()?;
     let names: Vec<String> =
         found.r#type?.definition?.actions.into_iter().map(|it| it.name).collect();

@@ -55,7 +55,11 @@ pub(super) async fn descriptor_set(
     system: &str,
     actor_type: &str,
 ) -> Result<Vec<u8>, Failure> {
-    let request = GetActorTypeRequest { system: system.to_owned(), r#type: actor_type.to_owned() };
+    let request = GetActorTypeRequest {
+        system: system.to_owned(),
+        r#type: actor_type.to_owned(),
+        ..Default::default()
+    };
     let answer = connection.call(connection.types().get_actor_type(request)).await?;
     Ok(answer.descriptor_set.into())
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use callboard_connect_api::{Kind, State};
 use callboard_proto::types::v1 as pb;
 use callboard_schema::descriptors::Descriptors;
@@ -53,7 +54,12 @@ impl Target {
             bridge: (connector.kind == Kind::Bridge).then(|| connector.uid.clone()),
             ..Router::default()
         };
-        let mut watcher = Watcher { task: Arc::clone(task), router, input: Default::default() };
+        let mut watcher = Watcher {
+            task: Arc::clone(task),
+            router,
+            input: Default::default(),
+            descriptor_set: Bytes::new(),
+        };
         let obstacle = Arc::new(Mutex::new(watcher.check().await));
         let shared = Arc::clone(&obstacle);
         let watcher = AbortOnDropHandle::new(tokio::spawn(async move {
@@ -90,6 +96,8 @@ struct Watcher {
     router: Router,
     /// The hash of the descriptors and the name of the message from which `router.input` was built.
     input: (String, String),
+    /// The descriptors with that hash. The node sends them only when they have changed.
+    descriptor_set: Bytes,
 }
 
 impl Watcher {
@@ -110,7 +118,7 @@ impl Watcher {
         else {
             return Ok(None);
         };
-        let Some(found) = cluster.actor_type(system, name).await? else {
+        let Some(found) = cluster.actor_type(system, name, &self.input.0).await? else {
             let cause =
                 format!("no host has registered the type {name} in the system {system} yet");
             return Ok(Some(Obstacle::new(State::Waiting, cause)));
@@ -122,8 +130,13 @@ impl Watcher {
         let no_host =
             Obstacle::new(State::Waiting, format!("no host of the type {name} is connected"));
         if input != self.input {
+            if input.0 != self.input.0 {
+                self.descriptor_set = found.descriptor_set;
+            }
+            // If the descriptors cannot be read, the next check must fetch them again.
+            self.input = Default::default();
             let descriptors =
-                (!input.1.is_empty()).then(|| Descriptors::read(&found.descriptor_set)).transpose();
+                (!input.1.is_empty()).then(|| Descriptors::read(&self.descriptor_set)).transpose();
             let descriptors = descriptors.map_err(|error| {
                 Error::Node(format!("cannot read the protos of {name}: {error}"))
             })?;

@@ -95,8 +95,11 @@ pub async fn owner(ports: &[Port], actor: &ActorId) -> Option<Port> {
 
 async fn owner_by(port: Port, actor: &ActorId) -> Option<u64> {
     let channel = connect(port, QUERY_TIMEOUT).await.ok()?;
-    let request =
-        GetActorTypeRequest { system: actor.system.clone(), r#type: actor.r#type.clone() };
+    let request = GetActorTypeRequest {
+        system: actor.system.clone(),
+        r#type: actor.r#type.clone(),
+        ..Default::default()
+    };
     let described =
         ActorTypesServiceClient::new(channel).get_actor_type(request).await.ok()?.into_inner();
     let count = u32::try_from(described.shards.len()).ok()?;

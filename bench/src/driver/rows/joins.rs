@@ -113,7 +113,11 @@ async fn propagation(cluster: &Cluster, crowd: &mut InProcessHosts) -> Result<Ro
 }
 
 async fn has_type(node: &Channel, name: &str) -> Result<bool, Error> {
-    let request = GetActorTypeRequest { system: String::new(), r#type: name.to_owned() };
+    let request = GetActorTypeRequest {
+        system: String::new(),
+        r#type: name.to_owned(),
+        ..Default::default()
+    };
     match ActorTypesServiceClient::new(node.clone()).get_actor_type(request).await {
         Ok(_) => Ok(true),
         Err(status) if status.code() == Code::NotFound => Ok(false),

@@ -200,7 +200,11 @@ fn can_be_played(turn: &Turn) -> bool {
 }
 
 async fn type_of(connection: &Connection, turn: &Turn) -> Result<Type, Failure> {
-    let request = GetActorTypeRequest { system: turn.system.clone(), r#type: turn.r#type.clone() };
+    let request = GetActorTypeRequest {
+        system: turn.system.clone(),
+        r#type: turn.r#type.clone(),
+        ..Default::default()
+    };
     let answer = connection.call(connection.types().get_actor_type(request)).await?;
     let found = answer.r#type.unwrap_or_default();
     if found.hosts == 0 {

@@ -104,8 +104,11 @@ impl DescribeArgs {
     /// Shows the type.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let request =
-            GetActorTypeRequest { system: global.system.clone(), r#type: self.actor_type.clone() };
+        let request = GetActorTypeRequest {
+            system: global.system.clone(),
+            r#type: self.actor_type.clone(),
+            ..Default::default()
+        };
         let answer = connection.call(connection.types().get_actor_type(request)).await?;
         let item = answer.r#type.ok_or_else(|| {
             let message = format!("there is no type {} in {}", self.actor_type, global.system);

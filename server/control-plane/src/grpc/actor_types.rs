@@ -99,9 +99,11 @@ impl ActorTypes {
             node_id: owner.node.0,
             epoch: owner.epoch.0,
         });
+        let is_known = request.known_descriptor_hash == *view.descriptor_hash;
+        let descriptor_set = if is_known { Vec::new() } else { view.descriptor_set.to_vec() };
         Ok(GetActorTypeResponse {
             r#type: Some(self.encode(cluster, view)),
-            descriptor_set: view.descriptor_set.to_vec().into(),
+            descriptor_set: descriptor_set.into(),
             shards: shards.collect(),
         })
     }

@@ -91,7 +91,11 @@ async fn types_are_listed_with_their_activity_on_this_node() {
 #[tokio::test]
 async fn one_type_is_described_with_its_shards_and_descriptors() {
     let get = async |system: &str, name: &str| {
-        let request = GetActorTypeRequest { system: system.into(), r#type: name.into() };
+        let request = GetActorTypeRequest {
+            system: system.into(),
+            r#type: name.into(),
+            ..Default::default()
+        };
         types().get_actor_type(trusted(request)).await.map(|answer| answer.into_inner())
     };
     let cart = get("shop", "Cart").await.expect("answered");

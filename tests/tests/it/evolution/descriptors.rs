@@ -60,7 +60,8 @@ async fn bad_sets_and_reserved_packages_are_refused_and_the_session_goes_on() {
     let twin = Definition { name: "Twin".into(), ..cart.clone() };
     host.register_with("default", vec![cart, twin], sound).await.expect("two types, one service");
     V1.offer(&shell).await.expect("a host without comments");
-    let request = GetActorTypeRequest { system: String::new(), r#type: "Cart".into() };
+    let request =
+        GetActorTypeRequest { system: String::new(), r#type: "Cart".into(), ..Default::default() };
     let found = ActorTypesServiceClient::new(shell.channel().await).get_actor_type(request).await;
     let set = FileDescriptorSet::decode(found.expect("found").into_inner().descriptor_set);
     let info = set.expect("a set").file.into_iter().find_map(|file| file.source_code_info);
@@ -88,4 +89,22 @@ async fn calls_are_answered_while_a_thousand_services_are_registered() {
     }
     registering.await.expect("registered");
     assert_eq!(shell.json(&["types", "list"])["items"].as_array().map(Vec::len), Some(1_001));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn descriptors_are_sent_only_to_a_caller_that_lacks_them() {
+    let shell = Shell::start();
+    V1.offer(&shell).await.expect("registered");
+    let mut types = ActorTypesServiceClient::new(shell.channel().await);
+    let mut known_descriptor_hash = "outdated".to_owned();
+    for is_known in [false, true] {
+        let request = GetActorTypeRequest {
+            system: String::new(),
+            r#type: "Cart".into(),
+            known_descriptor_hash,
+        };
+        let found = types.get_actor_type(request).await.expect("found").into_inner();
+        assert_eq!(found.descriptor_set.is_empty(), is_known);
+        known_descriptor_hash = found.r#type.expect("a type").descriptor_hash;
+    }
 }

@@ -79,7 +79,11 @@ pub(super) async fn registered(global: &Global, other: &Schemas) -> Result<Schem
     let connection = global.connect().await?;
     let mut schemas = Schemas::new();
     for name in other.keys() {
-        let request = GetActorTypeRequest { system: global.system.clone(), r#type: name.clone() };
+        let request = GetActorTypeRequest {
+            system: global.system.clone(),
+            r#type: name.clone(),
+            ..Default::default()
+        };
         let found = match connection.call(connection.types().get_actor_type(request)).await {
             Err(failure) if failure.exit() == Exit::NotFound => {
                 // Report this, because a mistyped system looks the same as a first deployment.

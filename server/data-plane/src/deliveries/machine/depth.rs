@@ -26,7 +26,7 @@ impl OutboxDepth {
         };
         let mut targets: HashMap<&QueueKey, (usize, bool)> = HashMap::new();
         let mut failing = String::new();
-        for queue in deliveries.queues.iter().filter(|queue| queue.key.is_from(place, actor)) {
+        for queue in deliveries.queues.of_source(place, actor) {
             targets.insert(&queue.key, (queue.rows.len(), queue.is_stalled(now)));
             if queue.failures > 0 && failing.is_empty() {
                 failing = queue.key.target_name();

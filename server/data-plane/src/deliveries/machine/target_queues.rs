@@ -1,8 +1,8 @@
 //! Target queues, each of which holds the rows of one source for one target, in order.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use callboard_types::{ActorId, Millis, Tick};
+use callboard_types::{ActorId, Millis, Tick, shard::key_hash};
 use hashbrown::HashMap;
 use slab::Slab;
 
@@ -128,6 +128,8 @@ impl TargetQueue {
 pub(super) struct TargetQueues {
     all: Slab<TargetQueue>,
     by_key: HashMap<QueueKey, usize>,
+    /// The queues of outbox rows, as (shard, hash of the source's key, queue).
+    by_source: BTreeSet<(TypeShard, u64, usize)>,
 }
 
 impl TargetQueues {
@@ -147,6 +149,9 @@ impl TargetQueues {
             has_head_failed: false,
             is_head_replaced: false,
         });
+        if key.stored {
+            self.by_source.insert((key.place, key_hash(&key.source.key), queue));
+        }
         self.by_key.insert(key, queue);
         queue
     }
@@ -161,8 +166,15 @@ impl TargetQueues {
         self.by_key.get(&QueueKey { place, stored: true, source, target }).copied()
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &TargetQueue> {
-        self.all.iter().map(|(_, queue)| queue)
+    /// Iterates over the queues of one actor's outbox rows.
+    pub(super) fn of_source(
+        &self,
+        place: TypeShard,
+        actor: &str,
+    ) -> impl Iterator<Item = &TargetQueue> {
+        let hash = key_hash(actor);
+        let found = self.by_source.range((place, hash, 0)..=(place, hash, usize::MAX));
+        found.map(|(.., queue)| &self.all[*queue]).filter(move |it| it.key.is_from(place, actor))
     }
 
     /// Removes all outbox rows except the head from the stalled queues, and returns them.
@@ -182,17 +194,16 @@ impl TargetQueues {
         &mut self.all[queue]
     }
 
-    pub(super) fn remove(&mut self, queue: usize) -> TargetQueue {
-        let queue = self.all.remove(queue);
+    pub(super) fn remove(&mut self, index: usize) -> TargetQueue {
+        let queue = self.all.remove(index);
+        self.by_source.remove(&(queue.key.place, key_hash(&queue.key.source.key), index));
         self.by_key.remove(&queue.key);
         queue
     }
 
     /// Returns the queues of a shard's outbox rows.
     pub(super) fn of_shard(&self, place: TypeShard) -> Vec<usize> {
-        let of = |(at, queue): (usize, &TargetQueue)| {
-            (queue.key.place == place && queue.key.stored).then_some(at)
-        };
-        self.all.iter().filter_map(of).collect()
+        let found = self.by_source.range((place, 0, 0)..=(place, u64::MAX, usize::MAX));
+        found.map(|(.., queue)| *queue).collect()
     }
 }

@@ -58,3 +58,13 @@ fn a_host_of_another_type_does_not_use_up_the_attempts_of_a_failed_action() {
         assert_eq!(stage.sent().len(), attempts, "{hosted}");
     }
 }
+
+#[test]
+fn the_depth_covers_only_the_actors_own_remaining_queues() {
+    let mut stage = Fixture::new();
+    stage.fresh("a", Some(1), vec![call("x", "1"), call("y", "2"), call("y", "3")]);
+    stage.fresh("b", Some(4), vec![call("x", "4")]);
+    let (ticket, _) = stage.sent()[0];
+    stage.answer(ticket, &ok());
+    assert_eq!(OutboxDepth::of(&stage.machine, SHARD, "a", stage.now.tick).moving, [2]);
+}
