@@ -6,6 +6,7 @@
 //! committed state.
 
 mod down_nodes;
+mod held_types;
 mod voters;
 
 use std::{
@@ -35,6 +36,7 @@ use crate::{
     raft::types::LeaderId,
 };
 use down_nodes::DownNodes;
+use held_types::HeldTypes;
 use voters::{Change, DesiredNode, Group};
 
 /// The interval between checks while there is work to do. A change of the cluster view also triggers a check.
@@ -67,6 +69,7 @@ pub(crate) struct LeaderReconciler {
     proposer: Proposer,
     roll: RenewalRegistry,
     absences: DownNodes,
+    held_types: HeldTypes,
     /// The most recently processed cluster view.
     last_view: Arc<ClusterView>,
     membership: TaskSlot,
@@ -125,6 +128,7 @@ impl LeaderReconciler {
             proposer,
             roll,
             absences: DownNodes::default(),
+            held_types: HeldTypes::default(),
             last_view: Arc::default(),
             membership: TaskSlot::default(),
             commands: TaskSlot::default(),
@@ -234,15 +238,22 @@ impl LeaderReconciler {
             }
             state.clone()
         };
+        let up = state.machine.members().filter(|(_, member)| member.state() == NodeState::Up);
+        let up = up.map(|(id, _)| id).collect();
+        let held = self.held_types.update(state.machine.eligibility(), &up, now);
         self.placement.not_before = now.plus_millis(PLAN_PAUSE_MILLIS);
         let (proposer, settled) = (self.proposer.clone(), Arc::clone(&self.settled));
         let work = async move {
             let version = state.version;
             let planned =
                 tokio::task::spawn_blocking(move || planner::plan(&state.machine, MOVES_AT_A_TIME));
-            let moves = planned.await.unwrap_or_default();
+            let mut moves = planned.await.unwrap_or_default();
             if moves.is_empty() {
                 settled.store(version, Ordering::Release);
+                return Ok(());
+            }
+            moves.retain(|it| !held.contains(&it.type_id));
+            if moves.is_empty() {
                 return Ok(());
             }
             metrics::moves_planned(moves.len());
