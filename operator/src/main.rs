@@ -1,3 +1,106 @@
-//! The Kubernetes operator.
+//! The Kubernetes operator. It manages nodes through their public API; see README.md for a map of the code.
 
-fn main() {}
+mod activator;
+mod clock;
+mod cluster;
+mod context;
+mod controller;
+mod host;
+mod kubernetes;
+mod leader;
+mod names;
+mod options;
+mod problem;
+mod resources;
+mod system;
+mod telemetry;
+mod template;
+
+use std::{
+    io::{IsTerminal, Write},
+    process::ExitCode,
+    sync::Arc,
+};
+
+use clap::Parser;
+use futures::future::join_all;
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+};
+
+use self::{
+    leader::Election,
+    options::{Command, Options},
+    telemetry::Telemetry,
+};
+
+type Outcome = Result<(), Box<dyn std::error::Error>>;
+
+// The default of one thread per core would waste memory on large machines.
+#[tokio::main(worker_threads = 2)]
+async fn main() -> ExitCode {
+    let options = Options::parse();
+    let log = tracing_subscriber::fmt()
+        .with_env_filter(format!("error,{}", options.log))
+        .with_writer(std::io::stderr);
+    if options.log_format == "json" {
+        log.json().init();
+    } else {
+        log.with_ansi(std::io::stderr().is_terminal()).init();
+    }
+    let outcome = match options.command {
+        Some(Command::Crds) => print_definitions(),
+        None => Box::pin(run(Arc::new(options))).await,
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tracing::error!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn print_definitions() -> Outcome {
+    for definition in resources::definitions() {
+        write!(std::io::stdout(), "---\n{}", serde_saphyr::to_string(&definition)?)?;
+    }
+    Ok(())
+}
+
+async fn run(options: Arc<Options>) -> Outcome {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let listener = TcpListener::bind(options.admin_listen)
+        .await
+        .map_err(|error| format!("cannot listen on {}: {error}", options.admin_listen))?;
+    let mut config = kube::Config::infer().await?;
+    // A refused eviction must be decided again from a new observation, instead of being repeated.
+    config.default_retry = false;
+    let client = kube::Client::try_from(config)?;
+    let telemetry = Arc::new(Telemetry::new()?);
+    let mut election = Election::new(client.clone(), options.identity());
+
+    let lead = async {
+        election.acquire(|| telemetry.set_ready()).await;
+        tracing::info!("elected as the leader");
+        telemetry.leader.set(1);
+        let controllers = options.scopes().into_iter().map(|namespace| {
+            controller::run(client.clone(), namespace, Arc::clone(&options), Arc::clone(&telemetry))
+        });
+        tokio::select! {
+            () = election.hold() => "could not renew the leader's Lease; exiting so that another replica takes over",
+            _ = join_all(controllers) => "the controllers stopped",
+        }
+    };
+    // Every step can be repeated by the next leader, so there is nothing to drain.
+    tokio::select! {
+        cause = Box::pin(lead) => return Err(cause.into()),
+        result = Arc::clone(&telemetry).serve(listener) => result?,
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    election.release().await;
+    Ok(())
+}

@@ -35,9 +35,15 @@ pub type Channel = InterceptedService<transport::Channel, Authorization>;
 pub struct Connection {
     servers: String,
     token: Option<Arc<dyn Fn() -> String + Send + Sync>>,
-    ca: Option<PathBuf>,
+    ca: Option<Ca>,
     cert: Option<PathBuf>,
     cert_key: Option<PathBuf>,
+}
+
+#[derive(Clone)]
+enum Ca {
+    File(PathBuf),
+    Pem(String),
 }
 
 impl Connection {
@@ -49,7 +55,7 @@ impl Connection {
     /// Reads `CALLBOARD_SERVER`, `CALLBOARD_TOKEN`, `CALLBOARD_CA`, `CALLBOARD_CERT` and `CALLBOARD_CERT_KEY`.
     pub fn from_env() -> Self {
         let connection = Self {
-            ca: variable("CALLBOARD_CA").map(Into::into),
+            ca: variable("CALLBOARD_CA").map(|path| Ca::File(path.into())),
             cert: variable("CALLBOARD_CERT").map(Into::into),
             cert_key: variable("CALLBOARD_CERT_KEY").map(Into::into),
             ..Self::new(variable("CALLBOARD_SERVER").unwrap_or_default())
@@ -80,7 +86,12 @@ impl Connection {
 
     /// Trusts the certificates in this PEM file instead of the system's.
     pub fn ca(self, path: impl Into<PathBuf>) -> Self {
-        Self { ca: Some(path.into()), ..self }
+        Self { ca: Some(Ca::File(path.into())), ..self }
+    }
+
+    /// Trusts the certificates in this PEM text instead of the system's.
+    pub fn ca_pem(self, pem: impl Into<String>) -> Self {
+        Self { ca: Some(Ca::Pem(pem.into())), ..self }
     }
 
     /// Authenticates with a client certificate. The PEM files are read again for each new connection.
@@ -91,7 +102,10 @@ impl Connection {
     fn load_tls(&self) -> Result<ClientTlsConfig> {
         let config = ClientTlsConfig::new().timeout(CONNECT_TIMEOUT);
         let config = match &self.ca {
-            Some(ca) => config.ca_certificate(Certificate::from_pem(read_pem(ca, "CERTIFICATE")?)),
+            Some(Ca::Pem(pem)) => config.ca_certificate(Certificate::from_pem(pem)),
+            Some(Ca::File(ca)) => {
+                config.ca_certificate(Certificate::from_pem(read_pem(ca, "CERTIFICATE")?))
+            }
             None => config.with_native_roots(),
         };
         match (&self.cert, &self.cert_key) {
@@ -144,7 +158,8 @@ impl Dialer {
         if servers.is_empty() {
             servers.push((DEFAULT_SERVER.to_owned(), None));
         }
-        let has_files = [&settings.ca, &settings.cert, &settings.cert_key] != [&None; 3];
+        let has_files =
+            settings.ca.is_some() || settings.cert.is_some() || settings.cert_key.is_some();
         let uses_tls = servers[0].1.unwrap_or(has_files);
         let tls = uses_tls.then(|| settings.load_tls()).transpose()?.map(Mutex::new);
         let mut dialer = Self { settings, addresses: Vec::new(), plaintext: Vec::new(), tls };

@@ -1,0 +1,109 @@
+//! Keeps the cluster's schedules in line with the Activators.
+
+use callboard::proto::control::v1::{
+    CreateScheduleRequest, DeleteScheduleRequest, GetScheduleRequest, ListSchedulesRequest,
+    ListSystemsRequest, PauseScheduleRequest, ResumeScheduleRequest, Schedule, ScheduleSpec,
+    schedules_service_client::SchedulesServiceClient as Schedules,
+    systems_service_client::SystemsServiceClient,
+};
+
+use super::model::{HASH_ENTRY, SCHEDULE_PREFIX};
+use crate::{
+    cluster::{Cluster, or_missing},
+    problem::{Problem, Result},
+};
+
+pub(super) async fn apply(cluster: &Cluster, schedules: &[CreateScheduleRequest]) -> Result<()> {
+    let mut results = Vec::new();
+    for wanted in schedules {
+        let result = apply_one(cluster, wanted).await;
+        results.push(result.map_err(|problem| problem.about(&format!("schedule {}", wanted.name))));
+    }
+    results.into_iter().collect()
+}
+
+async fn apply_one(cluster: &Cluster, wanted: &CreateScheduleRequest) -> Result<()> {
+    let (system, name) = (wanted.system.clone(), wanted.name.clone());
+    let request = GetScheduleRequest { system: system.clone(), name: name.clone() };
+    let live = cluster.rpc(request, |channel, request| async {
+        Schedules::new(channel).get_schedule(request).await
+    });
+    let mut live = or_missing(live.await)?.schedule.unwrap_or_default();
+    if declaration(live.spec.as_ref()) != declaration(wanted.spec.as_ref()) {
+        let request =
+            CreateScheduleRequest { request_id: callboard::raw::request_id(), ..wanted.clone() };
+        let created = cluster.rpc(request, |channel, request| async {
+            Schedules::new(channel).create_schedule(request).await
+        });
+        live = created.await?.schedule.unwrap_or_default();
+    }
+    if wanted.paused && !live.paused {
+        let request = PauseScheduleRequest { system, name };
+        cluster
+            .rpc(request, |channel, request| async {
+                Schedules::new(channel).pause_schedule(request).await
+            })
+            .await?;
+    } else if live.paused && !wanted.paused {
+        let request = ResumeScheduleRequest { system, name };
+        cluster
+            .rpc(request, |channel, request| async {
+                Schedules::new(channel).resume_schedule(request).await
+            })
+            .await?;
+    }
+    if wanted.paused || live.last_error.is_empty() {
+        return Ok(());
+    }
+    Err(Problem::new("LastRunFailed", live.last_error))
+}
+
+fn declaration(spec: Option<&ScheduleSpec>) -> Option<&String> {
+    spec?.metadata.get(HASH_ENTRY)
+}
+
+/// Deletes each of the operator's schedules for which `keep`, given the name of its Activator, returns false.
+pub(super) async fn retain(
+    cluster: &Cluster,
+    keep: impl Fn(&str, &Schedule) -> bool,
+) -> Result<()> {
+    let systems = cluster.rpc(ListSystemsRequest {}, |channel, request| async move {
+        SystemsServiceClient::new(channel).list_systems(request).await
+    });
+    for system in systems.await?.systems {
+        let mut request = ListSchedulesRequest {
+            system: system.name,
+            name_prefix: SCHEDULE_PREFIX.into(),
+            ..Default::default()
+        };
+        loop {
+            let page = cluster
+                .rpc(request.clone(), |channel, request| async {
+                    Schedules::new(channel).list_schedules(request).await
+                })
+                .await?;
+            for live in page.schedules {
+                let activator = live.name.split(':').nth(1).unwrap_or_default();
+                if declaration(live.spec.as_ref()).is_some() && !keep(activator, &live) {
+                    delete(cluster, live).await?;
+                }
+            }
+            if page.next_page_token.is_empty() {
+                break;
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
+    Ok(())
+}
+
+async fn delete(cluster: &Cluster, Schedule { system, name, .. }: Schedule) -> Result<()> {
+    tracing::info!(system, name, "deleting a schedule that no Activator declares");
+    let request = DeleteScheduleRequest { system, name, request_id: callboard::raw::request_id() };
+    cluster
+        .rpc(request, |channel, request| async {
+            Schedules::new(channel).delete_schedule(request).await
+        })
+        .await?;
+    Ok(())
+}

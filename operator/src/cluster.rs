@@ -1,0 +1,193 @@
+//! The connections to the nodes of each ActorSystem, and the polling of their demand.
+
+pub(crate) mod keys;
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use callboard::{
+    ClientOptions, Code, Connection, Transport,
+    proto::control::v1::{
+        GetDemandRequest, GetDemandResponse, demand_service_client::DemandServiceClient,
+    },
+    raw::{Channel, Client},
+};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tonic::{Response, Status};
+
+use crate::{
+    context::Key,
+    kubernetes::secret::Secret,
+    names::Addresses,
+    problem::{Problem, Result},
+};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// This interval is the largest part of the operator's delay in starting a host.
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// How many polls an unchanged kind of error keeps its message.
+const ERROR_REFRESH_POLLS: u64 = 10;
+const DEMAND_BYTES_MAX: usize = 64 << 20;
+
+/// The last result of polling, or `None` before the first.
+pub(crate) type Sample = Option<Result<Arc<GetDemandResponse>>>;
+
+#[derive(Default)]
+pub(crate) struct Clusters(Mutex<HashMap<Key, Arc<Cluster>>>);
+
+impl Clusters {
+    pub(crate) fn get(&self, key: &Key) -> Option<Arc<Cluster>> {
+        self.0.lock().get(key).cloned()
+    }
+
+    /// Creates or updates a connection with the nodes' Secret. Also returns whether the CA has changed.
+    pub(crate) fn connect(
+        &self,
+        key: Key,
+        addresses: &Addresses,
+        secret: &Secret,
+    ) -> Result<(Arc<Cluster>, bool)> {
+        let ca = secret.require("ca.crt")?;
+        let tokens =
+            [secret.require("adminKey")?].into_iter().chain(secret.get("previousAdminKey"));
+        let tokens: Vec<String> = tokens.map(str::to_owned).collect();
+        let cluster = Arc::clone(self.0.lock().entry(key).or_insert_with(|| {
+            let link =
+                Mutex::new(Link { ca: ca.to_owned(), tokens: tokens.clone(), ..Link::default() });
+            let cluster =
+                Arc::new(Cluster { url: addresses.url(), link, samples: watch::Sender::new(None) });
+            tokio::spawn(poll(Arc::downgrade(&cluster)));
+            cluster
+        }));
+        let mut link = cluster.link.lock();
+        let has_new_ca = link.ca != ca;
+        if has_new_ca || link.tokens != tokens {
+            *link = Link { ca: ca.to_owned(), tokens, ..Link::default() };
+        }
+        drop(link);
+        Ok((cluster, has_new_ca))
+    }
+
+    pub(crate) fn forget(&self, key: &Key) {
+        self.0.lock().remove(key);
+    }
+}
+
+pub(crate) struct Cluster {
+    pub(crate) url: String,
+    link: Mutex<Link>,
+    samples: watch::Sender<Sample>,
+}
+
+#[derive(Default)]
+struct Link {
+    ca: String,
+    /// The admin keys. There are two during a rotation, and each node accepts one of them.
+    tokens: Vec<String>,
+    /// The key to try first.
+    preferred: Arc<AtomicUsize>,
+    client: Option<Client>,
+}
+
+impl Cluster {
+    pub(crate) fn ca(&self) -> String {
+        format!("{}\n", self.link.lock().ca)
+    }
+
+    pub(crate) fn samples(&self) -> watch::Receiver<Sample> {
+        self.samples.subscribe()
+    }
+
+    /// Returns the last demand. Callers use its error to avoid waiting for nodes that are known to be unreachable.
+    pub(crate) async fn demand(&self) -> Result<Arc<GetDemandResponse>> {
+        let sample = self.samples().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+        sample
+            .unwrap_or_else(|| Err(Problem::new("NodesUnreachable", "the ActorSystem was deleted")))
+    }
+
+    /// Calls a method of a generated gRPC client.
+    pub(crate) async fn rpc<Q: Clone, T, F>(
+        &self,
+        request: Q,
+        send: impl Fn(Channel, Q) -> F,
+    ) -> callboard::Result<T>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let mut has_retried = false;
+        loop {
+            let (client, index) = self.client()?;
+            let result = Box::pin(client.rpc(request.clone(), &send)).await;
+            let mut link = self.link.lock();
+            match result.as_ref().map_err(callboard::Error::code) {
+                Err(Code::Unauthenticated) if !has_retried => {
+                    link.preferred.store(index + 1, Ordering::Relaxed);
+                    has_retried = true;
+                    continue;
+                }
+                // The connection may lead to a Pod that has vanished without closing it.
+                Err(Code::DeadlineExceeded | Code::Unavailable) => link.client = None,
+                _ => {}
+            }
+            return result;
+        }
+    }
+
+    /// Returns a client, and the index of the admin key that it uses.
+    fn client(&self) -> callboard::Result<(Client, usize)> {
+        let mut link = self.link.lock();
+        let index = link.preferred.load(Ordering::Relaxed);
+        if let Some(client) = &link.client {
+            return Ok((client.clone(), index));
+        }
+        // Switching the key must keep the connection, because a new one may lead to a node with the other key.
+        let (tokens, preferred) = (link.tokens.clone(), Arc::clone(&link.preferred));
+        let token = move || tokens[preferred.load(Ordering::Relaxed) % tokens.len()].clone();
+        let connection = Connection::new(&self.url).ca_pem(&link.ca).token_provider(token);
+        let options =
+            ClientOptions { connection, transport: Transport::Unary, timeout: REQUEST_TIMEOUT };
+        Ok((link.client.insert(Client::new(options)?).clone(), index))
+    }
+}
+
+/// Turns the error for a missing type, system or schedule into an empty response.
+pub(crate) fn or_missing<T: Default>(result: callboard::Result<T>) -> Result<T> {
+    match result {
+        Err(error) if error.code() == Code::NotFound => Ok(T::default()),
+        result => Ok(result?),
+    }
+}
+
+async fn poll(cluster: Weak<Cluster>) {
+    let mut polls = 0_u64;
+    while let Some(cluster) = cluster.upgrade() {
+        let demand = cluster.rpc(GetDemandRequest {}, |channel, request| async move {
+            DemandServiceClient::new(channel)
+                .max_decoding_message_size(DEMAND_BYTES_MAX)
+                .get_demand(request)
+                .await
+        });
+        let sample = demand.await.map(Arc::new).map_err(|error| match error.code() {
+            Code::Unimplemented => {
+                Problem::new("NodesTooOld", "the operator needs nodes of version 0.1.0 or later")
+            }
+            _ => Problem::from(error),
+        });
+        // The wording of an error can vary between attempts, and each new message would rewrite every status.
+        cluster.samples.send_modify(|last| match (&*last, &sample) {
+            (Some(Err(old)), Err(new))
+                if old.reason == new.reason && !polls.is_multiple_of(ERROR_REFRESH_POLLS) => {}
+            _ => *last = Some(sample),
+        });
+        polls += 1;
+        drop(cluster);
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,184 @@
+//! The API keys that the operator creates for hosts, connectors and clients.
+//!
+//! A key is named `k8s.SECRET.TIME`. A key is never changed: new permissions mean a new key, and the old one is revoked
+//! when no Pod uses it any more.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use callboard::proto::control::v1::{
+    CreateApiKeyRequest, ListApiKeysRequest, RevokeApiKeyRequest, Role, Rule,
+    access_service_client::AccessServiceClient,
+};
+use serde_json::{Value, json};
+
+use super::Cluster;
+use crate::{
+    clock::{self, Time},
+    kubernetes::secret::{Retention, Secret, Secrets},
+    names::{KEY_ANNOTATION, SECRETS_ANNOTATION, hash, random_secret},
+    problem::Result,
+    template::{secret_variable, variable},
+};
+
+const PREFIX: &str = "k8s.";
+/// How long a new key may be missing from a node's view, or its owner from the operator's cache.
+const PROPAGATION: Duration = Duration::from_secs(10);
+const MOUNT_PATH: &str = "/var/run/callboard";
+
+pub(crate) fn rule(role: Role, system: &str, actor_type: &str) -> Rule {
+    Rule {
+        role: role.into(),
+        system: system.trim().into(),
+        r#type: actor_type.trim().into(),
+        ..Rule::default()
+    }
+}
+
+/// The Secret with a key, and the parts of a Pod template that use it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Credentials {
+    pub(crate) secret: String,
+    pub(crate) key: String,
+    pub(crate) url: String,
+    pub(crate) ca_hash: String,
+}
+
+impl Credentials {
+    pub(crate) fn annotations(&self) -> Value {
+        json!({KEY_ANNOTATION: self.key, SECRETS_ANNOTATION: self.ca_hash})
+    }
+
+    pub(crate) fn variables(&self) -> Vec<Value> {
+        vec![
+            variable("CALLBOARD_SERVER", &self.url),
+            variable("CALLBOARD_CA", &format!("{MOUNT_PATH}/ca.crt")),
+            secret_variable("CALLBOARD_TOKEN", &self.secret, "token"),
+        ]
+    }
+
+    pub(crate) fn volume(&self) -> Value {
+        json!({"name": "callboard", "secret": {"secretName": self.secret, "items": [{"key": "ca.crt", "path": "ca.crt"}]}})
+    }
+
+    pub(crate) fn mount() -> Value {
+        json!({"name": "callboard", "mountPath": MOUNT_PATH, "readOnly": true})
+    }
+}
+
+/// Makes sure that a Secret holds a valid key with these rules. An existing key is trusted while the nodes are down.
+pub(crate) async fn ensure(
+    cluster: &Cluster,
+    secrets: &Secrets<'_>,
+    (suffix, retention): (&str, Retention),
+    rules: &[Rule],
+) -> Result<Credentials> {
+    let grants: Vec<_> = rules.iter().map(|rule| (rule.role, &rule.system, &rule.r#type)).collect();
+    let (grants, ca) = (&hash(&json!([cluster.url, grants])), &cluster.ca());
+    let update = |mut secret: Secret| async move {
+        let key = secret.get("keyName").unwrap_or_default();
+        if secret.get("token").is_none()
+            || secret.get("rulesHash") != Some(grants)
+            || is_revoked(cluster, key).await
+        {
+            cluster.demand().await?;
+            let name = format!("{PREFIX}{}.{}", secret.name, clock::now().as_millis());
+            let request =
+                CreateApiKeyRequest { name: name.clone(), lasts_ms: 0, rules: rules.to_vec() };
+            let created = cluster
+                .rpc(request, |channel, request| async {
+                    AccessServiceClient::new(channel).create_api_key(request).await
+                })
+                .await?;
+            secret.set("token", &created.secret);
+            secret.set("keyName", &name);
+            secret.set("rulesHash", grants);
+        }
+        if suffix == "host" && secret.get("endpointSecret").is_none() {
+            secret.set("endpointSecret", &random_secret());
+        }
+        secret.set("server", &cluster.url);
+        secret.set("ca.crt", ca);
+        Ok(secret)
+    };
+    let secret = secrets.update(suffix, retention, update).await?;
+    let key = secret.require("keyName")?.to_owned();
+    Ok(Credentials {
+        secret: secret.name,
+        key,
+        url: cluster.url.clone(),
+        ca_hash: hash(&json!(ca)),
+    })
+}
+
+async fn is_revoked(cluster: &Cluster, key: &str) -> bool {
+    parse(key).is_none_or(|(_, created)| clock::now() > created + PROPAGATION)
+        && cluster.demand().await.is_ok()
+        && list(cluster).await.is_ok_and(|keys| !keys.contains(key))
+}
+
+/// Revokes the operator's keys, except those in use and the newest key of each of these Secrets.
+pub(crate) async fn revoke_unused(
+    cluster: &Cluster,
+    secrets: &BTreeSet<String>,
+    in_use: &BTreeSet<String>,
+) -> Result<()> {
+    for name in unused(&list(cluster).await?, secrets, in_use, clock::now()) {
+        tracing::info!(name, "revoking an API key that is no longer used");
+        let request = RevokeApiKeyRequest { name };
+        cluster
+            .rpc(request, |channel, request| async {
+                AccessServiceClient::new(channel).revoke_api_key(request).await
+            })
+            .await?;
+    }
+    Ok(())
+}
+
+fn unused(
+    keys: &BTreeSet<String>,
+    secrets: &BTreeSet<String>,
+    in_use: &BTreeSet<String>,
+    now: Time,
+) -> Vec<String> {
+    let ours: Vec<_> = keys.iter().filter_map(|key| Some((key, parse(key)?))).collect();
+    let unused = ours.iter().filter(|(key, (secret, created))| {
+        let is_replaced = || ours.iter().any(|(_, other)| other.0 == *secret && other.1 > *created);
+        !in_use.contains(*key)
+            && now > *created + PROPAGATION
+            && (!secrets.contains(*secret) || is_replaced())
+    });
+    unused.map(|(key, _)| (*key).clone()).collect()
+}
+
+/// Returns the Secret and the creation time of one of the operator's keys.
+fn parse(key: &str) -> Option<(&str, Time)> {
+    let (secret, millis) =
+        key.strip_prefix(PREFIX)?.split_once('.').filter(|(_, millis)| millis.len() == 13)?;
+    Some((secret, Time::from_millis(millis.parse().ok()?)))
+}
+
+async fn list(cluster: &Cluster) -> Result<BTreeSet<String>> {
+    let listed = cluster
+        .rpc(ListApiKeysRequest {}, |channel, request| async move {
+            AccessServiceClient::new(channel).list_api_keys(request).await
+        })
+        .await?;
+    Ok(listed.keys.into_iter().map(|key| key.name).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_replaced_and_orphaned_keys_of_the_operator_are_revoked() {
+        let set = |names: &[&str]| names.iter().map(ToString::to_string).collect::<BTreeSet<_>>();
+        let (replaced, draining) = ("k8s.cart-host.1800000000001", "k8s.cart-host.1800000000002");
+        let (newest, orphan) = ("k8s.cart-host.1800000000003", "k8s.gone-host.1800000000000");
+        let just_created = "k8s.new-host.1800000099000";
+        let keys = set(&[replaced, draining, newest, orphan, just_created, "web", "k8s.web.2"]);
+        let revoked =
+            unused(&keys, &set(&["cart-host"]), &set(&[draining]), Time::from_secs(1_800_000_100));
+        assert_eq!(revoked, [replaced, orphan]);
+    }
+}

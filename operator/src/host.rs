@@ -1,0 +1,148 @@
+//! Reconciles an ActorHost.
+
+mod machine_rollout;
+mod machine_scaling;
+mod machine_usage;
+mod model;
+mod monitor;
+mod objects;
+mod plan;
+mod pods;
+mod weights;
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use kube::{ResourceExt, runtime::events::EventType};
+use parking_lot::Mutex;
+use serde_json::json;
+
+pub(crate) use self::model::system_name;
+use self::{
+    model::Model,
+    monitor::Monitor,
+    objects::{COMPONENT, Environment},
+    plan::{Observed, Plan},
+};
+use crate::{
+    clock,
+    cluster::{Cluster, keys},
+    context::{Key, Pass, Reconciler, key},
+    kubernetes::{
+        kind::Kind,
+        pod::{self, Pod},
+        secret::Retention,
+    },
+    names::POOL_LABEL,
+    problem::Result,
+    resources::{
+        conditions::Conditions,
+        host::{HostSpec, HostStatus},
+    },
+};
+
+#[derive(Default)]
+pub(crate) struct Hosts(Mutex<HashMap<Key, Arc<Monitor>>>);
+
+impl Hosts {
+    pub(crate) fn forget(&self, key: &Key) {
+        self.0.lock().remove(key);
+    }
+
+    fn monitor(&self, pass: &Pass<'_, HostStatus>, cluster: &Cluster) -> Arc<Monitor> {
+        let (key, mut monitors) = (key(pass.object), self.0.lock());
+        if let Some(monitor) = monitors.get(&key).filter(|it| it.watches(cluster)) {
+            return Arc::clone(monitor);
+        }
+        let monitor =
+            Arc::new(Monitor::start(cluster, Arc::clone(&pass.cx.host_queue), key.clone()));
+        // The ActorHost may have been deleted during this reconciliation.
+        if pass.cx.kubernetes.cache.get(Kind::ActorHost, &key.0, &key.1).is_some() {
+            monitors.insert(key, Arc::clone(&monitor));
+        }
+        monitor
+    }
+}
+
+impl Reconciler for Hosts {
+    const KIND: Kind = Kind::ActorHost;
+    const RESYNC: Duration = Duration::from_secs(30);
+    type Spec = HostSpec;
+    type Status = HostStatus;
+
+    fn conditions(status: &mut HostStatus) -> &mut Conditions {
+        &mut status.conditions
+    }
+
+    async fn reconcile(&self, spec: &HostSpec, pass: &mut Pass<'_, HostStatus>) -> Result<()> {
+        let Pass { cx, owner, object, .. } = *pass;
+        let kubernetes = &cx.kubernetes;
+        let pods: Vec<Pod> = kubernetes
+            .cache
+            .of(Kind::Pod, owner, COMPONENT)
+            .iter()
+            .map(|it| Pod::from(&**it))
+            .collect();
+        let has_ready_pod = plan::count_pods(owner, &pods, &mut pass.status);
+        pass.findings.is_available = Some(has_ready_pod);
+        pass.findings.ignored = model::ignored_fields(spec, object.annotations());
+        let model = Model::new(object, spec)?;
+
+        pass.findings.is_available = Some(false);
+        let (cluster, system) = cx.system(owner, &model.system).await?;
+        let demand = cluster.demand().await;
+        pass.findings.is_available = Some(has_ready_pod && demand.is_ok());
+        let credentials = keys::ensure(
+            &cluster,
+            &cx.secrets(owner),
+            (COMPONENT, Retention::Delete),
+            &model.rules,
+        )
+        .await?;
+
+        let deployments = kubernetes.cache.of(Kind::Deployment, owner, COMPONENT);
+        let sizes = deployments.iter().filter_map(|it| {
+            Some((
+                it.labels().get(POOL_LABEL)?.clone(),
+                it.data["replicas"].as_u64()?.try_into().ok()?,
+            ))
+        });
+        let observed = Observed { pods: &pods, sizes: sizes.collect(), now: clock::now() };
+        let plan = self
+            .monitor(pass, &cluster)
+            .with(|usage, demand| Plan::new(&model, &pass.status, &observed, usage, demand))?;
+        let previous = pass.status.rollout.clone();
+        plan.record(&mut pass.status);
+        pass.findings.is_available =
+            Some((has_ready_pod || plan.starts_on_demand()) && demand.is_ok());
+        if previous.is_some() && previous != pass.status.rollout {
+            // A decision is stored before it takes effect, so that the next leader cannot decide differently.
+            kubernetes.write_status(Kind::ActorHost, owner, json!(pass.status)).await?;
+            kubernetes
+                .event(
+                    owner,
+                    EventType::Normal,
+                    "Rollout",
+                    &machine_rollout::describe(&plan.rollout),
+                )
+                .await;
+        }
+
+        // A canary must have its weight before its first Pod connects, or it would receive its full share of the turns.
+        let weighted = match &demand {
+            Ok(_) => weights::apply(&cluster, &owner.name, &plan).await,
+            Err(problem) => Err(problem.clone().about(&format!("ActorSystem {}", model.system))),
+        };
+        if plan.rollout.canary.as_ref().is_some_and(|canary| canary.step == 0 && !canary.started) {
+            weighted.clone()?;
+        }
+        pods::update(kubernetes, owner, &plan).await?;
+        let image = system.data["status"]["image"].as_str().unwrap_or(&cx.options.image);
+        let objects =
+            Environment { owner, model: &model, credentials: &credentials, image }.objects(&plan);
+        let applied = kubernetes.sync(owner, COMPONENT, &objects).await?;
+        let deployments = applied.iter().take(plan.pools.len()).map(|it| pod::deployed(it).err());
+        let problems =
+            [weighted.err(), plan.problem(&observed)].into_iter().chain(deployments).flatten();
+        problems.min_by_key(|problem| problem.is_progress).map_or(Ok(()), Err)
+    }
+}

@@ -1,0 +1,229 @@
+//! Follows one ActorHost through the samples of demand: which Pods are registered, how busy they are, and what fails.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    time::Duration,
+};
+
+use callboard::proto::control::v1::{GetDemandResponse, SessionLoad};
+
+use super::{
+    machine_rollout::Turns,
+    machine_scaling::{Autoscaler, Load, Policy},
+};
+use crate::{clock::Time, resources::host::Canary};
+
+pub(super) const MAIN_POOL: &str = "main";
+pub(super) const CANARY_POOL: &str = "canary";
+/// How long a Pod may lack some or all of its sessions before its readiness follows. Nodes restart within this time.
+const SESSION_GRACE: Duration = Duration::from_secs(10);
+/// A Pod whose turns are shorter than this can be drained quickly, and does not count as busy.
+const LONG_TURN_MS: u64 = 2_000;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct PodUsage {
+    pub(super) ip: String,
+    pub(super) pool: String,
+    pub(super) version: String,
+    pub(super) is_registered: bool,
+    /// Since when the sessions have contradicted `is_registered`.
+    pub(super) contradicted_since: Option<Time>,
+    /// The sessions that have registered types and are not draining.
+    pub(super) sessions: Vec<SessionLoad>,
+}
+
+impl PodUsage {
+    pub(super) fn longest_turn_ms(&self) -> u64 {
+        self.sessions.iter().map(|it| it.longest_turn_ms).max().unwrap_or(0)
+    }
+
+    /// Older SDKs send no name. The address alone is not enough, because a service mesh hides it.
+    fn owns(&self, name: &str, session: &SessionLoad) -> bool {
+        if !session.name.is_empty() {
+            return session.name == name;
+        }
+        session
+            .remote_address
+            .parse::<SocketAddr>()
+            .is_ok_and(|it| self.ip.parse() == Ok(it.ip().to_canonical()))
+    }
+
+    fn update_registration(&mut self, demand: &GetDemandResponse, now: Time) {
+        let has_any = !self.sessions.is_empty();
+        let has_all = has_any
+            && demand.nodes.iter().all(|node| self.sessions.iter().any(|it| it.node_id == *node));
+        let since = *self.contradicted_since.get_or_insert(now);
+        if has_all || has_any == self.is_registered || now.saturating_sub(since) >= SESSION_GRACE {
+            (self.is_registered, self.contradicted_since) = (has_any, None);
+        }
+    }
+}
+
+/// A pool that scales with the demand for these types.
+#[derive(Clone, Debug)]
+pub(super) struct PoolUsage {
+    pub(super) types: BTreeSet<String>,
+    pub(super) policy: Policy,
+    pub(super) autoscaler: Autoscaler,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Usage {
+    pub(super) pods: BTreeMap<String, PodUsage>,
+    pub(super) pools: BTreeMap<String, PoolUsage>,
+    /// The last counters of each session, by node, session and host process.
+    counters: BTreeMap<(u64, u64, String), Turns>,
+    /// The canary, and since when the nodes have answered while it was in this state.
+    trial: Option<(Canary, Time)>,
+    /// The turns of the main Pods and of the canary since the canary began.
+    pub(super) turns: (Turns, Turns),
+    pub(super) is_reachable: bool,
+}
+
+impl Usage {
+    /// Sets the canary to observe. Returns for how long it has been observed in this state.
+    pub(super) fn follow(&mut self, canary: Option<&Canary>, now: Time) -> Option<Duration> {
+        let known = self.trial.as_ref().map(|(canary, _)| canary);
+        if known.map(|it| &it.version) != canary.map(|it| &it.version) {
+            self.turns = Default::default();
+        }
+        if known != canary {
+            self.trial = canary.map(|canary| (canary.clone(), now));
+        }
+        self.trial
+            .as_ref()
+            .filter(|_| self.is_reachable)
+            .map(|(_, since)| now.saturating_sub(*since))
+    }
+
+    /// Takes a sample, or `None` if the nodes did not answer. Returns true if the ActorHost must be reconciled.
+    pub(super) fn observe(&mut self, demand: Option<&GetDemandResponse>, now: Time) -> bool {
+        let before = self.outcome();
+        if let Some((_, since)) = self.trial.as_mut().filter(|_| !self.is_reachable) {
+            *since = now;
+        }
+        let used = demand.map(|demand| self.observe_sessions(demand, now)).unwrap_or_default();
+        self.is_reachable = demand.is_some();
+        for (name, pool) in &mut self.pools {
+            let types = demand.iter().flat_map(|it| &it.types);
+            let types =
+                types.filter(|it| pool.types.contains(&format!("{}/{}", it.system, it.r#type)));
+            let busy = self
+                .pods
+                .values()
+                .filter(|pod| pod.pool == *name && pod.longest_turn_ms() >= LONG_TURN_MS);
+            let load = Load {
+                actors: types.map(|it| it.running + it.waiting).sum(),
+                busy_pods: busy.count() as u64,
+                was_used: used.contains(name),
+                is_partial: demand.is_none_or(|it| !it.silent_nodes.is_empty()),
+            };
+            pool.autoscaler.observe(pool.policy, load, now);
+        }
+        before != self.outcome()
+    }
+
+    /// Returns the pools that have completed turns since the last sample.
+    fn observe_sessions(&mut self, demand: &GetDemandResponse, now: Time) -> BTreeSet<String> {
+        let (mut used, previous) = (BTreeSet::new(), self.counters.clone());
+        self.counters.retain(|(node, ..), _| demand.silent_nodes.contains(node));
+        for (name, pod) in &mut self.pods {
+            let serves =
+                |it: &SessionLoad| !it.draining && it.types.len() + it.excluded_types.len() > 0;
+            pod.sessions = demand
+                .sessions
+                .iter()
+                .filter(|it| pod.owns(name, it) && serves(it))
+                .cloned()
+                .collect();
+            pod.update_registration(demand, now);
+            let is_canary =
+                self.trial.as_ref().is_some_and(|(canary, _)| canary.version == pod.version);
+            for session in &pod.sessions {
+                let key = (session.node_id, session.session_id, session.instance_id.clone());
+                let new = Turns { total: session.turns, failed: session.failed_turns };
+                // After a restart of the operator, a canary's earlier turns still count. Those of old Pods do not.
+                let start = if is_canary || self.is_reachable { Turns::default() } else { new };
+                let old = previous.get(&key).copied().unwrap_or(start);
+                self.counters.insert(key, new);
+                if new.total > old.total {
+                    used.insert(pod.pool.clone());
+                }
+                if is_canary || pod.pool == MAIN_POOL {
+                    let turns = if is_canary { &mut self.turns.1 } else { &mut self.turns.0 };
+                    turns.total += new.total.saturating_sub(old.total);
+                    turns.failed += new.failed.saturating_sub(old.failed);
+                }
+            }
+        }
+        used
+    }
+
+    fn outcome(&self) -> (bool, Vec<bool>, Vec<u16>) {
+        let registered = self.pods.values().map(|pod| pod.is_registered).collect();
+        (
+            self.is_reachable,
+            registered,
+            self.pools.values().map(|pool| pool.autoscaler.replicas).collect(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A cluster of two nodes, in which an unnamed host has a session with each of `nodes`.
+    fn sample(nodes: &[u64], turns: u64) -> GetDemandResponse {
+        let session = |&node_id| SessionLoad {
+            node_id,
+            remote_address: "[::ffff:10.0.0.7]:4000".into(),
+            types: vec!["default/Cart".into()],
+            turns,
+            ..SessionLoad::default()
+        };
+        GetDemandResponse {
+            sessions: nodes.iter().map(session).collect(),
+            nodes: vec![1, 2],
+            ..Default::default()
+        }
+    }
+
+    fn usage() -> Usage {
+        let pod = PodUsage { ip: "10.0.0.7".into(), version: "v2".into(), ..PodUsage::default() };
+        Usage { pods: [("pod".into(), pod)].into(), ..Usage::default() }
+    }
+
+    #[test]
+    fn a_pod_becomes_ready_with_all_sessions_and_stays_ready_through_a_short_gap() {
+        let mut usage = usage();
+        let steps: [(u64, &[u64], bool); 7] = [
+            (0, &[1], false),
+            (1, &[1, 2], true),
+            (50, &[2], true),
+            (60, &[], true),
+            (70, &[], false),
+            (71, &[1], false),
+            (81, &[1], true),
+        ];
+        for (second, nodes, expected) in steps {
+            usage.observe(Some(&sample(nodes, 0)), Time::from_secs(second));
+            assert_eq!(usage.pods["pod"].is_registered, expected, "at {second} s");
+        }
+    }
+
+    #[test]
+    fn a_canarys_turns_count_once_and_an_outage_restarts_its_pause() {
+        let (mut usage, canary) = (usage(), Canary { version: "v2".into(), ..Canary::default() });
+        usage.follow(Some(&canary), Time::ZERO);
+        let partial = GetDemandResponse { silent_nodes: vec![2], ..sample(&[1], 6) };
+        for (second, demand) in
+            (1..).zip([Some(sample(&[1, 2], 5)), Some(partial), None, Some(sample(&[1, 2], 7))])
+        {
+            usage.observe(demand.as_ref(), Time::from_secs(second));
+        }
+        assert_eq!(usage.turns.1.total, 14);
+        assert_eq!(usage.follow(Some(&canary), Time::from_secs(5)), Some(Duration::from_secs(1)));
+    }
+}

@@ -1,0 +1,99 @@
+//! Turns the result of a reconciliation into standard conditions.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    clock::{self, Time},
+    problem::{Problem, UNSUPPORTED_FIELD},
+};
+
+/// Kubernetes rejects an event with more than 1 kB of text.
+const MESSAGE_BYTES_MAX: usize = 1_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Conditions {
+    /// The generation of the spec that this status describes.
+    pub(crate) observed_generation: Option<i64>,
+    /// The conditions Ready, Progressing, FieldsSupported and, for resources with Pods, Available.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub(crate) conditions: Vec<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Condition {
+    r#type: String,
+    status: String,
+    pub(crate) reason: String,
+    pub(crate) message: String,
+    observed_generation: i64,
+    last_transition_time: String,
+}
+
+/// What a reconciliation found out, apart from its result.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// Whether calls are served. `None` leaves the condition as it is.
+    pub(crate) is_available: Option<bool>,
+    /// Fields of Spawn that are set and have no effect.
+    pub(crate) ignored: Vec<String>,
+}
+
+impl Conditions {
+    pub(crate) fn ready(&self) -> Option<&Condition> {
+        self.conditions.iter().find(|condition| condition.r#type == "Ready")
+    }
+
+    pub(crate) fn update(
+        &mut self,
+        generation: i64,
+        problem: Option<&Problem>,
+        findings: &Findings,
+        now: Time,
+    ) {
+        self.observed_generation = Some(generation);
+        let cause = problem.map_or(("UpToDate", ""), |it| (it.reason, &it.message));
+        self.set("Ready", problem.is_none(), cause, now);
+        self.set("Progressing", problem.is_some_and(|it| it.is_progress), cause, now);
+        match findings.is_available {
+            Some(true) => self.set("Available", true, ("ServingCalls", ""), now),
+            Some(false) => self.set("Available", false, ("NoReadyPods", ""), now),
+            None => {}
+        }
+        let ignored = format!("these fields have no effect: {}", findings.ignored.join(", "));
+        match cause.0 {
+            UNSUPPORTED_FIELD => self.set("FieldsSupported", false, cause, now),
+            _ if findings.ignored.is_empty() => {
+                self.set("FieldsSupported", true, ("AllSupported", ""), now)
+            }
+            _ => self.set("FieldsSupported", false, ("IgnoredFields", &ignored), now),
+        }
+    }
+
+    fn set(&mut self, name: &str, is_true: bool, (reason, message): (&str, &str), now: Time) {
+        let mut new = Condition {
+            r#type: name.to_owned(),
+            status: if is_true { "True" } else { "False" }.to_owned(),
+            reason: reason.to_owned(),
+            message: shorten(message).to_owned(),
+            observed_generation: self.observed_generation.unwrap_or_default(),
+            last_transition_time: clock::format(now),
+        };
+        match self.conditions.iter_mut().find(|old| old.r#type == name) {
+            Some(old) => {
+                if old.status == new.status {
+                    new.last_transition_time.clone_from(&old.last_transition_time);
+                }
+                *old = new;
+            }
+            None => self.conditions.push(new),
+        }
+    }
+}
+
+pub(crate) fn shorten(message: &str) -> &str {
+    &message[..message.floor_char_boundary(MESSAGE_BYTES_MAX)]
+}

@@ -1,0 +1,235 @@
+//! Observes the nodes of an ActorSystem, and carries out the step that the state machine chooses.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use callboard::proto::control::v1::{
+    GetClusterStatusRequest, GetDemandResponse, NodeState, RemoveNodeRequest,
+    cluster_service_client::ClusterServiceClient,
+};
+use kube::{
+    api::{DynamicObject, ListParams, PostParams},
+    runtime::events::EventType,
+};
+use serde_json::{Value, json};
+
+use super::{
+    diagnosis,
+    machine::{Member, NodePod, Observed, Step, losses_tolerated},
+    objects::{COMPONENT, Layout},
+};
+use crate::{
+    clock,
+    cluster::{Cluster, or_missing},
+    context::Context,
+    kubernetes::{kind::Kind, pod::Pod, unless_gone},
+    names::{self, Owner, SYSTEM_LABEL},
+    problem::{Problem, Result},
+    resources::system::SystemStatus,
+};
+
+/// Lists the node Pods. The cache is not used, because a stale answer could stop a second node.
+pub(super) async fn pods(cx: &Context, owner: &Owner) -> Result<Vec<Pod>> {
+    let selector = format!("{SYSTEM_LABEL}={},{}={COMPONENT}", owner.name, names::COMPONENT);
+    let pods = cx
+        .kubernetes
+        .api(Kind::Pod, &owner.namespace)
+        .list(&ListParams::default().labels(&selector))
+        .await?;
+    Ok(pods.iter().map(Pod::from).collect())
+}
+
+pub(super) struct Nodes<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) cluster: &'a Cluster,
+    pub(super) layout: &'a Layout<'a>,
+    pub(super) pods: &'a [Pod],
+}
+
+impl Nodes<'_> {
+    pub(super) async fn reconcile(&self, status: &mut SystemStatus) -> Result<()> {
+        let Layout { owner, replicas: wanted, .. } = *self.layout;
+        let members = self.members(status).await;
+        let live = self
+            .cx
+            .kubernetes
+            .api(Kind::StatefulSet, &owner.namespace)
+            .get_opt(&owner.name)
+            .await?;
+        let claims = live.as_ref().map(|it| &it.data["spec"]["volumeClaimTemplates"]);
+        // A new StatefulSet adopts the Pods that a deleted one left behind, and would stop those beyond its size.
+        let size =
+            live.as_ref().and_then(|it| it.data["spec"]["replicas"].as_u64()?.try_into().ok());
+        let size =
+            size.unwrap_or(if wanted == 0 { 0 } else { wanted.max(status.members.unwrap_or(0)) });
+        let is_formed = status.cluster_id.is_some();
+        let apply = |size| async move {
+            self.cx
+                .kubernetes
+                .sync(owner, COMPONENT, &self.layout.objects(size, is_formed, claims)?)
+                .await
+        };
+        let applied = apply(size).await?;
+        let revision = applied.last().and_then(|set| current_revision(set));
+        let observed = Observed {
+            name: owner.name.clone(),
+            wanted,
+            size,
+            known_members: status.members,
+            pods: self
+                .pods
+                .iter()
+                .filter_map(|pod| Some((self.ordinal(&pod.name)?, node_pod(pod, revision))))
+                .collect(),
+            hosts_are_connected: members.is_ok()
+                && self.cluster.demand().await.is_ok_and(|it| hosts_are_connected(&it)),
+            members: members.clone().ok().flatten(),
+        };
+        let progress = |message: &str| Problem::progress(observed.activity(), message);
+        let step = match revision {
+            Some(_) => observed.next_step(),
+            None => Step::Wait(progress("waiting for the StatefulSet controller")),
+        };
+        let action = match step {
+            Step::Done => return Ok(()),
+            Step::Wait(problem) => {
+                return Err(self.explain(&observed, members.err()).await.unwrap_or(problem));
+            }
+            Step::WaitForNode { ordinal, is_overdue } => {
+                let waiting =
+                    progress(&format!("waiting for Pod {}-{ordinal} to become ready", owner.name));
+                return Err(if is_overdue {
+                    diagnosis::unready_node(self.pod(ordinal)?).await
+                } else {
+                    waiting
+                });
+            }
+            Step::Resize(new) => {
+                apply(new).await.map(|_| format!("scaling from {size} to {new} nodes"))?
+            }
+            Step::Evict(ordinal) => self.evict(self.pod(ordinal)?).await?,
+            Step::Replace(ordinal) => {
+                let Pod { name, uid, .. } = self.pod(ordinal)?;
+                self.cx.kubernetes.delete(Kind::Pod, &owner.namespace, name, uid).await?;
+                format!("replacing Pod {name}, which is not ready")
+            }
+            Step::Remove(id) => self.remove(id).await?,
+            Step::RemoveAndShrink(id) => {
+                let action = self.remove(id).await?;
+                apply(size - 1).await.map(|_| action)?
+            }
+        };
+        self.cx.kubernetes.event(owner, EventType::Normal, observed.activity(), &action).await;
+        Err(progress(&action))
+    }
+
+    /// Asks the cluster for its members, and records them in the status. Returns `None` if it has no leader.
+    async fn members(&self, status: &mut SystemStatus) -> Result<Option<Vec<Member>>> {
+        (status.leader, status.losses_tolerated) = (None, None);
+        if !self.pods.iter().any(|pod| pod.is_ready) {
+            return Err(Problem::new("NodesUnreachable", "no node is ready"));
+        }
+        let cluster = self.cluster.rpc(GetClusterStatusRequest {}, |channel, request| async move {
+            ClusterServiceClient::new(channel).get_cluster_status(request).await
+        });
+        let cluster = cluster.await?;
+        if !cluster.leader_answered || !cluster.lease_held {
+            return Ok(None);
+        }
+        let domain = format!(".{}:", self.layout.addresses.nodes);
+        let members = cluster.nodes.iter().map(|node| Member {
+            id: node.node_id,
+            ordinal: node.address.split_once(&domain).and_then(|(pod, _)| self.ordinal(pod)),
+            is_voter: node.voter,
+            is_leader: node.node_id == cluster.leader_id,
+            is_up: node.state() != NodeState::Down && !node.unresponsive,
+        });
+        let members: Vec<Member> = members.collect();
+        let leader = members.iter().find(|it| it.is_leader).and_then(|it| it.ordinal);
+        let outside = || format!("node {}", cluster.leader_id);
+        status.leader =
+            Some(leader.map_or_else(outside, |it| self.layout.owner.child(&it.to_string())));
+        status.losses_tolerated = Some(losses_tolerated(&members));
+        status.members = members.iter().filter_map(|it| it.ordinal?.checked_add(1)).max();
+        status.cluster_id = Some(cluster.cluster_id);
+        Ok(Some(members))
+    }
+
+    /// Looks for a cause of waiting that needs the user's attention.
+    async fn explain(&self, observed: &Observed, rpc_error: Option<Problem>) -> Option<Problem> {
+        if observed.pods.len() < observed.size.into() {
+            return diagnosis::missing_pods(self.cx, self.layout.owner).await;
+        }
+        // A Service needs a moment to route to a Pod that has just become ready.
+        let has_settled =
+            |pod: &NodePod| pod.is_ready && pod.unchanged_for > Duration::from_secs(10);
+        rpc_error.filter(|_| observed.size > 0 && observed.pods.values().all(has_settled))
+    }
+
+    /// Uses the eviction API, so that the drain of a Kubernetes node cannot stop a second Pod at the same time.
+    async fn evict(&self, Pod { name, uid, .. }: &Pod) -> Result<String> {
+        let eviction = json!({
+            "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name},
+            "deleteOptions": {"preconditions": {"uid": uid}},
+        });
+        let api = self.cx.kubernetes.api(Kind::Pod, &self.layout.owner.namespace);
+        match api
+            .create_subresource::<_, Value>("eviction", name, &PostParams::default(), &eviction)
+            .await
+        {
+            Err(kube::Error::Api(status)) if status.code == 429 => Err(Problem::progress(
+                "Updating",
+                format!("a disruption budget does not allow restarting Pod {name} yet"),
+            )),
+            result => unless_gone(result).map(|()| format!("restarting Pod {name}")),
+        }
+    }
+
+    async fn remove(&self, node_id: u64) -> Result<String> {
+        let removed =
+            self.cluster.rpc(RemoveNodeRequest { node_id }, |channel, request| async move {
+                ClusterServiceClient::new(channel).remove_node(request).await
+            });
+        or_missing(removed.await).map(|_| format!("removed node {node_id} from the cluster"))
+    }
+
+    fn ordinal(&self, pod: &str) -> Option<u16> {
+        pod.strip_prefix(&self.layout.owner.child(""))?.parse().ok()
+    }
+
+    fn pod(&self, ordinal: u16) -> Result<&Pod> {
+        let pod = self.pods.iter().find(|pod| self.ordinal(&pod.name) == Some(ordinal));
+        pod.ok_or_else(|| {
+            Problem::progress("WaitingForNodes", format!("Pod {ordinal} does not exist"))
+        })
+    }
+}
+
+/// Returns the revision of a StatefulSet's template, once Kubernetes has computed it.
+fn current_revision(set: &DynamicObject) -> Option<&str> {
+    let status = &set.data["status"];
+    status["updateRevision"]
+        .as_str()
+        .filter(|_| status["observedGeneration"].as_i64() == set.metadata.generation)
+}
+
+fn node_pod(pod: &Pod, revision: Option<&str>) -> NodePod {
+    NodePod {
+        is_current: revision == Some(pod.label("controller-revision-hash")),
+        is_ready: pod.is_ready,
+        is_running: pod.is_running,
+        is_stopping: pod.is_stopping,
+        unchanged_for: clock::now().saturating_sub(pod.since),
+        problem: pod.problem.clone(),
+    }
+}
+
+fn hosts_are_connected(demand: &GetDemandResponse) -> bool {
+    let serving =
+        demand.sessions.iter().filter(|session| !session.draining && !session.types.is_empty());
+    let sessions: BTreeSet<_> =
+        serving.map(|session| (&session.instance_id, &session.node_id)).collect();
+    demand.silent_nodes.is_empty()
+        && sessions
+            .iter()
+            .all(|(host, _)| demand.nodes.iter().all(|node| sessions.contains(&(host, node))))
+}

@@ -1,0 +1,187 @@
+//! Combines the keys, the certificate and the database's credentials into the one Secret that nodes mount.
+//!
+//! Nodes read only this checked copy, so they can restart while a source is missing or invalid.
+
+use std::future::ready;
+
+use serde_json::json;
+
+use super::{
+    certificates,
+    database::{Database, SECRET_FIELD},
+};
+use crate::{
+    clock,
+    kubernetes::{
+        pod::Pod,
+        secret::{Retention, Secret, Secrets},
+    },
+    names::{self, Addresses, SECRETS_ANNOTATION, random_secret},
+    problem::{Problem, Result},
+    resources::system::SystemSpec,
+};
+
+/// The keys whose old value is needed until every node has restarted, and the names under which it is kept.
+const ROTATED: [(&str, &str); 2] =
+    [("adminKey", "previousAdminKey"), ("clusterSecret", "previousClusterSecret")];
+const KEY_BYTES_MIN: usize = 16;
+
+pub(super) struct Sources<'a> {
+    pub(super) spec: &'a SystemSpec,
+    pub(super) database: Option<&'a Database>,
+    pub(super) addresses: &'a Addresses,
+    pub(super) pods: &'a [Pod],
+    pub(super) is_formed: bool,
+}
+
+impl Sources<'_> {
+    /// Updates the nodes' Secret. If that is not possible, returns the existing one together with the problem.
+    pub(super) async fn copy(&self, secrets: &Secrets<'_>) -> Result<(Secret, Result<()>)> {
+        let wanted = self.read(secrets).await;
+        let mut result = Ok(());
+        let update = |old: Secret| {
+            ready(match wanted.and_then(|wanted| next(&old, wanted, self.pods, self.is_formed)) {
+                Err(problem) if !old.values.is_empty() => {
+                    result = Err(problem);
+                    Ok(old)
+                }
+                new => new,
+            })
+        };
+        Ok((secrets.update("node", Retention::Delete, update).await?, result))
+    }
+
+    async fn read(&self, secrets: &Secrets<'_>) -> Result<Secret> {
+        let mut node = Secret::new(&secrets.owner.child("node"), []);
+        if let Some(database) = self.database {
+            database.copy(&secrets.require(&database.secret, SECRET_FIELD).await?, &mut node)?;
+        }
+        let keys = match &self.spec.keys_secret_ref {
+            Some(name) => secrets.require(name, "spec.keysSecretRef").await?,
+            None => {
+                secrets
+                    .update("keys", Retention::Keep, |keys| ready(Ok(generate_missing(keys))))
+                    .await?
+            }
+        };
+        for (key, _) in ROTATED {
+            let value = keys.require(key)?;
+            if value.len() < KEY_BYTES_MIN || !value.bytes().all(|byte| byte.is_ascii_graphic()) {
+                return Err(keys.invalid(&format!(
+                    "{key} must be one word of at least {KEY_BYTES_MIN} ASCII characters"
+                )));
+            }
+            node.set(key, value);
+        }
+        let tls = self.certificate(secrets).await?;
+        for key in ["tls.crt", "tls.key", "ca.crt"] {
+            node.set(key, &format!("{}\n", tls.require(key)?));
+        }
+        Ok(node)
+    }
+
+    async fn certificate(&self, secrets: &Secrets<'_>) -> Result<Secret> {
+        let (tls, now) = (self.spec.tls.clone().unwrap_or_default(), clock::now());
+        if let Some(name) = &tls.secret_ref {
+            let secret = secrets.require(name, "spec.tls.secretRef").await?;
+            return certificates::check(&secret, self.addresses, now).map(|()| secret);
+        }
+        let ca = secrets
+            .update("ca", Retention::Keep, |ca| ready(certificates::ensure_ca(ca, now)))
+            .await?;
+        let names = certificates::names(self.addresses, &tls.hosts.unwrap_or_default());
+        secrets
+            .update("tls", Retention::Keep, |old| {
+                ready(certificates::ensure_certificate(old, &ca, names, now))
+            })
+            .await
+    }
+}
+
+fn generate_missing(mut keys: Secret) -> Secret {
+    for (key, _) in ROTATED {
+        if keys.get(key).is_none() {
+            keys.set(key, &random_secret());
+        }
+    }
+    keys
+}
+
+/// Returns the hash that a node's Pod must have. The random keys among its inputs keep it from revealing a password.
+pub(super) fn hash(secret: &Secret) -> String {
+    let read_at_start =
+        secret.values.iter().filter(|(key, _)| !key.starts_with("previous") && *key != "ca.crt");
+    names::hash(&json!(read_at_start.collect::<Vec<_>>()))
+}
+
+/// Returns the next content of the nodes' Secret.
+fn next(old: &Secret, mut new: Secret, pods: &[Pod], is_formed: bool) -> Result<Secret> {
+    let toggles = |key| {
+        is_formed && !old.values.is_empty() && old.get(key).is_some() != new.get(key).is_some()
+    };
+    if toggles("storeUrl") {
+        return Err(Problem::invalid(
+            "a cluster cannot switch between SQLite and a database; restore statestore.type",
+        ));
+    }
+    if toggles("encryptionKeys") && !pods.is_empty() {
+        return Err(Problem::new(
+            "RestartRequired",
+            "encryption cannot be turned on or off while nodes run; undo the change, or set replicas to 0 and back",
+        ));
+    }
+    let old_hash = hash(old);
+    let is_rolling =
+        pods.iter().any(|pod| pod.annotations.get(SECRETS_ANNOTATION) != Some(&old_hash));
+    for (key, previous_key) in ROTATED {
+        let previous = match (old.get(key), old.get(previous_key)) {
+            // Only two values can be in use at a time, so a second rotation waits for the first.
+            (Some(current), Some(previous)) if is_rolling => {
+                new.set(key, current);
+                previous
+            }
+            (Some(current), _) if new.get(key) != Some(current) => current,
+            _ => "",
+        };
+        new.set(previous_key, previous);
+    }
+    Ok(new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn keys(value: &str) -> Secret {
+        Secret::new("node", [("adminKey", value), ("clusterSecret", value)])
+    }
+
+    fn pods(secrets: [&Secret; 2]) -> [Pod; 2] {
+        secrets.map(|it| Pod {
+            annotations: [(SECRETS_ANNOTATION.into(), hash(it))].into(),
+            ..Pod::default()
+        })
+    }
+
+    #[test]
+    fn an_old_key_is_kept_exactly_as_long_as_a_node_has_it() {
+        let first = keys("1");
+        let second = next(&first, keys("2"), &pods([&first, &first]), true).unwrap();
+        assert_eq!(
+            (second.get("clusterSecret"), second.get("previousClusterSecret")),
+            (Some("2"), Some("1"))
+        );
+        assert!(next(&second, keys("3"), &pods([&first, &second]), true).unwrap() == second);
+        let settled = next(&second, keys("2"), &pods([&second, &second]), true).unwrap();
+        assert_eq!((settled.get("previousClusterSecret"), hash(&settled)), (None, hash(&second)));
+    }
+
+    #[test]
+    fn encryption_is_turned_on_only_while_all_nodes_are_stopped() {
+        let (plain, mut encrypted) = (keys("1"), keys("1"));
+        encrypted.set("encryptionKeys", "a:b");
+        let running = next(&plain, encrypted.clone(), &pods([&plain, &plain]), true);
+        assert_eq!(running.err().unwrap().reason, "RestartRequired");
+        assert!(next(&plain, encrypted, &[], true).is_ok());
+    }
+}
