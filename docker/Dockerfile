@@ -1,4 +1,4 @@
-# A Callboard node. With `--entrypoint callboard-connect`, the image runs connectors instead.
+# A Callboard node. The image also contains callboard-connect and callboard-operator; select one with `--entrypoint`.
 #
 #   docker build -f docker/Dockerfile -t callboard .                       compiles from source
 #   docker build -f docker/Dockerfile -t callboard --build-arg BINARY=given .   uses the binaries in target/docker
@@ -16,9 +16,10 @@ COPY . .
 RUN cargo build --profile dist --locked -p callboard-cli && mkdir /out && cp target/dist/callboard /out/
 # A separate build keeps the brokers' clients from turning on features of the node's dependencies.
 RUN cargo build --profile dist --locked -p callboard-connect && cp target/dist/callboard-connect /out/
+RUN cargo build --profile dist --locked -p callboard-operator && cp target/dist/callboard-operator /out/
 
 FROM scratch AS given
-COPY target/docker/callboard target/docker/callboard-connect /out/
+COPY target/docker/callboard* /out/
 
 FROM ${BINARY} AS binary
 
@@ -31,7 +32,7 @@ RUN test -s /etc/ssl/certs/ca-certificates.crt || \
 FROM ${BASE}
 COPY --from=certificates /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 # The image needs no shell and no /etc/passwd entry: a numeric user id owns the data.
-COPY --from=binary /out/callboard /out/callboard-connect /usr/local/bin/
+COPY --from=binary /out/ /usr/local/bin/
 COPY --chown=65532:65532 docker/data /data
 USER 65532:65532
 VOLUME /data

@@ -3,7 +3,8 @@
 #
 #   packaging/build.sh [--binary FILE] [--out FOLDER] [--fast] [npm] [pypi] [maven] [go] [rust] [elixir] [dotnet] [deb] [image]
 #
-# --binary names a built `callboard`, and `callboard-connect` must be in the same folder.
+# --binary names a built `callboard`, and `callboard-connect` must be in the same folder. The image also needs
+# `callboard-operator` there.
 # Without --binary, compiles the `dist` profile. --fast uses light compression. If no package is named, builds all of
 # them, but skips those whose tool is missing: dpkg, dotnet or a running Docker engine. The build runs in a copy of the
 # repository, so the SDK directories are not modified.
@@ -35,6 +36,7 @@ find_binary() {
     # Build them separately, so that the brokers' clients do not turn on features of the node's dependencies.
     (cd "$root" && cargo build --profile dist --locked -p callboard-cli)
     (cd "$root" && cargo build --profile dist --locked -p callboard-connect)
+    [[ ! ${parts[*]} =~ image ]] || (cd "$root" && cargo build --profile dist --locked -p callboard-operator)
     binary=$(cd "$root" && realpath "$target/dist/callboard")
   fi
   [ "$("$binary" --version)" = "callboard $version" ] || fail "$binary is not callboard $version"
@@ -137,7 +139,8 @@ part_deb() {
 part_image() {
   local context=$work/image image=callboard:$version
   install -D "$binary" "$context/target/docker/callboard"
-  install "$connect" "$context/target/docker/"
+  install "$connect" "$(dirname "$binary")/callboard-operator" "$context/target/docker/" ||
+    fail "the image needs callboard-operator; build it with cargo build -p callboard-operator"
   cp -R "$source/docker" "$context/"
   # This image is distributed, unlike the one from `make up`, so it must include the licences.
   cp "$root/LICENSE" "$notices" "$context/"

@@ -1,4 +1,4 @@
-"""Prints the licences of the third-party code in `callboard` and `callboard-connect`.
+"""Prints the licences of the third-party code in Callboard's programs.
 
 The licences are read from the crate sources, which cargo has on disk after any build.
 """
@@ -13,11 +13,11 @@ from pathlib import Path
 import tomllib
 
 ROOT = Path(__file__).resolve().parents[1]
-PROGRAMS = {"callboard-cli", "callboard-connect"}
+PROGRAMS = {"callboard-cli", "callboard-connect", "callboard-operator"}
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 PREAMBLE = """Third-party notices
 
-The programs callboard and callboard-connect include Rust's standard library (MIT OR Apache-2.0,
+Callboard's programs include Rust's standard library (MIT OR Apache-2.0,
 Copyright The Rust Project Contributors), and the libraries that are listed here. The Rust crates
 are unchanged: the source of each is published under its name and version, and in its
 repository."""

@@ -106,7 +106,7 @@ impl Reconciler for Hosts {
                 it.data["replicas"].as_u64()?.try_into().ok()?,
             ))
         });
-        let observed = Observed { pods: &pods, sizes: sizes.collect(), now: clock::now() };
+        let observed = Observed { pods: &pods, sizes: sizes.collect(), key: &credentials.key, now: clock::now() };
         let plan = self
             .monitor(pass, &cluster)
             .with(|usage, demand| Plan::new(&model, &pass.status, &observed, usage, demand))?;
@@ -146,3 +146,6 @@ impl Reconciler for Hosts {
         problems.min_by_key(|problem| problem.is_progress).map_or(Ok(()), Err)
     }
 }
+
+#[cfg(test)]
+mod tests;

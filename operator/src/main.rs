@@ -50,7 +50,7 @@ async fn main() -> ExitCode {
         log.with_ansi(std::io::stderr().is_terminal()).init();
     }
     let outcome = match options.command {
-        Some(Command::Crds) => print_definitions(),
+        Some(Command::Crds { json }) => print_definitions(json),
         None => Box::pin(run(Arc::new(options))).await,
     };
     match outcome {
@@ -62,7 +62,8 @@ async fn main() -> ExitCode {
     }
 }
 
-fn print_definitions() -> Outcome {
+fn print_definitions(as_json: bool) -> Outcome {
+if as_json { return Ok(serde_json::to_writer(std::io::stdout(), &resources::definitions())?); }
     for definition in resources::definitions() {
         write!(std::io::stdout(), "---\n{}", serde_saphyr::to_string(&definition)?)?;
     }

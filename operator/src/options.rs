@@ -39,7 +39,11 @@ pub(crate) struct Options {
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(crate) enum Command {
     /// Print the CustomResourceDefinitions as YAML
-    Crds,
+    Crds {
+/// Print a JSON list instead
+#[arg(long)]
+json: bool,
+},
 }
 
 impl Options {

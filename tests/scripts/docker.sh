@@ -62,11 +62,11 @@ make_base() {
 
 # Collects prebuilt artifacts, so that the image builds do not compile them again.
 gather() {
-  cargo build --quiet --locked --bin callboard --bin callboard-connect
+  cargo build --quiet --locked --bin callboard --bin callboard-connect --bin callboard-operator
   for language in typescript python java; do tests/scripts/incrementor.sh build "$language"; done
   rm -rf "$given" && mkdir -p "$given"/{typescript/sdks,typescript/examples/incrementor,python/site,java}
-  cp "$target"/debug/callboard{,-connect} "$given/"
-  strip --strip-debug "$given"/callboard{,-connect}
+  cp "$target"/debug/callboard{,-connect,-operator} "$given/"
+  strip --strip-debug "$given"/callboard{,-connect,-operator}
   cp -a sdks/typescript "$given/typescript/sdks/"
   cp -a examples/incrementor/typescript "$given/typescript/examples/incrementor/"
   cp -a examples/incrementor/python "$given/python/host"
@@ -146,8 +146,9 @@ check_image() {
   [ "$(inside docker image inspect --format '{{.Config.User}}' callboard)" = 65532:65532 ] || fail "a node runs as root"
   inside docker run --rm --entrypoint grep callboard -q 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt ||
     fail "the image trusts no CA"
-  inside docker run --rm --entrypoint callboard-connect callboard --version >/dev/null ||
-    fail "callboard-connect does not run in the image"
+  for program in callboard-connect callboard-operator; do
+    inside docker run --rm --entrypoint $program callboard --version >/dev/null || fail "$program does not run in the image"
+  done
   # Check the image's default admin address here. The walk-through does not use it, because compose.yaml overrides it.
   inside docker run --rm --env CALLBOARD__LISTEN__TLS_CERT=/certs/server.pem --env CALLBOARD__ACCESS__REQUIRED=true \
     callboard config view >/dev/null || fail "the image's settings are invalid with TLS and authentication enabled"

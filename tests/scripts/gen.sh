@@ -11,7 +11,7 @@ cd "$root"
 # shellcheck source=tests/scripts/report.sh
 source tests/scripts/report.sh
 
-cargo build --quiet --locked --bin callboard
+cargo build --quiet --locked --bin callboard --bin callboard-operator
 export CALLBOARD=${CARGO_TARGET_DIR:-$root/target}/debug/callboard
 
 generate_typescript() { sdks/typescript/scripts/generate.sh "$@"; }
@@ -25,13 +25,18 @@ generate_rust() { sdks/rust/gen.sh "$@"; }
 # Needs Go, so the suite `sdk_go` checks these files.
 generate_go() { sdks/go/gen.sh; }
 
+generate_chart() { operator/gen.sh chart "$@"; }
+
+# Needs Helm, so the suite `kubernetes_install` checks this file.
+generate_manifest() { operator/gen.sh manifest; }
+
 generate_reference() { python3 -B tests/scripts/reference.py "$@"; }
 
 # The suite `console` compares these files with their source.
 generate_console() { tests/scripts/console.sh build; }
 
-steps=(typescript python java rust reference)
-[ "${1:-}" = --check ] || steps+=(go console)
+steps=(typescript python java rust chart reference)
+[ "${1:-}" = --check ] || steps+=(go console manifest)
 
 failed=0
 for step in "${steps[@]}"; do

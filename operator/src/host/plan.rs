@@ -16,7 +16,7 @@ use super::{
 use crate::{
     clock::Time,
     kubernetes::pod::Pod,
-    names::{HOST_LABEL, Owner, POOL_LABEL, VERSION_LABEL},
+    names::{HOST_LABEL, KEY_ANNOTATION, Owner, POOL_LABEL, VERSION_LABEL},
     problem::{Problem, Result},
     resources::host::{HostStatus, Revision, RolloutStatus},
 };
@@ -29,7 +29,9 @@ pub(super) struct Observed<'a> {
     pub(super) pods: &'a [Pod],
     /// The replicas of each pool's Deployment.
     pub(super) sizes: BTreeMap<String, u16>,
-    pub(super) now: Time,
+    /// The name of the current API key.
+pub(super) key: &'a str,
+pub(super) now: Time,
 }
 
 impl Observed<'_> {
@@ -69,6 +71,7 @@ pub(super) struct Plan<'a> {
     pub(super) pools: Vec<Pool<'a>>,
     pub(super) types: BTreeSet<String>,
     registered_version: Option<String>,
+registered_key: Option<String>,
     /// The percentage of the actors for each version other than the stable one.
     pub(super) weights: BTreeMap<String, u32>,
     /// The Pods whose readiness gate must change, with its new value.
@@ -123,8 +126,9 @@ impl<'a> Plan<'a> {
             .pods
             .iter()
             .filter_map(|pod| Some((pod, usage.pods.get(&pod.name)?.is_registered)));
-        Ok(Self {
-            model,
+        let uses_key = |pod: &Pod| pod.is_registered && pod.annotations.get(KEY_ANNOTATION).is_some_and(|key| key == observed.key);
+        let registered_key = observed.pods.iter().any(uses_key).then(|| observed.key.to_owned());
+        Ok(Self { model, registered_key: registered_key.or_else(|| status.registered_key.clone()),
             weights: weights(&rollout, observed),
             gates: gates
                 .filter(|(pod, is_registered)| pod.is_registered != *is_registered)
@@ -143,6 +147,7 @@ impl<'a> Plan<'a> {
         status.image = Some(self.pools[0].workload.container.image.clone());
         status.types = Some(self.types.clone()).filter(|types| !types.is_empty());
         status.registered_version.clone_from(&self.registered_version);
+status.registered_key.clone_from(&self.registered_key);
     }
 
     pub(super) fn starts_on_demand(&self) -> bool {
@@ -211,8 +216,8 @@ fn track_pools(usage: &mut Usage, model: &Model, status: &HostStatus, observed: 
     if let Scaling::Demand(policy) = model.scaling {
         // Only a running Pod reveals the types of a version, and a canary needs a stable Pod beside it.
         let is_settled = status.rollout.as_ref().is_some_and(|rollout| {
-            rollout.canary.is_none()
-                && status.registered_version.as_ref() == Some(&rollout.stable.version)
+            // A new key can mean that the cluster has lost its metadata, and rejects calls to the types as unknown.
+            status.registered_key.as_deref() == Some(observed.key) && rollout.canary.is_none() && status.registered_version.as_ref() == Some(&rollout.stable.version)
                 && (rollout.failed.is_some() || rollout.stable.version == model.revision.version)
         });
         policies.push((MAIN_POOL, Policy { min: policy.min.max((!is_settled).into()), ..policy }));

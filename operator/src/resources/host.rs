@@ -260,7 +260,9 @@ pub(crate) struct HostStatus {
     pub(crate) types: Option<BTreeSet<String>>,
     /// The version that registered those types.
     pub(crate) registered_version: Option<String>,
-    /// The versions that are deployed.
+    /// The name of the API key with which a Pod last registered.
+pub(crate) registered_key: Option<String>,
+/// The versions that are deployed.
     pub(crate) rollout: Option<RolloutStatus>,
 }
 

@@ -58,7 +58,9 @@ pub(crate) struct SystemSpec {
     pub(crate) disruption_budget: Option<bool>,
     /// The connector processes. Activators with a source, sink or bridge need them.
     pub(crate) connectors: Option<Connectors>,
-    /// Spawn's settings for its Erlang cluster. Ignored.
+    /// Stops all nodes, but keeps their Pods running with their volumes and settings, for example to restore a backup.
+pub(crate) maintenance: Option<bool>,
+/// Spawn's settings for its Erlang cluster. Ignored.
     pub(crate) cluster: Option<Object>,
     /// The older name of `cluster`. Ignored.
     pub(crate) mesh: Option<Object>,

@@ -27,6 +27,7 @@ pub(super) struct Observed {
     pub(super) members: Option<Vec<Member>>,
     /// True if every host has a session with every node.
     pub(super) hosts_are_connected: bool,
+pub(super) is_in_maintenance: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -35,6 +36,8 @@ pub(super) struct NodePod {
     pub(super) is_ready: bool,
     pub(super) is_running: bool,
     pub(super) is_stopping: bool,
+/// True if the Pod was created for maintenance, and runs no node.
+pub(super) is_idle: bool,
     /// For how long `is_ready` has had its value.
     pub(super) unchanged_for: Duration,
     pub(super) problem: Option<Problem>,
@@ -62,7 +65,7 @@ pub(super) enum Step {
     Resize(u16),
     /// Restarts a working node, subject to the disruption budget.
     Evict(u16),
-    /// Restarts a node that does not work.
+    /// Restarts a Pod regardless of the disruption budget.
     Replace(u16),
     /// Removes a member whose node has stopped.
     Remove(u64),
@@ -89,7 +92,11 @@ fn is_replaced(member: &Member, members: &[Member]) -> bool {
 impl Observed {
     pub(super) fn next_step(&self) -> Step {
         if let Some(size) = self.immediate_size().filter(|size| *size != self.size) {
-            return Step::Resize(size);
+            return Step::Resize(size); }
+        // These Pods need not be replaced one at a time, because they are not part of a working cluster.
+        let is_dispensable = |pod: &NodePod| self.is_in_maintenance || pod.is_idle || (self.known_members.is_none() && !pod.is_ready);
+        if let Some((ordinal, _)) = self.pods.iter().find(|(_, pod)| !pod.is_current && !pod.is_stopping && is_dispensable(pod)) {
+            return Step::Replace(*ordinal);
         }
         if let Some((ordinal, _)) =
             self.pods.iter().find(|(ordinal, pod)| pod.is_stopping || **ordinal >= self.size)
@@ -152,8 +159,7 @@ impl Observed {
         let is_broken = |pod: &NodePod| {
             let is_stuck = pod.problem.is_some() || pod.unchanged_for >= UNREADY_GRACE;
             !pod.is_ready
-                && (self.known_members.is_none()
-                    || (is_stuck && (!pod.is_running || template_starts)))
+                && is_stuck && (!pod.is_running || template_starts)
         };
         self.pods
             .iter()
@@ -170,6 +176,9 @@ impl Observed {
             (0..self.size).find(|ordinal| self.pods.get(ordinal).is_none_or(|pod| !pod.is_running));
         if let Some(ordinal) = starting {
             return Some(self.wait(&format!("waiting for Pod {}-{ordinal} to start", self.name)));
+        }
+        if self.is_in_maintenance {
+            return Some(Step::Wait(Problem::new("Maintenance", "all nodes are stopped; remove spec.maintenance to start them")));
         }
         let (&ordinal, pod) = self.pods.iter().find(|(_, pod)| !pod.is_ready)?;
         Some(Step::WaitForNode { ordinal, is_overdue: pod.unchanged_for >= UNREADY_GRACE })

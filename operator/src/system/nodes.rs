@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::{
     diagnosis,
     machine::{Member, NodePod, Observed, Step, losses_tolerated},
-    objects::{COMPONENT, Layout},
+    objects::{COMPONENT, Layout, MAINTENANCE_LABEL},
 };
 use crate::{
     clock,
@@ -75,6 +75,7 @@ impl Nodes<'_> {
             wanted,
             size,
             known_members: status.members,
+is_in_maintenance: self.layout.spec.maintenance == Some(true),
             pods: self
                 .pods
                 .iter()
@@ -110,7 +111,7 @@ impl Nodes<'_> {
             Step::Replace(ordinal) => {
                 let Pod { name, uid, .. } = self.pod(ordinal)?;
                 self.cx.kubernetes.delete(Kind::Pod, &owner.namespace, name, uid).await?;
-                format!("replacing Pod {name}, which is not ready")
+                format!("replacing Pod {name}")
             }
             Step::Remove(id) => self.remove(id).await?,
             Step::RemoveAndShrink(id) => {
@@ -216,6 +217,7 @@ fn node_pod(pod: &Pod, revision: Option<&str>) -> NodePod {
     NodePod {
         is_current: revision == Some(pod.label("controller-revision-hash")),
         is_ready: pod.is_ready,
+is_idle: pod.labels.contains_key(MAINTENANCE_LABEL),
         is_running: pod.is_running,
         is_stopping: pod.is_stopping,
         unchanged_for: clock::now().saturating_sub(pod.since),

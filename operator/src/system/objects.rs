@@ -16,6 +16,7 @@ use crate::{
 };
 
 pub(super) const COMPONENT: &str = "node";
+pub(super) const MAINTENANCE_LABEL: &str = "callboard.io/maintenance";
 pub(super) const SECRETS_PATH: &str = "/etc/callboard";
 /// The endpoint removal, the node's drain of 20 s, and a margin.
 const GRACE_SECONDS: u32 = 45;
@@ -146,7 +147,15 @@ impl Layout<'_> {
         let metadata = json!({"labels": self.owner.labels(COMPONENT), "annotations": annotations});
         let template =
             json!({"metadata": metadata, "spec": merged(template::restricted_pod(), pod)});
-        Ok(overlaid(template, self.spec.pod_template.as_ref()))
+        let template = overlaid(template, self.spec.pod_template.as_ref());
+        let idle = json!({
+            "metadata": {"labels": {MAINTENANCE_LABEL: "true"}},
+            "spec": {
+                "terminationGracePeriodSeconds": 1,
+                "containers": [{"name": "node", "command": ["sleep", "infinity"], "livenessProbe": null, "lifecycle": null}],
+            },
+        });
+        Ok(if self.spec.maintenance == Some(true) { merged(template, idle) } else { template })
     }
 
     fn environment(&self) -> Result<Vec<Value>> {
@@ -220,4 +229,23 @@ fn flatten(prefix: &str, settings: &Map<String, Value>) -> BTreeMap<String, Stri
         }
     });
     entries.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// If this snapshot changes, upgrading the operator restarts users' nodes.
+    #[test]
+    fn the_pod_template_is_stable() {
+        let layout = Layout {
+            owner: &Owner { kind: "ActorSystem".into(), namespace: "prod".into(), name: "shop".into(), uid: String::new() },
+            spec: &SystemSpec::default(),
+            addresses: &Addresses::new("prod", "shop", "cluster.local"),
+            image: "callboard",
+            secret: &Secret::new("shop-node", [("storeUrl", "postgres://db")]),
+            replicas: 3,
+        };
+        insta::assert_snapshot!(serde_saphyr::to_string(&layout.pod_template().unwrap()).unwrap());
+    }
 }

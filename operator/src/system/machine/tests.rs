@@ -25,7 +25,7 @@ fn cluster(size: u16) -> Observed {
         known_members: Some(size),
         pods: (0..size).map(|ordinal| (ordinal, pod.clone())).collect(),
         members: Some((0..size).map(member).collect()),
-        hosts_are_connected: true,
+        hosts_are_connected: true, is_in_maintenance: false,
     }
 }
 

@@ -7,7 +7,9 @@ use serde_json::Value;
 use super::{report, root};
 
 /// Restricted libraries, each with the only crates that may depend on it.
-const QUARANTINED: [(&str, &[&str]); 12] = [
+const QUARANTINED: [(&str, &[&str]); 14] = [
+    ("k8s-openapi", &["callboard-operator"]),
+    ("kube", &["callboard-operator"]),
     ("async-nats", &["callboard-connect"]),
     ("aws-sdk-sqs", &["callboard-connect"]),
     ("gcloud-googleapis", &["callboard-connect"]),
@@ -18,7 +20,7 @@ const QUARANTINED: [(&str, &[&str]); 12] = [
     ("sqlx", &["callboard-statestore-sql", "callboard-migrations"]),
     ("openraft", &["callboard-control-plane"]),
     ("redb", &["callboard-control-plane"]),
-    ("axum", &["callboard-server"]),
+    ("axum", &["callboard-operator", "callboard-server"]),
     ("protox", &["callboard-proto", "callboard-sdk-gen", "callboard-bench"]),
 ];
 
