@@ -38,6 +38,7 @@ use crate::{
         conditions::Conditions,
         host::{HostSpec, HostStatus},
     },
+    template::Image,
 };
 
 #[derive(Default)]
@@ -106,7 +107,12 @@ impl Reconciler for Hosts {
                 it.data["replicas"].as_u64()?.try_into().ok()?,
             ))
         });
-        let observed = Observed { pods: &pods, sizes: sizes.collect(), key: &credentials.key, now: clock::now() };
+        let observed = Observed {
+            pods: &pods,
+            sizes: sizes.collect(),
+            key: &credentials.key,
+            now: clock::now(),
+        };
         let plan = self
             .monitor(pass, &cluster)
             .with(|usage, demand| Plan::new(&model, &pass.status, &observed, usage, demand))?;
@@ -136,7 +142,10 @@ impl Reconciler for Hosts {
             weighted.clone()?;
         }
         pods::update(kubernetes, owner, &plan).await?;
-        let image = system.data["status"]["image"].as_str().unwrap_or(&cx.options.image);
+        let image = Image::of(
+            &system,
+            system.data["status"]["image"].as_str().unwrap_or(&cx.options.image),
+        );
         let objects =
             Environment { owner, model: &model, credentials: &credentials, image }.objects(&plan);
         let applied = kubernetes.sync(owner, COMPONENT, &objects).await?;

@@ -63,7 +63,9 @@ async fn main() -> ExitCode {
 }
 
 fn print_definitions(as_json: bool) -> Outcome {
-if as_json { return Ok(serde_json::to_writer(std::io::stdout(), &resources::definitions())?); }
+    if as_json {
+        return Ok(serde_json::to_writer(std::io::stdout(), &resources::definitions())?);
+    }
     for definition in resources::definitions() {
         write!(std::io::stdout(), "---\n{}", serde_saphyr::to_string(&definition)?)?;
     }
@@ -73,9 +75,9 @@ if as_json { return Ok(serde_json::to_writer(std::io::stdout(), &resources::defi
 async fn run(options: Arc<Options>) -> Outcome {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let listener = TcpListener::bind(options.admin_listen)
+    let listener = TcpListener::bind(template::listen_address(options.admin_port))
         .await
-        .map_err(|error| format!("cannot listen on {}: {error}", options.admin_listen))?;
+        .map_err(|error| format!("cannot listen on port {}: {error}", options.admin_port))?;
     let mut config = kube::Config::infer().await?;
     // A refused eviction must be decided again from a new observation, instead of being repeated.
     config.default_retry = false;

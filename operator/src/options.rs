@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::{collections::BTreeSet, net::SocketAddr};
+use std::collections::BTreeSet;
 
 use clap::{Parser, Subcommand};
 
@@ -22,9 +22,9 @@ pub(crate) struct Options {
     /// DNS domain of the Kubernetes cluster
     #[arg(long, value_name = "DOMAIN", default_value = "cluster.local")]
     pub(crate) cluster_domain: String,
-    /// Address for /healthz, /readyz and /metrics
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7075")]
-    pub(crate) admin_listen: SocketAddr,
+    /// Port for /healthz, /readyz and /metrics, on all addresses of the Pod
+    #[arg(long, value_name = "PORT", default_value_t = 7075)]
+    pub(crate) admin_port: u16,
     /// Name of this replica in the Lease, which must differ from the others [default: a random name]
     #[arg(long, value_name = "NAME")]
     identity: Option<String>,
@@ -40,10 +40,10 @@ pub(crate) struct Options {
 pub(crate) enum Command {
     /// Print the CustomResourceDefinitions as YAML
     Crds {
-/// Print a JSON list instead
-#[arg(long)]
-json: bool,
-},
+        /// Print a JSON list instead
+        #[arg(long)]
+        json: bool,
+    },
 }
 
 impl Options {

@@ -82,7 +82,9 @@ pub(crate) fn definitions() -> [Value; 3] {
         if schema["title"] == "ActorSystem" {
             schema["properties"]["spec"]["default"] = json!({});
         }
-        simplify(schema);
+        // Flux would take a resource without a status for ready.
+schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
+simplify(schema);
         crd
     })
 }

@@ -28,6 +28,7 @@ use crate::{
         conditions::Conditions,
         system::{SystemSpec, SystemStatus},
     },
+    template::Image,
 };
 
 pub(crate) struct Systems;
@@ -51,12 +52,6 @@ impl Reconciler for Systems {
         pass.findings.ignored = ignored_fields(spec);
 
         let database = Database::of(spec.statestore.as_ref())?;
-        let replicas = spec.replicas.unwrap_or(if database.is_some() { 3 } else { 1 });
-        if replicas > 1 && database.is_none() {
-            return Err(Problem::invalid(
-                "several nodes need a shared database; change statestore.type or replicas",
-            ));
-        }
         let is_formed = pass.status.cluster_id.is_some();
         let sources = secrets::Sources {
             spec,
@@ -72,6 +67,17 @@ impl Reconciler for Systems {
             cx.wake_dependents(&owner.namespace);
         }
 
+        let has_database = secret.get("storeUrl").is_some();
+        let replicas = spec.replicas.unwrap_or(if has_database { 3 } else { 1 });
+        if replicas > 1 && !has_database {
+            secrets_result?;
+            return Err(Problem::invalid(
+                "several nodes need a shared database; change statestore.type or replicas",
+            ));
+        }
+        if pass.status.image.is_none() {
+            pass.status.image = recorded_image(cx, owner).await?;
+        }
         let image = spec
             .image
             .as_ref()
@@ -92,6 +98,7 @@ impl Reconciler for Systems {
         let mut results =
             vec![secrets_result, nodes_result, volumes::expand(cx, &layout, &pods).await];
         if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
+            let image = &Image::of(pass.object, image);
             let caller = [keys::rule(Role::Caller, "*", "*")];
             results.push(
                 keys::ensure(&cluster, &cx.secrets(owner), ("client", Retention::Keep), &caller)
@@ -106,6 +113,13 @@ impl Reconciler for Systems {
         }
         results.into_iter().collect()
     }
+}
+
+/// Returns the image of an earlier ActorSystem of this name. Applying it again must not upgrade the data on its volumes.
+async fn recorded_image(cx: &Context, owner: &Owner) -> Result<Option<String>> {
+    let record =
+        cx.kubernetes.api(Kind::ConfigMap, &owner.namespace).get_opt(&owner.child("nodes")).await?;
+    Ok(record.and_then(|it| Some(it.data["data"]["image"].as_str()?.to_owned())))
 }
 
 fn report_pods(pods: &[Pod], pass: &mut Pass<'_, SystemStatus>) {

@@ -1,5 +1,8 @@
 //! Parts of Pod templates, and the merging of users' overlays into them.
 
+use std::sync::LazyLock;
+
+use kube::api::DynamicObject;
 use serde_json::{Value, json};
 
 use crate::resources::Object;
@@ -42,8 +45,24 @@ pub(crate) fn callboard_container(name: &str, image: &str, fields: Value) -> Val
     merged(base, fields)
 }
 
+/// Returns the wildcard address in the Kubernetes cluster's IP family. Machines without IPv6 cannot bind `[::]`.
 pub(crate) fn listen_address(port: u16) -> String {
-    format!("0.0.0.0:{port}")
+    static IS_IPV6: LazyLock<bool> = LazyLock::new(|| {
+        std::env::var("KUBERNETES_SERVICE_HOST").is_ok_and(|host| host.contains(':'))
+    });
+    format!("{}:{port}", if *IS_IPV6 { "[::]" } else { "0.0.0.0" })
+}
+
+/// An ActorSystem's Callboard image, for the Pods other than its nodes.
+pub(crate) struct Image<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) pull_secrets: &'a Value,
+}
+
+impl<'a> Image<'a> {
+    pub(crate) fn of(system: &'a DynamicObject, name: &'a str) -> Self {
+        Self { name, pull_secrets: &system.data["spec"]["podTemplate"]["spec"]["imagePullSecrets"] }
+    }
 }
 
 pub(crate) fn variable(name: &str, value: &str) -> Value {

@@ -37,7 +37,6 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [callboard-operator]
           args:
-            - --admin-listen=0.0.0.0:7075
             - --identity=$(POD_NAME)
             - {{ print "--image=" (include "callboard.image" .) | quote }}
             - {{ print "--cluster-domain=" .Values.clusterDomain | quote }}

@@ -76,10 +76,8 @@ pub(crate) async fn ensure(
     let (grants, ca) = (&hash(&json!([cluster.url, grants])), &cluster.ca());
     let update = |mut secret: Secret| async move {
         let key = secret.get("keyName").unwrap_or_default();
-        if secret.get("token").is_none()
-            || secret.get("rulesHash") != Some(grants)
-            || is_revoked(cluster, key).await
-        {
+        let is_outdated = secret.get("token").is_none() || secret.get("rulesHash") != Some(grants);
+        if !secret.values.is_empty() && (is_outdated || is_revoked(cluster, key).await) {
             cluster.demand().await?;
             let name = format!("{PREFIX}{}.{}", secret.name, clock::now().as_millis());
             let request =
@@ -100,7 +98,11 @@ pub(crate) async fn ensure(
         secret.set("ca.crt", ca);
         Ok(secret)
     };
-    let secret = secrets.update(suffix, retention, update).await?;
+    let mut secret = secrets.update(suffix, retention, update).await?;
+    // A new Secret is first stored without a key. If a quota rejects it, no key is created at every retry.
+    if secret.get("token").is_none() {
+        secret = secrets.update(suffix, retention, update).await?;
+    }
     let key = secret.require("keyName")?.to_owned();
     Ok(Credentials {
         secret: secret.name,

@@ -40,6 +40,7 @@ pub(super) struct Evidence {
     /// The turns since the canary began.
     pub(super) stable: Turns,
     pub(super) canary: Turns,
+    pub(super) has_long_turn: bool,
     /// For how long the canary has been observed in its current state, or `None` while the nodes do not answer.
     pub(super) elapsed: Option<Duration>,
 }
@@ -115,7 +116,11 @@ pub(super) fn next(
             ..status.clone()
         };
     }
-    let (weight, pause) = strategy.step(&canary);
+    let (weight, mut pause) = strategy.step(&canary);
+    // A version that hangs shows no failure until its turns time out.
+    if evidence.has_long_turn && evidence.canary.total < strategy.min_turns {
+        pause += strategy.ready_timeout;
+    }
     if !evidence.is_ready {
         trying(canary)
     } else if !canary.started || canary.weight != weight {
@@ -187,6 +192,10 @@ mod tests {
         assert_eq!(describe(&status), "version v2 runs 10% of the actors");
         assert_eq!(advance(&status, "v2", &healthy(MINUTE / 2)), status);
         assert_eq!(advance(&status, "v2", &Evidence { elapsed: None, ..healthy(MINUTE) }), status);
+        assert_eq!(
+            advance(&status, "v2", &Evidence { has_long_turn: true, ..healthy(MINUTE) }),
+            status
+        );
         for expected in ["for step 2", "runs 100%", "promoting", "promoting"] {
             status = advance(&status, "v2", &healthy(MINUTE));
             assert!(describe(&status).contains(expected), "{status:?}");

@@ -19,7 +19,7 @@ pub(super) const CANARY_POOL: &str = "canary";
 /// How long a Pod may lack some or all of its sessions before its readiness follows. Nodes restart within this time.
 const SESSION_GRACE: Duration = Duration::from_secs(10);
 /// A Pod whose turns are shorter than this can be drained quickly, and does not count as busy.
-const LONG_TURN_MS: u64 = 2_000;
+pub(super) const LONG_TURN_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct PodUsage {

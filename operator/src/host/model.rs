@@ -1,6 +1,9 @@
 //! Reads an ActorHost: checks its fields, fills in the defaults, and translates Spawn's annotations.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use callboard::proto::control::v1::{self as control, Rule};
 use kube::{ResourceExt, api::DynamicObject};
@@ -71,6 +74,7 @@ pub(super) struct Model {
     pub(super) tasks: Vec<Task>,
     pub(super) strategy: Option<Strategy>,
     pub(super) rules: Vec<Rule>,
+    pub(super) has_budget: bool,
 }
 
 impl Model {
@@ -99,6 +103,7 @@ impl Model {
                 workload: stored.to_string(),
             },
             scaling: scaling(spec)?,
+            has_budget: spec.disruption_budget != Some(false),
             tasks: spec.host.task_actors.iter().flatten().map(task).collect(),
             strategy: spec.rollout.as_ref().map(strategy).transpose()?,
             rules: rules(spec, workload.protocol, system),
@@ -211,8 +216,7 @@ fn rules(spec: &HostSpec, protocol: Protocol, actor_system: &str) -> Vec<Rule> {
             }
         });
     let hosting = types.iter().map(|name| (control::Role::Host, name.as_str()));
-    let grants: std::collections::BTreeSet<_> =
-        hosting.chain(roles.map(|role| (role, "*"))).collect();
+    let grants: BTreeSet<_> = hosting.chain(roles.map(|role| (role, "*"))).collect();
     systems
         .iter()
         .flat_map(|system| grants.iter().map(|(role, name)| rule(*role, system, name)))

@@ -12,7 +12,7 @@ use crate::{
     names::{Owner, POOL_LABEL, REGISTERED_CONDITION, VERSION_LABEL},
     resources::{API_VERSION, host::Protocol},
     template::{
-        self, ENDPOINT_REMOVAL_SECONDS, field_variable, merged, overlaid, secret_variable,
+        self, ENDPOINT_REMOVAL_SECONDS, Image, field_variable, merged, overlaid, secret_variable,
         variable, without_nulls,
     },
 };
@@ -30,7 +30,7 @@ pub(super) struct Environment<'a> {
     pub(super) model: &'a Model,
     pub(super) credentials: &'a Credentials,
     /// The image of the proxy.
-    pub(super) image: &'a str,
+    pub(super) image: Image<'a>,
 }
 
 impl Environment<'_> {
@@ -49,6 +49,9 @@ impl Environment<'_> {
             objects.push(
                 json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}),
             );
+        }
+        if self.model.has_budget && plan.pools[0].replicas > 1 {
+            objects.push(template::disruption_budget(&metadata, &selector));
         }
         if let Scaling::Resources { policy, metrics, .. } = &self.model.scaling {
             objects.push(json!({
@@ -84,10 +87,15 @@ impl Environment<'_> {
             // Users' Services and policies select Spawn's Pods by these labels.
             labels = merged(labels, json!({"app": name, "actor-system": self.model.system}));
         }
-        let annotations = merged(
+        let mut annotations = merged(
             self.credentials.annotations(),
             json!({"kubectl.kubernetes.io/default-container": "host"}),
         );
+        if pool.task.is_some() {
+            // The autoscalers of machines would not wait for a task to finish.
+            annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "false".into();
+            annotations["karpenter.sh/do-not-disrupt"] = "true".into();
+        }
         let pod = json!({"metadata": {"labels": labels, "annotations": annotations}, "spec": self.pod(pool)});
         let pod = merged(overlaid(pod, pool.workload.overlay.as_ref()), pool_overlay(pool));
         template::deployment(&metadata, &self.selector(pool.name), pool.replicas, &pod)
@@ -103,6 +111,12 @@ impl Environment<'_> {
             // Spawn runs an image as its own user, which is often root.
             pod["securityContext"] = json!({"seccompProfile": {"type": "RuntimeDefault"}});
         }
+        if *protocol != Protocol::Grpc {
+            pod["imagePullSecrets"] = self.image.pull_secrets.clone();
+        }
+        if let Some(name) = &container.pull_secrets_ref {
+            pod = merged(pod, json!({"imagePullSecrets": [{"name": name}]}));
+        }
         // The proxy starts first, because a Spawn application registers with it right away.
         let containers: Vec<Value> =
             self.proxy(pool).into_iter().chain([self.host(pool)]).collect();
@@ -112,7 +126,6 @@ impl Environment<'_> {
             json!({
                 "containers": containers, "volumes": volumes,
                 "readinessGates": [{"conditionType": REGISTERED_CONDITION}],
-                "imagePullSecrets": container.pull_secrets_ref.as_ref().map(|name| json!([{"name": name}])),
                 "nodeSelector": topology.node_selector, "tolerations": topology.tolerations,
                 "affinity": topology.affinity.as_ref().map_or(spread, |it| json!(it)),
             }),
@@ -169,7 +182,7 @@ impl Environment<'_> {
         }
         Some(template::callboard_container(
             "proxy",
-            self.image,
+            self.image.name,
             json!({
                 "command": command, "env": self.variables(pool), "volumeMounts": mounts,
                 "resources": {"requests": {"cpu": "50m", "memory": "32Mi"}},

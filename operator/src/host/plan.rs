@@ -10,7 +10,7 @@ use callboard::proto::control::v1::GetDemandResponse;
 use super::{
     machine_rollout::{self, Evidence},
     machine_scaling::{Autoscaler, Policy},
-    machine_usage::{CANARY_POOL, MAIN_POOL, PodUsage, PoolUsage, Usage},
+    machine_usage::{CANARY_POOL, LONG_TURN_MS, MAIN_POOL, PodUsage, PoolUsage, Usage},
     model::{Model, Scaling, Task, Workload},
 };
 use crate::{
@@ -30,8 +30,8 @@ pub(super) struct Observed<'a> {
     /// The replicas of each pool's Deployment.
     pub(super) sizes: BTreeMap<String, u16>,
     /// The name of the current API key.
-pub(super) key: &'a str,
-pub(super) now: Time,
+    pub(super) key: &'a str,
+    pub(super) now: Time,
 }
 
 impl Observed<'_> {
@@ -71,7 +71,7 @@ pub(super) struct Plan<'a> {
     pub(super) pools: Vec<Pool<'a>>,
     pub(super) types: BTreeSet<String>,
     registered_version: Option<String>,
-registered_key: Option<String>,
+    registered_key: Option<String>,
     /// The percentage of the actors for each version other than the stable one.
     pub(super) weights: BTreeMap<String, u32>,
     /// The Pods whose readiness gate must change, with its new value.
@@ -102,6 +102,9 @@ impl<'a> Plan<'a> {
             Scaling::Demand(_) => size(MAIN_POOL),
             Scaling::Resources { replicas, policy, .. } => replicas.clamp(policy.min, policy.max),
         };
+        // A canary takes load off the main Pods. If an HPA then removed them, there would be nothing to roll back to.
+        let floor = observed.sizes.get(MAIN_POOL).filter(|_| canary.is_some() && replicas > 0);
+        let replicas = replicas.max(floor.copied().unwrap_or(0));
         let evidence = Evidence { elapsed, ..evidence(model, status, observed, usage, replicas) };
         let rollout = machine_rollout::next(
             status.rollout.as_ref(),
@@ -126,9 +129,14 @@ impl<'a> Plan<'a> {
             .pods
             .iter()
             .filter_map(|pod| Some((pod, usage.pods.get(&pod.name)?.is_registered)));
-        let uses_key = |pod: &Pod| pod.is_registered && pod.annotations.get(KEY_ANNOTATION).is_some_and(|key| key == observed.key);
+        let uses_key = |pod: &Pod| {
+            pod.is_registered
+                && pod.annotations.get(KEY_ANNOTATION).is_some_and(|key| key == observed.key)
+        };
         let registered_key = observed.pods.iter().any(uses_key).then(|| observed.key.to_owned());
-        Ok(Self { model, registered_key: registered_key.or_else(|| status.registered_key.clone()),
+        Ok(Self {
+            model,
+            registered_key: registered_key.or_else(|| status.registered_key.clone()),
             weights: weights(&rollout, observed),
             gates: gates
                 .filter(|(pod, is_registered)| pod.is_registered != *is_registered)
@@ -147,7 +155,7 @@ impl<'a> Plan<'a> {
         status.image = Some(self.pools[0].workload.container.image.clone());
         status.types = Some(self.types.clone()).filter(|types| !types.is_empty());
         status.registered_version.clone_from(&self.registered_version);
-status.registered_key.clone_from(&self.registered_key);
+        status.registered_key.clone_from(&self.registered_key);
     }
 
     pub(super) fn starts_on_demand(&self) -> bool {
@@ -217,7 +225,9 @@ fn track_pools(usage: &mut Usage, model: &Model, status: &HostStatus, observed: 
         // Only a running Pod reveals the types of a version, and a canary needs a stable Pod beside it.
         let is_settled = status.rollout.as_ref().is_some_and(|rollout| {
             // A new key can mean that the cluster has lost its metadata, and rejects calls to the types as unknown.
-            status.registered_key.as_deref() == Some(observed.key) && rollout.canary.is_none() && status.registered_version.as_ref() == Some(&rollout.stable.version)
+            status.registered_key.as_deref() == Some(observed.key)
+                && rollout.canary.is_none()
+                && status.registered_version.as_ref() == Some(&rollout.stable.version)
                 && (rollout.failed.is_some() || rollout.stable.version == model.revision.version)
         });
         policies.push((MAIN_POOL, Policy { min: policy.min.max((!is_settled).into()), ..policy }));
@@ -280,12 +290,12 @@ fn evidence(
     let needed = rollout.canary.as_ref().map_or(1, |canary| strategy.replicas(canary, replicas));
     let mut sessions =
         pods.clone().filter_map(|pod| usage.pods.get(&pod.name)).flat_map(|pod| &pod.sessions);
+    let has_long_turn = sessions.clone().any(|session| session.longest_turn_ms >= LONG_TURN_MS);
     let overridden = sessions.find(|session| session.version != *version).map(|session| {
         format!("the program reports the version {:?}; remove the option that overrides CALLBOARD_HOST_VERSION", session.version)
     });
     // A single crash can be a race at the start, for example with a sidecar.
-    let crash =
-        pods.clone().filter(|pod| pod.restarts > 1 || (pod.restarts > 0 && !pod.is_running));
+    let crash = pods.clone().filter(|pod| pod.crashes > 1);
     Evidence {
         stable_has_worked: status.registered_version.as_ref() == Some(&rollout.stable.version),
         has_old_pods: observed
@@ -300,6 +310,7 @@ fn evidence(
         delay: pods.clone().find_map(|pod| pod_problem(pod, observed.now)).map(|it| it.message),
         stable: usage.turns.0,
         canary: usage.turns.1,
+        has_long_turn,
         elapsed: None,
     }
 }

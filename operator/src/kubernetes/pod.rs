@@ -30,7 +30,10 @@ pub(crate) struct Pod {
     pub(crate) since: Time,
     /// The value of the readiness gate.
     pub(crate) is_registered: bool,
-    pub(crate) restarts: u64,
+    /// How often the worst container has crashed.
+    pub(crate) crashes: u64,
+    /// The end of the grace period, if the Pod is being deleted.
+    pub(crate) deadline: Option<Time>,
     /// The last crash of a container, even if the container has recovered.
     pub(crate) crash: Option<Problem>,
     /// Why the Pod is not ready, if Kubernetes knows.
@@ -71,7 +74,12 @@ impl From<&DynamicObject> for Pod {
             is_ready,
             since: clock::parse(text(&ready["lastTransitionTime"])).unwrap_or_default(),
             is_registered: condition(status, REGISTERED_CONDITION)["status"] == "True",
-            restarts: containers().filter_map(|it| it["restartCount"].as_u64()).sum(),
+            crashes: containers().map(crashes).max().unwrap_or(0),
+            deadline: object
+                .metadata
+                .deletion_timestamp
+                .as_ref()
+                .map(|it| it.0.as_duration().unsigned_abs()),
             crash,
             problem: problem.filter(|_| !is_ready && !is_stopping),
             name,
@@ -123,6 +131,13 @@ fn waiting(container: &Value) -> Option<Problem> {
     reason
         .starts_with("CreateContainer")
         .then(|| Problem::new("ContainerNotStarted", text(&waiting["message"])))
+}
+
+fn crashes(container: &Value) -> u64 {
+    let state = &container["state"];
+    let is_down = state["waiting"]["reason"] == "CrashLoopBackOff"
+        || state["terminated"]["exitCode"].as_i64().unwrap_or(0) != 0;
+    container["restartCount"].as_u64().unwrap_or(0) + u64::from(is_down)
 }
 
 fn crash(container: &Value, must_keep_running: bool) -> Option<Problem> {

@@ -42,6 +42,8 @@ pub(crate) struct HostSpec {
     pub(crate) access: Option<Access>,
     /// A Pod template that is merged into the operator's. The containers are named `host` and `proxy`.
     pub(crate) pod_template: Option<Object>,
+    /// Whether a PodDisruptionBudget allows only one eviction at a time. Default: true.
+    pub(crate) disruption_budget: Option<bool>,
     /// The Pods' volumes.
     pub(crate) volumes: Option<Vec<Object>>,
     /// The Pods' affinity.
@@ -261,8 +263,8 @@ pub(crate) struct HostStatus {
     /// The version that registered those types.
     pub(crate) registered_version: Option<String>,
     /// The name of the API key with which a Pod last registered.
-pub(crate) registered_key: Option<String>,
-/// The versions that are deployed.
+    pub(crate) registered_key: Option<String>,
+    /// The versions that are deployed.
     pub(crate) rollout: Option<RolloutStatus>,
 }
 

@@ -27,10 +27,6 @@ use super::{Object, conditions::Conditions};
         "rule": "has(self.statestore) == has(oldSelf.statestore)",
         "message": "statestore cannot be added or removed; create another ActorSystem and move the data to it",
     },
-    {
-        "rule": "self.?storage.storageClassName.orValue('') == oldSelf.?storage.storageClassName.orValue('')",
-        "message": "storage.storageClassName cannot change, because the volumes already exist",
-    },
 ]))]
 pub(crate) struct SystemSpec {
     /// The number of nodes. Default: 3 with a database, otherwise 1. With 0, all nodes stop and remain members.
@@ -59,8 +55,8 @@ pub(crate) struct SystemSpec {
     /// The connector processes. Activators with a source, sink or bridge need them.
     pub(crate) connectors: Option<Connectors>,
     /// Stops all nodes, but keeps their Pods running with their volumes and settings, for example to restore a backup.
-pub(crate) maintenance: Option<bool>,
-/// Spawn's settings for its Erlang cluster. Ignored.
+    pub(crate) maintenance: Option<bool>,
+    /// Spawn's settings for its Erlang cluster. Ignored.
     pub(crate) cluster: Option<Object>,
     /// The older name of `cluster`. Ignored.
     pub(crate) mesh: Option<Object>,
@@ -89,7 +85,6 @@ pub(crate) struct Storage {
     }]))]
     pub(crate) size: Option<String>,
     /// The storage class. Default: the default class of the Kubernetes cluster.
-    #[schemars(length(max = 253))]
     pub(crate) storage_class_name: Option<String>,
 }
 
@@ -98,6 +93,8 @@ pub(crate) struct Storage {
 pub(crate) struct Tls {
     /// A Secret with your own `tls.crt`, `tls.key` and `ca.crt`. Default: the generated Secret `NAME-tls`.
     pub(crate) secret_ref: Option<String>,
+    /// A Secret whose `ca.crt` replaces that of `secretRef`. It may hold several CAs.
+    pub(crate) ca_secret_ref: Option<String>,
     /// Additional DNS names or IP addresses for the generated certificate.
     pub(crate) hosts: Option<Vec<String>>,
 }

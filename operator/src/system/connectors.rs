@@ -17,7 +17,7 @@ use crate::{
     names::{JOB_LABEL, Owner},
     problem::Result,
     resources::system::Connectors,
-    template::{self, merged, overlaid, variable},
+    template::{self, Image, merged, overlaid, variable},
 };
 
 pub(super) const COMPONENT: &str = "connect";
@@ -30,7 +30,7 @@ pub(super) async fn reconcile(
     owner: &Owner,
     cluster: &Cluster,
     spec: Option<&Connectors>,
-    image: &str,
+    image: &Image<'_>,
 ) -> Result<()> {
     let Some(spec) = spec else { return cx.kubernetes.sync(owner, COMPONENT, &[]).await.map(drop) };
     let secrets = cx.secrets(owner);
@@ -51,7 +51,12 @@ pub(super) async fn reconcile(
     problem.map_or_else(|| pod::deployed(&applied[0]), Err)
 }
 
-fn objects(owner: &Owner, spec: &Connectors, image: &str, credentials: &Credentials) -> [Value; 2] {
+fn objects(
+    owner: &Owner,
+    spec: &Connectors,
+    image: &Image<'_>,
+    credentials: &Credentials,
+) -> [Value; 2] {
     let name = owner.child(COMPONENT);
     let (metadata, selector) = (owner.metadata(&name, COMPONENT), owner.selector(COMPONENT));
     let (mut env, mut mounts, mut volumes) =
@@ -74,7 +79,8 @@ fn objects(owner: &Owner, spec: &Connectors, image: &str, credentials: &Credenti
         "lifecycle": template::wait_for_endpoint_removal(),
     });
     let pod = json!({
-        "containers": [template::callboard_container(COMPONENT, image, container)],
+        "containers": [template::callboard_container(COMPONENT, image.name, container)],
+        "imagePullSecrets": image.pull_secrets,
         "volumes": volumes, "affinity": template::spread(&selector), "terminationGracePeriodSeconds": 90,
     });
     let pod = json!({

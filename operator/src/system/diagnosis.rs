@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Event;
 use kube::{Api, api::ListParams};
 
 use crate::{
+    clock::Time,
     context::Context,
     kubernetes::pod::Pod,
     names::{ADMIN_PORT, Owner},
@@ -17,6 +18,15 @@ use crate::{
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_BYTES_MAX: usize = 16 << 10;
 const EVENTS_MAX: u32 = 200;
+/// How long after its grace period a deleted Pod may still exist.
+const DELETION_MARGIN: Duration = Duration::from_secs(60);
+
+/// Reports a Pod on a machine that no longer responds. Only a person can confirm that the machine is off.
+pub(super) fn stuck_pod(pod: &Pod, now: Time) -> Option<Problem> {
+    let advice = "if its machine is down, delete the Kubernetes Node or taint it with node.kubernetes.io/out-of-service";
+    (now > pod.deadline? + DELETION_MARGIN)
+        .then(|| Problem::new("PodStuck", format!("Pod {} does not stop; {advice}", pod.name)))
+}
 
 /// Asks the node's readiness endpoint for the cause.
 pub(super) async fn unready_node(pod: &Pod) -> Problem {

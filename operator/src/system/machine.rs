@@ -27,7 +27,7 @@ pub(super) struct Observed {
     pub(super) members: Option<Vec<Member>>,
     /// True if every host has a session with every node.
     pub(super) hosts_are_connected: bool,
-pub(super) is_in_maintenance: bool,
+    pub(super) is_in_maintenance: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -35,9 +35,10 @@ pub(super) struct NodePod {
     pub(super) is_current: bool,
     pub(super) is_ready: bool,
     pub(super) is_running: bool,
+    pub(super) has_crashed: bool,
     pub(super) is_stopping: bool,
-/// True if the Pod was created for maintenance, and runs no node.
-pub(super) is_idle: bool,
+    /// True if the Pod was created for maintenance, and runs no node.
+    pub(super) is_idle: bool,
     /// For how long `is_ready` has had its value.
     pub(super) unchanged_for: Duration,
     pub(super) problem: Option<Problem>,
@@ -92,10 +93,17 @@ fn is_replaced(member: &Member, members: &[Member]) -> bool {
 impl Observed {
     pub(super) fn next_step(&self) -> Step {
         if let Some(size) = self.immediate_size().filter(|size| *size != self.size) {
-            return Step::Resize(size); }
+            return Step::Resize(size);
+        }
         // These Pods need not be replaced one at a time, because they are not part of a working cluster.
-        let is_dispensable = |pod: &NodePod| self.is_in_maintenance || pod.is_idle || (self.known_members.is_none() && !pod.is_ready);
-        if let Some((ordinal, _)) = self.pods.iter().find(|(_, pod)| !pod.is_current && !pod.is_stopping && is_dispensable(pod)) {
+        let is_dispensable = |pod: &NodePod| {
+            self.is_in_maintenance || pod.is_idle || (self.known_members.is_none() && !pod.is_ready)
+        };
+        if let Some((ordinal, _)) = self
+            .pods
+            .iter()
+            .find(|(_, pod)| !pod.is_current && !pod.is_stopping && is_dispensable(pod))
+        {
             return Step::Replace(*ordinal);
         }
         if let Some((ordinal, _)) =
@@ -148,18 +156,24 @@ impl Observed {
 
     /// Finds a Pod that only the new template can fix, such as one with an old password.
     fn broken_and_outdated(&self) -> Option<u16> {
-        // During a database outage, a faulty template must not replace the nodes that would recover by themselves.
-        let template_starts = self.pods.len() == usize::from(self.size)
-            && self.pods.values().filter(|pod| pod.is_current).all(|pod| {
-                pod.is_ready
-                    || (pod.is_running
-                        && pod.problem.is_none()
-                        && pod.unchanged_for >= UNREADY_GRACE)
-            });
+        // During a database outage, a faulty template must not replace the nodes that would recover by themselves. A new
+        // Pod is suspect if it has crashed, or if it was already unready while the old Pod still worked.
+        let template_is_no_worse = |old: &NodePod| {
+            let waits_too = |new: &NodePod| {
+                new.is_running
+                    && !new.has_crashed
+                    && (UNREADY_GRACE..=old.unchanged_for).contains(&new.unchanged_for)
+            };
+            self.pods.len() == usize::from(self.size)
+                && self
+                    .pods
+                    .values()
+                    .filter(|pod| pod.is_current)
+                    .all(|new| new.is_ready || waits_too(new))
+        };
         let is_broken = |pod: &NodePod| {
             let is_stuck = pod.problem.is_some() || pod.unchanged_for >= UNREADY_GRACE;
-            !pod.is_ready
-                && is_stuck && (!pod.is_running || template_starts)
+            !pod.is_ready && is_stuck && (!pod.is_running || template_is_no_worse(pod))
         };
         self.pods
             .iter()
@@ -178,7 +192,10 @@ impl Observed {
             return Some(self.wait(&format!("waiting for Pod {}-{ordinal} to start", self.name)));
         }
         if self.is_in_maintenance {
-            return Some(Step::Wait(Problem::new("Maintenance", "all nodes are stopped; remove spec.maintenance to start them")));
+            return Some(Step::Wait(Problem::new(
+                "Maintenance",
+                "all nodes are stopped; remove spec.maintenance to start them",
+            )));
         }
         let (&ordinal, pod) = self.pods.iter().find(|(_, pod)| !pod.is_ready)?;
         Some(Step::WaitForNode { ordinal, is_overdue: pod.unchanged_for >= UNREADY_GRACE })

@@ -61,11 +61,11 @@ impl Nodes<'_> {
             live.as_ref().and_then(|it| it.data["spec"]["replicas"].as_u64()?.try_into().ok());
         let size =
             size.unwrap_or(if wanted == 0 { 0 } else { wanted.max(status.members.unwrap_or(0)) });
-        let is_formed = status.cluster_id.is_some();
+        let status = &*status;
         let apply = |size| async move {
             self.cx
                 .kubernetes
-                .sync(owner, COMPONENT, &self.layout.objects(size, is_formed, claims)?)
+                .sync(owner, COMPONENT, &self.layout.objects(size, status, claims)?)
                 .await
         };
         let applied = apply(size).await?;
@@ -75,7 +75,7 @@ impl Nodes<'_> {
             wanted,
             size,
             known_members: status.members,
-is_in_maintenance: self.layout.spec.maintenance == Some(true),
+            is_in_maintenance: self.layout.spec.maintenance == Some(true),
             pods: self
                 .pods
                 .iter()
@@ -91,8 +91,9 @@ is_in_maintenance: self.layout.spec.maintenance == Some(true),
             None => Step::Wait(progress("waiting for the StatefulSet controller")),
         };
         let action = match step {
-            Step::Done => return Ok(()),
+            Step::Done => return self.layout.check_storage_class(claims),
             Step::Wait(problem) => {
+                self.layout.check_storage_class(claims)?;
                 return Err(self.explain(&observed, members.err()).await.unwrap_or(problem));
             }
             Step::WaitForNode { ordinal, is_overdue } => {
@@ -157,6 +158,11 @@ is_in_maintenance: self.layout.spec.maintenance == Some(true),
 
     /// Looks for a cause of waiting that needs the user's attention.
     async fn explain(&self, observed: &Observed, rpc_error: Option<Problem>) -> Option<Problem> {
+        if let Some(problem) =
+            self.pods.iter().find_map(|pod| diagnosis::stuck_pod(pod, clock::now()))
+        {
+            return Some(problem);
+        }
         if observed.pods.len() < observed.size.into() {
             return diagnosis::missing_pods(self.cx, self.layout.owner).await;
         }
@@ -217,8 +223,9 @@ fn node_pod(pod: &Pod, revision: Option<&str>) -> NodePod {
     NodePod {
         is_current: revision == Some(pod.label("controller-revision-hash")),
         is_ready: pod.is_ready,
-is_idle: pod.labels.contains_key(MAINTENANCE_LABEL),
+        is_idle: pod.labels.contains_key(MAINTENANCE_LABEL),
         is_running: pod.is_running,
+        has_crashed: pod.crashes > 0,
         is_stopping: pod.is_stopping,
         unchanged_for: clock::now().saturating_sub(pod.since),
         problem: pod.problem.clone(),

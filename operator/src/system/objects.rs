@@ -11,7 +11,7 @@ use crate::{
     kubernetes::secret::Secret,
     names::{ADMIN_PORT, Addresses, GATEWAY_PORT, JOB_LABEL, Owner, PEER_PORT, SECRETS_ANNOTATION},
     problem::{Problem, Result},
-    resources::system::SystemSpec,
+    resources::system::{SystemSpec, SystemStatus},
     template::{self, field_variable, merged, overlaid, secret_variable, variable},
 };
 
@@ -56,7 +56,7 @@ impl Layout<'_> {
     pub(super) fn objects(
         &self,
         running: u16,
-        is_formed: bool,
+        status: &SystemStatus,
         claims: Option<&Value>,
     ) -> Result<Vec<Value>> {
         let Self { owner, spec, .. } = self;
@@ -78,8 +78,11 @@ impl Layout<'_> {
             },
         });
         // Once the cluster exists, nodes with empty volumes must join it instead of creating another.
-        let expect = if is_formed { 0 } else { self.replicas }.to_string();
-        let bootstrap = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": nodes, "data": {"bootstrapExpect": expect}});
+        let expect = if status.cluster_id.is_some() { 0 } else { self.replicas }.to_string();
+        let bootstrap = json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": owner.kept_metadata(&owner.child("nodes"), COMPONENT),
+            "data": {"bootstrapExpect": expect, "image": status.image},
+        });
         let mut objects = vec![overlaid(service, spec.service.as_ref()), headless, bootstrap];
         if running > 1 && spec.disruption_budget != Some(false) {
             objects.push(template::disruption_budget(&metadata, &selector));
@@ -98,6 +101,18 @@ impl Layout<'_> {
             },
         }));
         Ok(objects)
+    }
+
+    pub(super) fn check_storage_class(&self, claims: Option<&Value>) -> Result<()> {
+        let class = |claims: &Value| claims[0]["spec"]["storageClassName"].clone();
+        if claims.is_none_or(|live| class(live) == class(&self.claim_templates())) {
+            return Ok(());
+        }
+        let name = &self.owner.name;
+        Err(Problem::invalid(format!(
+            "StatefulSet {name} has another storage class; restore spec.storage.storageClassName, or delete the \
+             StatefulSet and those of its claims that are Pending"
+        )))
     }
 
     pub(super) fn volume_size(&self) -> Option<&str> {
@@ -239,7 +254,12 @@ mod tests {
     #[test]
     fn the_pod_template_is_stable() {
         let layout = Layout {
-            owner: &Owner { kind: "ActorSystem".into(), namespace: "prod".into(), name: "shop".into(), uid: String::new() },
+            owner: &Owner {
+                kind: "ActorSystem".into(),
+                namespace: "prod".into(),
+                name: "shop".into(),
+                uid: String::new(),
+            },
             spec: &SystemSpec::default(),
             addresses: &Addresses::new("prod", "shop", "cluster.local"),
             image: "callboard",

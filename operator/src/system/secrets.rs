@@ -83,7 +83,13 @@ impl Sources<'_> {
     async fn certificate(&self, secrets: &Secrets<'_>) -> Result<Secret> {
         let (tls, now) = (self.spec.tls.clone().unwrap_or_default(), clock::now());
         if let Some(name) = &tls.secret_ref {
-            let secret = secrets.require(name, "spec.tls.secretRef").await?;
+            let mut secret = secrets.require(name, "spec.tls.secretRef").await?;
+            if let Some(name) = &tls.ca_secret_ref {
+                secret.set(
+                    "ca.crt",
+                    secrets.require(name, "spec.tls.caSecretRef").await?.require("ca.crt")?,
+                );
+            }
             return certificates::check(&secret, self.addresses, now).map(|()| secret);
         }
         let ca = secrets
@@ -116,23 +122,18 @@ pub(super) fn hash(secret: &Secret) -> String {
 
 /// Returns the next content of the nodes' Secret.
 fn next(old: &Secret, mut new: Secret, pods: &[Pod], is_formed: bool) -> Result<Secret> {
-    let toggles = |key| {
-        is_formed && !old.values.is_empty() && old.get(key).is_some() != new.get(key).is_some()
-    };
-    if toggles("storeUrl") {
+    let is_in_use = is_formed && !old.values.is_empty();
+    if is_in_use && old.get("storeUrl").is_some() != new.get("storeUrl").is_some() {
         return Err(Problem::invalid(
             "a cluster cannot switch between SQLite and a database; restore statestore.type",
-        ));
-    }
-    if toggles("encryptionKeys") && !pods.is_empty() {
-        return Err(Problem::new(
-            "RestartRequired",
-            "encryption cannot be turned on or off while nodes run; undo the change, or set replicas to 0 and back",
         ));
     }
     let old_hash = hash(old);
     let is_rolling =
         pods.iter().any(|pod| pod.annotations.get(SECRETS_ANNOTATION) != Some(&old_hash));
+    if is_in_use && !pods.is_empty() {
+        check_encryption_keys(old, &new, is_rolling)?;
+    }
     for (key, previous_key) in ROTATED {
         let previous = match (old.get(key), old.get(previous_key)) {
             // Only two values can be in use at a time, so a second rotation waits for the first.
@@ -146,6 +147,25 @@ fn next(old: &Secret, mut new: Secret, pods: &[Pod], is_formed: bool) -> Result<
         new.set(previous_key, previous);
     }
     Ok(new)
+}
+
+/// Rejects a change after which one node would write what another cannot read.
+fn check_encryption_keys(old: &Secret, new: &Secret, is_rolling: bool) -> Result<()> {
+    let [old, new] = [old, new].map(|secret| {
+        let lines = secret.get("encryptionKeys").unwrap_or_default().lines().map(str::trim);
+        lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect::<Vec<_>>()
+    });
+    let cause = if old.is_empty() != new.is_empty() {
+        "encryption cannot be turned on or off while nodes run; undo the change, or scale to 0 and back"
+    } else if old.first() != new.first() && (is_rolling || !old.contains(&new[0])) {
+        "a new encryption key must be added after the others, and may become the first once all nodes have restarted"
+    } else if !is_rolling && old.iter().any(|key| !new.contains(key)) {
+        // During a roll, this is allowed, because it may correct a mistyped key that has stopped the roll.
+        "an encryption key was changed or removed, but stored data may need it; put it back"
+    } else {
+        return Ok(());
+    };
+    Err(Problem::new("UnsafeKeyChange", cause))
 }
 
 #[cfg(test)]
@@ -177,11 +197,22 @@ mod tests {
     }
 
     #[test]
+    fn an_encryption_key_is_rotated_in_two_rolls() {
+        let is_safe = |old, new, is_rolling| {
+            let [old, new] = [old, new].map(|keys| Secret::new("node", [("encryptionKeys", keys)]));
+            check_encryption_keys(&old, &new, is_rolling).is_ok()
+        };
+        assert!(is_safe("a:1", "a:1\r\nb:2", false) && is_safe("a:1\nb:2", "b:2\na:1", false));
+        assert!(!is_safe("a:1", "b:2\na:1", false) && !is_safe("a:1\nb:2", "b:2\na:1", true));
+        assert!(!is_safe("a:1", "a:9", false) && !is_safe("b:2\na:1", "b:2", false));
+    }
+
+    #[test]
     fn encryption_is_turned_on_only_while_all_nodes_are_stopped() {
         let (plain, mut encrypted) = (keys("1"), keys("1"));
         encrypted.set("encryptionKeys", "a:b");
         let running = next(&plain, encrypted.clone(), &pods([&plain, &plain]), true);
-        assert_eq!(running.err().unwrap().reason, "RestartRequired");
+        assert_eq!(running.err().unwrap().reason, "UnsafeKeyChange");
         assert!(next(&plain, encrypted, &[], true).is_ok());
     }
 }

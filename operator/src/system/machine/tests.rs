@@ -25,7 +25,8 @@ fn cluster(size: u16) -> Observed {
         known_members: Some(size),
         pods: (0..size).map(|ordinal| (ordinal, pod.clone())).collect(),
         members: Some((0..size).map(member).collect()),
-        hosts_are_connected: true, is_in_maintenance: false,
+        hosts_are_connected: true,
+        is_in_maintenance: false,
     }
 }
 
@@ -91,6 +92,17 @@ fn a_faulty_template_does_not_spread_during_a_database_outage() {
     assert_eq!(it.next_step(), Step::Replace(2));
     *pod(&mut it, 2) = crashing(true);
     assert!(matches!(it.next_step(), Step::Wait(problem) if problem.reason == "Crashing"));
+    it.pods.values_mut().for_each(|pod| pod.unchanged_for = UNREADY_GRACE);
+    *pod(&mut it, 2) = NodePod {
+        is_current: true,
+        is_running: true,
+        unchanged_for: Duration::MAX,
+        ..NodePod::default()
+    };
+    assert!(
+        matches!(it.next_step(), Step::WaitForNode { .. }),
+        "the new Pod failed before the outage"
+    );
 }
 
 #[test]
