@@ -113,6 +113,12 @@ spec:
                 description: "A Secret with your own `adminKey` and `clusterSecret`. Default: the generated Secret `NAME-keys`."
                 nullable: true
                 type: string
+              maintenance:
+                description: >-
+                  Stops all nodes, but keeps their Pods running with their volumes and settings,
+                  for example to restore a backup.
+                nullable: true
+                type: boolean
               mesh:
                 description: The older name of `cluster`. Ignored.
                 nullable: true
@@ -186,7 +192,6 @@ spec:
                       rule: self.matches('^[0-9]+([.][0-9]+)?[MGT]i?$')
                   storageClassName:
                     description: "The storage class. Default: the default class of the Kubernetes cluster."
-                    maxLength: 253
                     nullable: true
                     type: string
                 type: object
@@ -194,6 +199,10 @@ spec:
                 description: The nodes' certificate.
                 nullable: true
                 properties:
+                  caSecretRef:
+                    description: A Secret whose `ca.crt` replaces that of `secretRef`. It may hold several CAs.
+                    nullable: true
+                    type: string
                   hosts:
                     description: Additional DNS names or IP addresses for the generated certificate.
                     items:
@@ -217,11 +226,9 @@ spec:
                 statestore cannot be added or removed; create another ActorSystem and move the
                 data to it
               rule: has(self.statestore) == has(oldSelf.statestore)
-            - message: storage.storageClassName cannot change, because the volumes already exist
-              rule: >-
-                self.?storage.storageClassName.orValue('') ==
-                oldSelf.?storage.storageClassName.orValue('')
           status:
+            default:
+              observedGeneration: -1
             nullable: true
             properties:
               address:
@@ -451,6 +458,10 @@ spec:
                   rule: "!has(self.min) || !has(self.max) || self.min <= self.max"
                 - message: "CPU and memory targets cannot be combined with min: 0 or turnsPerHost"
                   rule: "!(has(self.averageCpuUtilizationPercentage) || has(self.averageMemoryUtilizationValue)) || (self.?min.orValue(1) > 0 && !has(self.turnsPerHost))"
+              disruptionBudget:
+                description: "Whether a PodDisruptionBudget allows only one eviction at a time. Default: true."
+                nullable: true
+                type: boolean
               host:
                 description: The container with your program.
                 properties:
@@ -754,6 +765,8 @@ spec:
             - host
             type: object
           status:
+            default:
+              observedGeneration: -1
             nullable: true
             properties:
               conditions:
@@ -799,6 +812,10 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              registeredKey:
+                description: The name of the API key with which a Pod last registered.
+                nullable: true
+                type: string
               registeredVersion:
                 description: The version that registered those types.
                 nullable: true
@@ -1026,6 +1043,8 @@ spec:
             - message: actorSystem is required
               rule: has(self.actorSystem) || has(self.activator)
           status:
+            default:
+              observedGeneration: -1
             nullable: true
             properties:
               conditions:
@@ -1195,7 +1214,6 @@ spec:
           imagePullPolicy: IfNotPresent
           command: [callboard-operator]
           args:
-            - --admin-listen=0.0.0.0:7075
             - --identity=$(POD_NAME)
             - "--image=callboard:0.1.0"
             - "--cluster-domain=cluster.local"

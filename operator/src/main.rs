@@ -100,7 +100,7 @@ async fn run(options: Arc<Options>) -> Outcome {
     // Every step can be repeated by the next leader, so there is nothing to drain.
     tokio::select! {
         cause = Box::pin(lead) => return Err(cause.into()),
-        result = Arc::clone(&telemetry).serve(listener) => result?,
+        () = Arc::clone(&telemetry).serve(listener) => {}
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }

@@ -1,13 +1,21 @@
 //! The operator's health checks and metrics.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    future::ready,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 
-use axum::{Router, extract::State, http::StatusCode, routing::get};
+use callboard_http::{Limits, Listener, Request, Response, respond, text};
+use http::StatusCode;
 use prometheus::{IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+const LIMITS: Limits = Limits { connections: 256, idle_timeout: Duration::from_secs(30) };
 
 pub(crate) struct Telemetry {
     registry: Registry,
@@ -42,24 +50,24 @@ impl Telemetry {
         self.is_ready.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) -> std::io::Result<()> {
-        let routes = Router::new()
-            .route("/healthz", get("ok\n"))
-            .route("/readyz", get(readiness))
-            .route("/metrics", get(metrics));
-        axum::serve(listener, routes.with_state(self)).await
+    pub(crate) async fn serve(self: Arc<Self>, socket: TcpListener) {
+        let route = move |request: Request| ready(self.respond(request.uri().path()));
+        Listener { socket, tls: None, limits: LIMITS }
+            .serve(&CancellationToken::new(), route)
+            .await;
     }
-}
 
-async fn readiness(State(telemetry): State<Arc<Telemetry>>) -> (StatusCode, &'static str) {
-    if telemetry.is_ready.load(Ordering::Relaxed) {
-        (StatusCode::OK, "ok\n")
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "cannot read the Lease; see the log\n")
+    fn respond(&self, path: &str) -> Response {
+        match path {
+            "/readyz" if !self.is_ready.load(Ordering::Relaxed) => {
+                text(StatusCode::SERVICE_UNAVAILABLE, "cannot read the Lease; see the log")
+            }
+            "/healthz" | "/readyz" => text(StatusCode::OK, "ok"),
+            "/metrics" => match TextEncoder::new().encode_to_string(&self.registry.gather()) {
+                Ok(metrics) => respond(StatusCode::OK, prometheus::TEXT_FORMAT, metrics),
+                Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
+            },
+            _ => text(StatusCode::NOT_FOUND, "use /healthz, /readyz or /metrics"),
+        }
     }
-}
-
-async fn metrics(State(telemetry): State<Arc<Telemetry>>) -> Result<String, StatusCode> {
-    let text = TextEncoder::new().encode_to_string(&telemetry.registry.gather());
-    text.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
 }

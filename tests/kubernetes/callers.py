@@ -19,7 +19,7 @@ class CallError(Exception):
 
 
 class Http:
-    """A plain HTTPS client with the generated client key. It keeps its connection, and never retries."""
+    """A plain HTTPS client with the client key. It keeps its connection, and never retries."""
 
     def __init__(self, namespace, name="shop", token=None, system="default"):
         self.access = namespace.secret(f"{name}-client")
@@ -59,7 +59,9 @@ class Load:
         ca.write_text(access["ca.crt"])
         self._sdk = BlockingClient(access["server"], ca=ca, token=access["token"], timeout=120)
         clients = [Http(namespace) if index % 2 else self._sdk for index in range(callers)]
-        self._threads = [threading.Thread(target=self._count, args=it, daemon=True) for it in enumerate(clients)]
+        self._threads = [
+            threading.Thread(target=self._count, args=it, daemon=True) for it in enumerate(clients)
+        ]
         for thread in self._threads:
             thread.start()
 
@@ -85,7 +87,9 @@ class Load:
         unexpected = [it for it in errors if not expected_error or expected_error not in it]
         assert not unexpected, "\n".join(unexpected[:8])
         assert not wrong, "calls were lost or duplicated"
-        print(f"{sum(self.counts)} calls so far, {len(errors)} errors, slowest {self.slowest:.1f} s")
+        print(
+            f"{sum(self.counts)} calls so far, {len(errors)} errors, slowest {self.slowest:.1f} s"
+        )
         self.slowest = 0
         return len(errors)
 

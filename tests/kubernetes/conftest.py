@@ -1,4 +1,4 @@
-"""Each file has a namespace with an operator of its own. Its tests build on each other, in order."""
+"""Each file has a namespace with an operator of its own. Its tests build on each other."""
 
 import uuid
 
@@ -34,7 +34,7 @@ def pytest_runtest_setup(item):
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item):
     report = yield
-    if report.failed and report.when == "call":
+    if report.failed and not hasattr(item.module, "failed"):
         item.module.failed = item.name
         if namespace := item.funcargs.get("ns"):
             report.sections.append(("Kubernetes", namespace.diagnostics()))

@@ -83,7 +83,9 @@ def test_task_actors_run_on_a_pool_of_their_own_and_survive_a_deploy(ns):
 
 def test_a_schedule_follows_its_activator(ns):
     call = {"type": "Counter", "key": "cron", "action": "add", "argument": 10}
-    ns.apply(resource("Activator", "tick", actorSystem="shop", schedule={"cron": "61 * * * *"} | call))
+    ns.apply(
+        resource("Activator", "tick", actorSystem="shop", schedule={"cron": "61 * * * *"} | call)
+    )
     ns.wait("activator/tick", "RejectedByNodes", "cron")
     ns.patch("activator/tick", schedule={"cron": "* * * * * *"})
     eventually(lambda: total(ns, "cron") >= 20)
@@ -96,9 +98,18 @@ def test_a_schedule_follows_its_activator(ns):
 
 def test_a_connector_follows_its_activator_and_starts_a_host(ns):
     ns.apply(host(autoscaler=FROM_ZERO))
-    target = {"type": "Counter", "action": "add", "key": {"constant": "hook"}, "id": {"header": "id"}}
+    target = {
+        "type": "Counter",
+        "action": "add",
+        "key": {"constant": "hook"},
+        "id": {"header": "id"},
+    }
     webhook = {"webhook": {"bearer_token": {"secret": "hook"}}}
-    ns.apply(resource("Activator", "orders", actorSystem="shop", source=webhook | target | {"acton": "add"}))
+    ns.apply(
+        resource(
+            "Activator", "orders", actorSystem="shop", source=webhook | target | {"acton": "add"}
+        )
+    )
     ns.wait("activator/orders", "InvalidSpec", "acton")
     ns.patch("activator/orders", source={"acton": None})
     ns.ready("activator/orders")

@@ -38,7 +38,9 @@ def test_the_manifests_of_the_manual_are_valid(ns):
 def test_the_manifest_file_installs_the_same_operator(ns):
     run(ROOT / "operator/gen.sh", "manifest", "--check")
     run("kubectl", "delete", "-f", CHART / "files/crds.yaml")
-    manifest = (ROOT / "operator/install.yaml").read_text().replace("callboard:0.1.0", f"{IMAGE}:0.1.0")
+    manifest = (
+        (ROOT / "operator/install.yaml").read_text().replace("callboard:0.1.0", f"{IMAGE}:0.1.0")
+    )
     run("kubectl", "apply", "-f", "-", stdin=manifest)
     run("kubectl", "wait", "--for=condition=Established", "-f", CHART / "files/crds.yaml")
     ns.apply("{apiVersion: callboard.io/v1, kind: ActorSystem, metadata: {name: callboard}}")
@@ -65,7 +67,9 @@ def test_the_optional_objects_select_the_nodes(ns, tmp_path):
     services = ns.get("services", "-l", monitor["selector"]["matchExpressions"][0]["key"])
     assert [it["metadata"]["name"] for it in services] == ["callboard-nodes", "callboard-operator"]
     ports = {it["name"]: it["port"] for it in services[0]["spec"]["ports"]}
-    url = f"http://callboard-nodes.default.svc.cluster.local:{ports[monitor['endpoints'][0]['port']]}"
+    url = (
+        f"http://callboard-nodes.default.svc.cluster.local:{ports[monitor['endpoints'][0]['port']]}"
+    )
     assert b"callboard_" in request(f"{url}/metrics")[1]
     (tmp_path / "rules.yaml").write_text(yaml.safe_dump(objects["PrometheusRule"]["spec"]))
     assert "SUCCESS" in run("promtool", "check", "rules", tmp_path / "rules.yaml")

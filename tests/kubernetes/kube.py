@@ -22,7 +22,12 @@ class CommandError(Exception):
 
 def run(*command, stdin="", timeout=TIMEOUT, **options):
     result = subprocess.run(
-        list(map(str, command)), input=stdin, capture_output=True, text=True, timeout=timeout, **options
+        list(map(str, command)),
+        input=stdin,
+        capture_output=True,
+        text=True,
+        timeout=timeout,
+        **options,
     )
     if result.returncode:
         raise CommandError(f"{command[:6]}: {result.stdout}{result.stderr}")
@@ -49,7 +54,9 @@ def host(name="cart", behaviour="good", container=None, **spec):
     defaults = {"image": "local.test/shop:1", "env": [{"name": "BEHAVIOUR", "value": behaviour}]}
     # The machine has two cores, which the default requests would use up.
     defaults["resources"] = {"requests": {"cpu": "5m"}}
-    return resource("ActorHost", name, **{"actorSystem": "shop", "host": defaults | (container or {})} | spec)
+    return resource(
+        "ActorHost", name, **{"actorSystem": "shop", "host": defaults | (container or {})} | spec
+    )
 
 
 def secret(name, **values):
@@ -80,7 +87,11 @@ class Namespace:
 
     def install_operator(self, *values):
         """Installs or upgrades an operator that has only Roles in this namespace."""
-        defaults = [f"image.repository={IMAGE}", f"namespaces={{{self.name}}}", "crds.install=false"]
+        defaults = [
+            f"image.repository={IMAGE}",
+            f"namespaces={{{self.name}}}",
+            "crds.install=false",
+        ]
         values = [f"--set={value}" for value in [*defaults, *values]]
         run("helm", "upgrade", "--install", "callboard", CHART, "-n", self.name, "--wait", *values)
 
@@ -99,7 +110,9 @@ class Namespace:
         return {it["metadata"]["name"]: it["metadata"]["uid"] for it in self.get(*arguments)}
 
     def nodes(self, name="shop"):
-        return self.uids("pods", f"-lcallboard.io/actor-system={name},app.kubernetes.io/component=node")
+        return self.uids(
+            "pods", f"-lcallboard.io/actor-system={name},app.kubernetes.io/component=node"
+        )
 
     def hosts(self, name="cart"):
         return self.uids("pods", f"-lcallboard.io/actor-host={name}")
@@ -155,6 +168,10 @@ class Namespace:
 
     def diagnostics(self):
         commands = ["get callboard,pods -o wide"]
-        commands += [f"logs {pod} --all-containers --tail 40" for pod in list(self.uids("pods"))[:12]]
-        script = "\n".join(f"echo '$ {it}'; kubectl -n {self.name} {it} 2>&1 || true" for it in commands)
+        commands += [
+            f"logs {pod} --all-containers --tail 40" for pod in list(self.uids("pods"))[:12]
+        ]
+        script = "\n".join(
+            f"echo '$ {it}'; kubectl -n {self.name} {it} 2>&1 || true" for it in commands
+        )
         return run("bash", "-c", script)

@@ -14,7 +14,9 @@ SHOP, CART = "actorsystem/shop", "actorhost/cart"
 
 @pytest.fixture(scope="module")
 def load(ns, postgres):
-    ns.apply(postgres.create("shop"), system(statestore={"credentialsSecretRef": "database"}), host())
+    ns.apply(
+        postgres.create("shop"), system(statestore={"credentialsSecretRef": "database"}), host()
+    )
     ns.ready(SHOP, CART)
     with Load(ns) as load:
         yield load
@@ -80,7 +82,13 @@ def test_a_good_canary_gets_its_share_and_is_promoted(ns, load):
     ns.apply(host(behaviour="better", rollout={"steps": [{"weight": 25, "pause": "1h"}]}))
     ns.wait(CART, "Canary", "runs 25% of the actors")
     client = Http(ns)
-    eventually(lambda: 12 < sum("canary" in client.call("Counter", str(key), "where") for key in range(100)) < 38)
+    eventually(
+        lambda: (
+            12
+            < sum("canary" in client.call("Counter", str(key), "where") for key in range(100))
+            < 38
+        )
+    )
     ns.patch(CART, rollout={"steps": [{"weight": 25, "pause": "1s"}]})
     ns.ready(CART)
     eventually(lambda: len(ns.hosts()) == 1)

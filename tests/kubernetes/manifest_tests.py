@@ -32,7 +32,11 @@ spec:
     command: [python3, /app/tests/proxy/spawn_main.py]
     sdk: python
     ports: [{name: http, containerPort: 8800}]
-  autoscaler: {min: 2, max: 3, averageCpuUtilizationPercentage: 80, averageMemoryUtilizationValue: 250}
+  autoscaler:
+    min: 2
+    max: 3
+    averageCpuUtilizationPercentage: 80
+    averageMemoryUtilizationValue: 250
 """
 CRON = """
 apiVersion: callboard.io/v1
@@ -50,7 +54,9 @@ def test_a_spawn_application_runs(ns, postgres):
     postgres.create("shop")
     ns.apply(postgres.secret("shop", encryptionKey=base64.b64encode(b"k" * 32).decode()), SPAWN)
     ns.ready("actorsystem/shop", "actorhost/till")
-    eventually(lambda: "10.244" in ns.kubectl("get", "endpointslices", "-lkubernetes.io/service-name=till"))
+    eventually(
+        lambda: "10.244" in ns.kubectl("get", "endpointslices", "-lkubernetes.io/service-name=till")
+    )
     assert Http(ns, system="shop").call("Till", "Till", "add", 1) == 1
     assert request(f"http://till.{ns.name}.svc.cluster.local:8800") == (200, b"2")
     assert "ENCRYPTION_KEYS_FILE" in ns.kubectl("get", "pod/shop-0", "-o", "yaml")
@@ -124,12 +130,24 @@ def test_mistakes_are_rejected_by_kubectl(ns):
 def test_a_site_brings_its_own_certificate_and_keys(ns, tmp_path):
     def certificate(*names):
         folder = tmp_path / str(len(names))
-        run(CALLBOARD, "certs", folder, *(f"--host={name}.{ns.name}.svc.cluster.local" for name in names))
+        run(
+            CALLBOARD,
+            "certs",
+            folder,
+            *(f"--host={name}.{ns.name}.svc.cluster.local" for name in names),
+        )
         files = {"tls.crt": "server.pem", "tls.key": "server.key", "ca.crt": "ca.pem"}
-        return secret("site-tls", **{key: (folder / it).read_text().replace("\n", "\r\n") for key, it in files.items()})
+        return secret(
+            "site-tls",
+            **{key: (folder / it).read_text().replace("\n", "\r\n") for key, it in files.items()},
+        )
 
     keys = secret("site-keys", adminKey="a" * 32 + "\n", clusterSecret="c" * 32)
-    ns.apply(certificate("own"), keys, system("own", tls={"secretRef": "site-tls"}, keysSecretRef="site-keys"))
+    ns.apply(
+        certificate("own"),
+        keys,
+        system("own", tls={"secretRef": "site-tls"}, keysSecretRef="site-keys"),
+    )
     ns.wait("actorsystem/own", "InvalidSecret", "must also be valid for *.own-nodes")
     ns.apply(certificate("own", "*.own-nodes"), host(actorSystem="own"))
     ns.ready("actorsystem/own", "actorhost/cart")

@@ -29,7 +29,11 @@ def test_an_idle_operator_writes_nothing_and_stays_small(ns):
 
         def requests():
             new = audit_log(ns.name)[start:]
-            read = [it["objectRef"].get("name") for it in new if it["objectRef"]["resource"] == "actorhosts"]
+            read = [
+                it["objectRef"].get("name")
+                for it in new
+                if it["objectRef"]["resource"] == "actorhosts"
+            ]
             return len(set(read) - {None}) == HOSTS and new
 
         return eventually(requests)

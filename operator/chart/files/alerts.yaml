@@ -10,10 +10,12 @@
 groups:
   - name: callboard-actors
     rules:
+      # An idle type may be scaled to zero hosts. The range bridges the gaps between calls that time out.
       # The type of a sink has no host while the sink is paused or failing. The connectors' own alerts cover that.
       - alert: CallboardTypeWithoutHost
         expr: |
           max by (job, system, type) (callboard_type_host_sessions) == 0
+          unless max by (job, system, type) (max_over_time(callboard_type_actors_waiting[4m])) == 0
           unless on (job, type) label_replace(
             label_replace(callboard_connect_state, "type", "sink.$1", "connector", "(.*)"), "job", "$1", "job", "(.*)-connect"
           )

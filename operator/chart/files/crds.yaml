@@ -99,6 +99,12 @@ spec:
                 description: "A Secret with your own `adminKey` and `clusterSecret`. Default: the generated Secret `NAME-keys`."
                 nullable: true
                 type: string
+              maintenance:
+                description: >-
+                  Stops all nodes, but keeps their Pods running with their volumes and settings,
+                  for example to restore a backup.
+                nullable: true
+                type: boolean
               mesh:
                 description: The older name of `cluster`. Ignored.
                 nullable: true
@@ -172,7 +178,6 @@ spec:
                       rule: self.matches('^[0-9]+([.][0-9]+)?[MGT]i?$')
                   storageClassName:
                     description: "The storage class. Default: the default class of the Kubernetes cluster."
-                    maxLength: 253
                     nullable: true
                     type: string
                 type: object
@@ -180,6 +185,10 @@ spec:
                 description: The nodes' certificate.
                 nullable: true
                 properties:
+                  caSecretRef:
+                    description: A Secret whose `ca.crt` replaces that of `secretRef`. It may hold several CAs.
+                    nullable: true
+                    type: string
                   hosts:
                     description: Additional DNS names or IP addresses for the generated certificate.
                     items:
@@ -203,11 +212,9 @@ spec:
                 statestore cannot be added or removed; create another ActorSystem and move the
                 data to it
               rule: has(self.statestore) == has(oldSelf.statestore)
-            - message: storage.storageClassName cannot change, because the volumes already exist
-              rule: >-
-                self.?storage.storageClassName.orValue('') ==
-                oldSelf.?storage.storageClassName.orValue('')
           status:
+            default:
+              observedGeneration: -1
             nullable: true
             properties:
               address:
@@ -436,6 +443,10 @@ spec:
                   rule: "!has(self.min) || !has(self.max) || self.min <= self.max"
                 - message: "CPU and memory targets cannot be combined with min: 0 or turnsPerHost"
                   rule: "!(has(self.averageCpuUtilizationPercentage) || has(self.averageMemoryUtilizationValue)) || (self.?min.orValue(1) > 0 && !has(self.turnsPerHost))"
+              disruptionBudget:
+                description: "Whether a PodDisruptionBudget allows only one eviction at a time. Default: true."
+                nullable: true
+                type: boolean
               host:
                 description: The container with your program.
                 properties:
@@ -739,6 +750,8 @@ spec:
             - host
             type: object
           status:
+            default:
+              observedGeneration: -1
             nullable: true
             properties:
               conditions:
@@ -784,6 +797,10 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              registeredKey:
+                description: The name of the API key with which a Pod last registered.
+                nullable: true
+                type: string
               registeredVersion:
                 description: The version that registered those types.
                 nullable: true
@@ -1010,6 +1027,8 @@ spec:
             - message: actorSystem is required
               rule: has(self.actorSystem) || has(self.activator)
           status:
+            default:
+              observedGeneration: -1
             nullable: true
             properties:
               conditions:

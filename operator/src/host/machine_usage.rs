@@ -16,6 +16,8 @@ use crate::{clock::Time, resources::host::Canary};
 
 pub(super) const MAIN_POOL: &str = "main";
 pub(super) const CANARY_POOL: &str = "canary";
+/// The Spawn proxy serves this type on sessions of its own, which say nothing about the application.
+const PROXY_TYPE: &str = "/SpawnDirectory";
 /// How long a Pod may lack some or all of its sessions before its readiness follows. Nodes restart within this time.
 const SESSION_GRACE: Duration = Duration::from_secs(10);
 /// A Pod whose turns are shorter than this can be drained quickly, and does not count as busy.
@@ -114,7 +116,7 @@ impl Usage {
                 .values()
                 .filter(|pod| pod.pool == *name && pod.longest_turn_ms() >= LONG_TURN_MS);
             let load = Load {
-                actors: types.map(|it| it.running + it.waiting).sum(),
+                actors: types.map(|it| it.running.saturating_sub(it.background) + it.waiting).sum(),
                 busy_pods: busy.count() as u64,
                 was_used: used.contains(name),
                 is_partial: demand.is_none_or(|it| !it.silent_nodes.is_empty()),
@@ -129,8 +131,14 @@ impl Usage {
         let (mut used, previous) = (BTreeSet::new(), self.counters.clone());
         self.counters.retain(|(node, ..), _| demand.silent_nodes.contains(node));
         for (name, pod) in &mut self.pods {
-            let serves =
-                |it: &SessionLoad| !it.draining && it.types.len() + it.excluded_types.len() > 0;
+            let serves = |it: &SessionLoad| {
+                !it.draining
+                    && it
+                        .types
+                        .iter()
+                        .chain(&it.excluded_types)
+                        .any(|name| !name.ends_with(PROXY_TYPE))
+            };
             pod.sessions = demand
                 .sessions
                 .iter()

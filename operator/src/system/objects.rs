@@ -20,6 +20,14 @@ pub(super) const MAINTENANCE_LABEL: &str = "callboard.io/maintenance";
 pub(super) const SECRETS_PATH: &str = "/etc/callboard";
 /// The endpoint removal, the node's drain of 20 s, and a margin.
 const GRACE_SECONDS: u32 = 45;
+/// The node's own timeouts suit local disks. Network volumes and CPU limits cause longer pauses, which must not cost a
+/// lease. A planned restart does not wait for these timeouts.
+const TIMING: [(&str, &str); 4] = [
+    ("cluster.election_min_ms", "1000"),
+    ("cluster.election_max_ms", "2000"),
+    ("cluster.lease_ms", "8000"),
+    ("cluster.lease_margin_ms", "500"),
+];
 /// The settings that the operator manages, as prefixes.
 const RESERVED: [&str; 17] = [
     "access.admin_key",
@@ -211,8 +219,10 @@ impl Layout<'_> {
                 .get("encryptionKeys")
                 .map(|_| file("store.encryption_keys_file", "encryptionKeys")),
         );
-        for (name, value) in self.spec.settings.iter().flat_map(|settings| flatten("", &settings.0))
-        {
+        let mut settings =
+            BTreeMap::from(TIMING.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        settings.extend(self.spec.settings.iter().flat_map(|settings| flatten("", &settings.0)));
+        for (name, value) in settings {
             if RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
                 return Err(Problem::invalid(format!(
                     "the operator manages the setting {name}; remove it from spec.settings"

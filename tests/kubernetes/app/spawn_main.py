@@ -1,4 +1,4 @@
-"""A Spawn application with the named actor Till, and a web server that calls it through the proxy."""
+"""A Spawn application with the named actor Till, and a web server that calls it."""
 
 import os
 import signal

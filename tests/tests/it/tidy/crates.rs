@@ -20,13 +20,14 @@ const QUARANTINED: [(&str, &[&str]); 14] = [
     ("sqlx", &["callboard-statestore-sql", "callboard-migrations"]),
     ("openraft", &["callboard-control-plane"]),
     ("redb", &["callboard-control-plane"]),
-    ("axum", &["callboard-operator", "callboard-server"]),
+    ("axum", &["callboard-server"]),
     ("protox", &["callboard-proto", "callboard-sdk-gen", "callboard-bench"]),
 ];
 
 /// The workspace crates that each crate may depend on, apart from dev-dependencies. Top-level and test crates are not
 /// restricted.
-const MAY_USE: [(&str, &[&str]); 16] = [
+const MAY_USE: [(&str, &[&str]); 17] = [
+    ("callboard-operator", &["callboard-connect-api", "callboard-http", "callboard-sdk"]),
     ("callboard-proto", &[]),
     ("callboard-types", &[]),
     ("callboard-http", &[]),
