@@ -61,8 +61,12 @@ impl Clusters {
         let cluster = Arc::clone(self.0.lock().entry(key).or_insert_with(|| {
             let link =
                 Mutex::new(Link { ca: ca.to_owned(), tokens: tokens.clone(), ..Link::default() });
-            let cluster =
-                Arc::new(Cluster { url: addresses.url(), link, samples: watch::Sender::new(None) });
+            let cluster = Arc::new(Cluster {
+                url: addresses.url(),
+                link,
+                keys: Mutex::default(),
+                samples: watch::Sender::new(None),
+            });
             tokio::spawn(poll(Arc::downgrade(&cluster)));
             cluster
         }));
@@ -83,6 +87,7 @@ impl Clusters {
 pub(crate) struct Cluster {
     pub(crate) url: String,
     link: Mutex<Link>,
+    keys: Mutex<keys::KeyList>,
     samples: watch::Sender<Sample>,
 }
 
@@ -180,6 +185,10 @@ async fn poll(cluster: Weak<Cluster>) {
             }
             _ => Problem::from(error),
         });
+        if sample.is_err() {
+            // The cluster may return with other keys, for example from a backup.
+            *cluster.keys.lock() = keys::KeyList::default();
+        }
         // The wording of an error can vary between attempts, and each new message would rewrite every status.
         cluster.samples.send_modify(|last| match (&*last, &sample) {
             (Some(Err(old)), Err(new))

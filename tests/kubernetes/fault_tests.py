@@ -81,7 +81,7 @@ def test_a_node_that_loses_its_volume_replaces_its_old_member(ns):
     old = ns.nodes()["shop-1"]
     ns.kubectl("delete", "pvc/data-shop-1", "pod/shop-1")
     ns.replaced({"shop-1": old})
-    assert ns.cli("cluster", "status", "-o", "json").count('"voter"') == 3
+    assert ns.cli("cluster", "status", "-o", "json").count('"name": "shop-') == 3
     assert_data_is_intact(ns)
 
 

@@ -169,7 +169,7 @@ class Namespace:
     def diagnostics(self):
         commands = ["get callboard,pods -o wide"]
         commands += [
-            f"logs {pod} --all-containers --tail 40" for pod in list(self.uids("pods"))[:12]
+            f"logs {pod} --all-containers --tail 25" for pod in list(self.uids("pods"))[:12]
         ]
         script = "\n".join(
             f"echo '$ {it}'; kubectl -n {self.name} {it} 2>&1 || true" for it in commands

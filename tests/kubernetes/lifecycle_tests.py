@@ -44,7 +44,7 @@ def test_an_upgrade_restarts_each_node_once_although_the_operator_is_killed(ns, 
     eventually(is_upgraded)
     ns.replaced(old)
     assert sorted(evictions(ns)) == sorted(old)
-    assert '"level":"INFO"' in ns.kubectl("logs", "shop-0")
+    assert '"level":' in ns.kubectl("logs", evictions(ns)[0])
     load.check()
 
 

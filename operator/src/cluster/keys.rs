@@ -23,7 +23,16 @@ use crate::{
 const PREFIX: &str = "k8s.";
 /// How long a new key may be missing from a node's view, or its owner from the operator's cache.
 const PROPAGATION: Duration = Duration::from_secs(10);
+/// Each listing of the keys adds a line to a node's audit log.
+const LIST_INTERVAL: Duration = Duration::from_secs(120);
 const MOUNT_PATH: &str = "/var/run/callboard";
+
+/// The cluster's keys, as last listed.
+#[derive(Clone, Default)]
+pub(super) struct KeyList {
+    names: BTreeSet<String>,
+    read_at: Time,
+}
 
 pub(crate) fn rule(role: Role, system: &str, actor_type: &str) -> Rule {
     Rule {
@@ -87,6 +96,7 @@ pub(crate) async fn ensure(
                     AccessServiceClient::new(channel).create_api_key(request).await
                 })
                 .await?;
+            cluster.keys.lock().names.insert(name.clone());
             secret.set("token", &created.secret);
             secret.set("keyName", &name);
             secret.set("rulesHash", grants);
@@ -113,9 +123,11 @@ pub(crate) async fn ensure(
 }
 
 async fn is_revoked(cluster: &Cluster, key: &str) -> bool {
-    parse(key).is_none_or(|(_, created)| clock::now() > created + PROPAGATION)
-        && cluster.demand().await.is_ok()
-        && list(cluster).await.is_ok_and(|keys| !keys.contains(key))
+    let created = parse(key).map_or(Time::ZERO, |(_, created)| created);
+    cluster.demand().await.is_ok()
+        && list(cluster)
+            .await
+            .is_ok_and(|list| list.read_at > created + PROPAGATION && !list.names.contains(key))
 }
 
 /// Revokes the operator's keys, except those in use and the newest key of each of these Secrets.
@@ -124,8 +136,9 @@ pub(crate) async fn revoke_unused(
     secrets: &BTreeSet<String>,
     in_use: &BTreeSet<String>,
 ) -> Result<()> {
-    for name in unused(&list(cluster).await?, secrets, in_use, clock::now()) {
+    for name in unused(&list(cluster).await?.names, secrets, in_use, clock::now()) {
         tracing::info!(name, "revoking an API key that is no longer used");
+        cluster.keys.lock().read_at = Time::ZERO;
         let request = RevokeApiKeyRequest { name };
         cluster
             .rpc(request, |channel, request| async {
@@ -159,13 +172,19 @@ fn parse(key: &str) -> Option<(&str, Time)> {
     Some((secret, Time::from_millis(millis.parse().ok()?)))
 }
 
-async fn list(cluster: &Cluster) -> Result<BTreeSet<String>> {
+async fn list(cluster: &Cluster) -> Result<KeyList> {
+    let (known, read_at) = (cluster.keys.lock().clone(), clock::now());
+    if read_at.abs_diff(known.read_at) < LIST_INTERVAL {
+        return Ok(known);
+    }
     let listed = cluster
         .rpc(ListApiKeysRequest {}, |channel, request| async move {
             AccessServiceClient::new(channel).list_api_keys(request).await
         })
         .await?;
-    Ok(listed.keys.into_iter().map(|key| key.name).collect())
+    let list = KeyList { names: listed.keys.into_iter().map(|key| key.name).collect(), read_at };
+    cluster.keys.lock().clone_from(&list);
+    Ok(list)
 }
 
 #[cfg(test)]
