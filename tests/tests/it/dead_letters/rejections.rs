@@ -72,6 +72,23 @@ async fn a_dead_letter_stays_until_a_volatile_target_has_run_its_retry() {
     tokio::join!(retry_at_volatile_target("note"), retry_at_volatile_target("note*"));
 }
 
+#[tokio::test]
+async fn a_declared_error_from_a_volatile_target_keeps_the_dead_letter() {
+    let node = LocalNode::start().await;
+    serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);
+    let mut host = node.host(workflow_type("Out", Durability::Volatile)).await;
+    tell(&node.caller().await, "Out/a/0..1").await;
+    reject_next(&mut host).await;
+    let letters = DeadLetterClient::at(node.channel().await);
+    let id = letters.until(1).await.remove(0).id;
+    let (failed, ()) = tokio::join!(letters.retry(&id), async {
+        let turn = host.turn().await;
+        fail_with_mark(&host, &turn, false).await;
+    });
+    assert_eq!(failed.expect_err("the action failed").reason(), "BAD_EVENT");
+    assert_eq!(letters.list().await.len(), 1);
+}
+
 async fn retry_at_volatile_target(action: &str) {
     let node = LocalNode::start().await;
     serve_workflows(node.host(workflow_type("Log", Durability::Durable)).await);

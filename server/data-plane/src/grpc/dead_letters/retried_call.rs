@@ -8,11 +8,7 @@ use tokio::sync::oneshot;
 use crate::{
     call::{Call, Outcome, ReplyTo, generate_id},
     catalog::TypeRuntime,
-    deliveries::{
-        CallItem,
-        dead_letter::Origin,
-        result::{self, DeliveryResult},
-    },
+    deliveries::{CallItem, dead_letter::Origin},
     router::Router,
     workers::RoutedCall,
 };
@@ -30,7 +26,7 @@ impl RetriedCall {
         self.actor_type.definition.durability == Durability::Durable
     }
 
-    /// Returns once the target has stored the call or has run it.
+    /// Returns once the target has stored the call or has run it successfully.
     pub(super) async fn send(&self, router: &Router) -> Result<(), CallError> {
         // Send an ordinary call, which waits for a host. A delivery would also leave a marker at a durable target until
         // its outbox row is deleted, and this call has no outbox row any more.
@@ -39,12 +35,8 @@ impl RetriedCall {
             // Only a delivery can wait for a streaming action without reading its messages.
             outcome = self.attempt(router, true).await;
         }
-        // An error from the action means that the call has run.
-        if result::classify(&outcome) == DeliveryResult::Delivered {
-            Ok(())
-        } else {
-            outcome.map(drop)
-        }
+        // No retry policy applies to this call, so any error must keep the dead letter.
+        outcome.map(drop)
     }
 
     async fn attempt(&self, router: &Router, delivery: bool) -> Outcome {
