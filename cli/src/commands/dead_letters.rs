@@ -33,7 +33,8 @@ const PAGE_MAX: u32 = 1_000;
 pub(crate) enum DeadLettersCommand {
     /// List the system's dead letters, oldest first
     List(ListArgs),
-    /// Retry one dead letter, or all that match a filter. A dead letter is deleted once its retry is accepted
+    /// Retry one dead letter, or all that match a filter. A dead letter is deleted once its target has stored the call
+    /// or run it successfully
     #[command(override_usage = "callboard dead-letters retry <ID | --all | FILTER OPTIONS...>")]
     Retry(SelectArgs),
     /// Delete one dead letter, or all that match a filter

@@ -182,13 +182,14 @@ impl DeadLetters {
         // The argument of a delayed call may still be JSON, because it did not match the action at the time.
         let argument = transcode::to_argument(&actor_type, &item.action, &item.argument)?;
         let item = CallItem { argument, ..item };
+        let type_id = actor_type.view.id;
         let call = RetriedCall { actor_type, source: source.clone(), origin, item };
         let (this, letter, is_stored) = (self.clone(), id.to_owned(), call.is_stored());
         let retry = async move {
             call.send(&this.router).await?;
             this.delete(&letter).await
         };
-        if is_stored { retry.await } else { self.running.run(id, retry).await }
+        if is_stored { retry.await } else { self.running.run(id, type_id, retry).await }
     }
 
     /// Republishes the message of a dead letter with its original id, so that shards that already recorded it do not
