@@ -84,7 +84,7 @@ impl RemoveArgs {
     /// Removes the node.
     pub(super) async fn run(self, global: &Global) -> Result<(), Failure> {
         let connection = global.connect().await?;
-        let node = self.node.resolve(&connection).await?;
+        let node = self.node.resolve_for_removal(&connection).await?;
         let request = RemoveNodeRequest { node_id: node };
         connection.call(connection.cluster().remove_node(request)).await?;
         global.reporter().note(&format!(

@@ -45,6 +45,30 @@ impl NodeRef {
             Self::Address(wanted) => find(wanted, &status.await?.nodes),
         }
     }
+
+    /// Like [`resolve`](Self::resolve), but refuses `self` if a load balancer may have chosen the node.
+    pub(super) async fn resolve_for_removal(&self, connection: &Connection) -> Result<u64, Failure> {
+        if *self != Self::Connected {
+            return self.resolve(connection).await;
+        }
+        let mut cluster = connection.cluster();
+        let status = connection.call(cluster.get_cluster_status(GetClusterStatusRequest {})).await?;
+        let address = connection.address().to_ascii_lowercase();
+        if identifies(&address, status.node_id, &status.nodes) {
+            return Ok(status.node_id);
+        }
+        let text = format!("no node was removed, because {address} may be a load balancer for several nodes");
+        let nodes = list(status.nodes.iter());
+        Err(Failure::usage(text).advice(format!("run `callboard cluster remove NODE` with one of: {nodes}")))
+    }
+}
+
+/// Returns true if `address` is a loopback address, or if only this node advertises it.
+fn identifies(address: &str, node: u64, nodes: &[Node]) -> bool {
+    let host = split(address).0;
+    host == "localhost"
+        || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+        || find(address, nodes).is_ok_and(|found| found == node)
 }
 
 /// Returns the first label of the node's advertised host name, or `None` if the node advertises only IP addresses. The
@@ -110,6 +134,18 @@ fn is_ip(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_load_balancer_does_not_identify_a_node() {
+        let nodes = [(1, "shop-1.shop:7070"), (2, "shared:7070"), (3, "shared:7070")]
+            .map(|(node_id, address)| Node { node_id, address: address.into(), ..Node::default() });
+        for address in ["localhost:7070", "127.0.0.1:7070", "[::1]:7070", "shop-1:7070"] {
+            assert!(identifies(address, 1, &nodes), "{address}");
+        }
+        for address in ["shop:7070", "shared:7070", "shop-1:7070"] {
+            assert!(!identifies(address, 2, &nodes), "{address}");
+        }
+    }
 
     #[test]
     fn only_whole_labels_and_whole_ip_addresses_match() {
