@@ -68,7 +68,12 @@ impl Node {
         };
         // Leave last, because a removed node loses its lease and can no longer authenticate callers.
         if self.leave_on_stop {
+            let leaving_since = tokio::time::Instant::now();
             leave(control).await;
+            // If all nodes stop together, the last member must outlast the others' votes. Otherwise it has no majority
+            // when it starts again.
+            let remaining = LEAVE_TIMEOUT.saturating_sub(leaving_since.elapsed());
+            control.until_voters_are_members(remaining).await;
         }
         drop(self.data);
         self.observers.close().await;

@@ -53,6 +53,22 @@ impl Handle {
         matches!(*self.fatal.borrow(), Some(Fatal::Removed(_)))
     }
 
+    /// Waits until the demotion of every removed voter has committed. Returns early after `timeout`, or if this node is
+    /// removed or fails.
+    #[boxed]
+    pub async fn until_voters_are_members(&self, timeout: Duration) {
+        let are_members = || {
+            let state = self.proposer.replicated.read();
+            let voters: Vec<u64> = state.membership.membership().voter_ids().collect();
+            voters.iter().all(|voter| state.machine.member(NodeId(*voter)).is_some())
+        };
+        let wait = self.proposer.raft.wait(Some(timeout));
+        tokio::select! {
+            _ = wait.metrics(|_| are_members(), "pending demotions") => {}
+            _ = self.fatal() => {}
+        }
+    }
+
     /// Checks that the remaining nodes can form a majority. Otherwise the membership change would stop the cluster.
     async fn check_majority_without(&self, node: NodeId) -> Result<(), CallError> {
         let view = self.proposer.publisher.current();
