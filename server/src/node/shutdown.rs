@@ -13,8 +13,6 @@ const SHARDS_GRACE: Duration = Duration::from_millis(100);
 /// How long a stopping node that is isolated from the cluster waits before it cancels its calls, counted from the
 /// expiry of its lease. The node waits because some calls can complete without other nodes.
 const CALLS_GRACE: Duration = Duration::from_millis(300);
-/// How long a removed node waits for its last requests. It has no lease, but other nodes still reply to it.
-const REMOVED_GRACE: Duration = Duration::from_secs(2);
 /// How long a stopping node tries to leave its cluster, in addition to the drain timeout.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -36,7 +34,9 @@ impl Node {
         let _ = self.readiness_monitor.await;
         self.data.start_draining();
         let control = &self.control_handle;
-        let mut isolation = Isolation::new(control.lease(), || control.can_renew_lease());
+        // A removed node has no lease, but other nodes still reply to the calls that it has forwarded.
+        let is_connected = move || async move { control.can_renew_lease().await || control.is_removed() };
+        let mut isolation = Isolation::new(control.lease(), is_connected);
         // Spend at most half of the time on moving shards. The rest is for finishing calls on the shards that remain.
         let moving = Box::pin(self.control_handle.drain_self(timeout / 2));
         match isolation.run_unless_isolated(SHARDS_GRACE, moving).await {
@@ -55,9 +55,8 @@ impl Node {
         // Send callers to other nodes, or a busy gateway would never become idle.
         if self.peer_address.is_some() {
             let limit = timeout.saturating_sub(begun.elapsed()) / 2;
-            let grace = if control.is_removed() { REMOVED_GRACE } else { CALLS_GRACE };
             let closing = Box::pin(self.clients.close(&self.closing, limit));
-            isolation.run_unless_isolated(grace, closing).await;
+            isolation.run_unless_isolated(CALLS_GRACE, closing).await;
         }
         self.closing.cancel();
         let ending = Box::pin(self.data.drain(timeout.saturating_sub(begun.elapsed())));
