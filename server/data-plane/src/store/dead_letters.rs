@@ -1,13 +1,55 @@
 //! Counts the dead letters of a type by shard. The store does not record their shards, so all rows are read.
 
+use std::collections::BTreeMap;
+
 use callboard_statestore::{Error, StateStore};
 use callboard_types::{TypeView, limits::DEAD_LETTERS_MAX};
+use tokio::{sync::Mutex, time::Instant};
 
 /// The number of dead letters per read.
 const PAGE_ROWS: usize = 1_000;
+/// The delay after a count is this many times its duration.
+const PAUSE_FACTOR: u32 = 10;
+/// The maximum number of types whose latest count is kept.
+const CACHED_TYPES_MAX: usize = 256;
+
+/// Runs one count at a time for all workers of a node. Workers that wait for the same type share one count.
+#[derive(Default)]
+pub(super) struct SharedCounter(Mutex<Counts>);
+
+#[derive(Default)]
+struct Counts {
+    not_before: Option<Instant>,
+    /// The start time and result of the latest count, by type id.
+    latest: BTreeMap<u32, (Instant, Vec<usize>)>,
+}
+
+impl SharedCounter {
+    /// Returns a count that began after this call. An older count could miss the caller's dead letters.
+    pub(super) async fn count(&self, store: &dyn StateStore, of: &TypeView) -> Vec<usize> {
+        let requested = Instant::now();
+        let mut counts = self.0.lock().await;
+        if let Some((began, by_shard)) = counts.latest.get(&of.id)
+            && *began > requested
+        {
+            return by_shard.clone();
+        }
+        if let Some(not_before) = counts.not_before {
+            tokio::time::sleep_until(not_before).await;
+        }
+        let began = Instant::now();
+        let by_shard = count(store, of).await;
+        counts.not_before = Some(Instant::now() + began.elapsed() * PAUSE_FACTOR);
+        if counts.latest.len() >= CACHED_TYPES_MAX {
+            counts.latest.clear();
+        }
+        counts.latest.insert(of.id, (began, by_shard.clone()));
+        by_shard
+    }
+}
 
 /// Returns the number for each shard, or an empty list if the store fails. Logs a shard that is at its limit.
-pub(super) async fn count(store: &dyn StateStore, of: &TypeView) -> Vec<usize> {
+async fn count(store: &dyn StateStore, of: &TypeView) -> Vec<usize> {
     let counts = read(store, of).await.unwrap_or_else(|error| {
         tracing::warn!(system = %of.system, r#type = %of.name, %error, "failed to count dead letters");
         Vec::new()

@@ -15,6 +15,7 @@ use futures::{
 };
 use tokio::sync::{mpsc, watch};
 
+use super::dead_letters::SharedCounter;
 use crate::{
     activation::outcome::StoreLookup,
     budget::{Budget, MemoryCategory},
@@ -179,6 +180,7 @@ struct Reads {
     workers: Workers,
     budget: Budget,
     fatal: watch::Sender<Option<String>>,
+    dead_letters: SharedCounter,
 }
 
 #[derive(Default)]
@@ -203,7 +205,8 @@ impl Reader {
         budget: Budget,
         fatal: watch::Sender<Option<String>>,
     ) -> Self {
-        Self { reads: Reads { store, workers, budget, fatal }, jobs }
+        let dead_letters = SharedCounter::default();
+        Self { reads: Reads { store, workers, budget, fatal, dead_letters }, jobs }
     }
 
     /// Runs until all queue handles are dropped or the store fails permanently.
@@ -370,7 +373,7 @@ impl Reads {
     }
 
     async fn count_dead_letters(&self, worker: usize, of: Arc<TypeView>) -> Option<()> {
-        let by_shard = super::dead_letters::count(&*self.store, &of).await;
+        let by_shard = self.dead_letters.count(&*self.store, &of).await;
         self.workers.send(worker, Message::DeadLettersCounted(of.id, by_shard)).await;
         Some(())
     }

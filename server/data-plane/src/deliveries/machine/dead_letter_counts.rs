@@ -9,17 +9,15 @@ use callboard_types::{Tick, limits::DEAD_LETTERS_MAX};
 
 use crate::catalog::TypeShard;
 
-/// The minimum delay between two counts, in milliseconds.
+/// The minimum delay between two counts, in milliseconds. The store reader also throttles the whole node.
 const COUNT_PAUSE_MS: u64 = 1_000;
-/// The delay is also at least this many times the duration of the last count.
-const COUNT_PAUSE_FACTOR: u64 = 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct DeadLetterCounts {
     shards: BTreeMap<TypeShard, ShardCount>,
     /// The ids of the types to count.
     wanted: VecDeque<u32>,
-    counting_since: Option<Tick>,
+    is_counting: bool,
     not_before: Tick,
 }
 
@@ -65,19 +63,19 @@ impl DeadLetterCounts {
 
     /// Returns the type to count now. Pass the result to [`on_counted`](Self::on_counted).
     pub(crate) fn begin_count(&mut self, now: Tick) -> Option<u32> {
-        if self.counting_since.is_some() || now < self.not_before {
+        if self.is_counting || now < self.not_before {
             return None;
         }
         let type_id = self.wanted.pop_front()?;
-        self.counting_since = Some(now);
+        self.is_counting = true;
         self.shards.values_mut().for_each(|count| count.recent = 0);
         Some(type_id)
     }
 
     /// Takes the number of stored dead letters of each shard. A shard that is missing from `stored` keeps its number.
     pub(crate) fn on_counted(&mut self, type_id: u32, stored: &[usize], now: Tick) {
-        let took_ms = self.counting_since.take().map_or(0, |since| now.millis_after(since));
-        self.not_before = now.plus_millis(COUNT_PAUSE_MS.max(took_ms * COUNT_PAUSE_FACTOR));
+        self.is_counting = false;
+        self.not_before = now.plus_millis(COUNT_PAUSE_MS);
         for (shard, stored) in (0..).zip(stored) {
             if let Some(count) = self.shards.get_mut(&(type_id, shard)) {
                 count.total = stored + count.recent;
