@@ -62,7 +62,8 @@ type Config struct {
 	DrainTimeout time.Duration
 	// HostVersion is the version of a host's code, for rollouts. The default is CALLBOARD_HOST_VERSION.
 	HostVersion string
-	// Labels describe a host to operators. "name" and "types" default to CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES.
+	// Labels describe a host to operators.
+	// "name" and "callboard.types" default to CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES.
 	Labels map[string]string
 }
 
@@ -83,7 +84,7 @@ func (c Config) withDefaults() Config {
 // withHostDefaults is separate from withDefaults, so that a host's invalid variable does not affect clients.
 func (c Config) withHostDefaults() (_ Config, err error) {
 	c.Labels = maps.Clone(c.Labels)
-	for label, name := range map[string]string{"name": "CALLBOARD_HOST_NAME", "types": "CALLBOARD_HOST_TYPES"} {
+	for label, name := range map[string]string{"name": "CALLBOARD_HOST_NAME", "callboard.types": "CALLBOARD_HOST_TYPES"} {
 		if _, set := c.Labels[label]; !set && c.variable(name) != "" {
 			put(&c.Labels, label, c.variable(name))
 		}

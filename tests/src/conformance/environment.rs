@@ -28,7 +28,7 @@ async fn applied(fixture: Fixture) -> Check {
     ]);
     let mut host = fixture.host().await?;
     let (hello, register) = host.session.handshake().await?;
-    let labels = ["name", "types"].map(|name| hello.labels.get(name).map(String::as_str));
+    let labels = ["name", "callboard.types"].map(|name| hello.labels.get(name).map(String::as_str));
     same("the labels", labels, [Some("shop-0"), Some("!Conformance,!B")])?;
     same("the credits", hello.credits, 1)?;
     ensure(
@@ -56,7 +56,7 @@ async fn blank(fixture: Fixture) -> Check {
         "CALLBOARD_HOST_DRAIN_SECONDS=\r",
     ]);
     let hello = fixture.host().await?.session.hello().await?;
-    same("the labels", ["name", "types"].map(|name| hello.labels.get(name)), [None, None])
+    same("the labels", ["name", "callboard.types"].map(|name| hello.labels.get(name)), [None, None])
 }
 
 async fn invalid(fixture: Fixture) -> Check {

@@ -40,14 +40,14 @@ fn one_way(actor_type: &str, key: &str) -> InvokeRequest {
     InvokeRequest { mode: InvokeMode::Async.into(), ..call(actor_type, key, "add", "1") }
 }
 
-/// Connects a host with the label "types".
+/// Connects a host with the label "callboard.types".
 async fn host(
     channel: &Channel,
     label: &str,
     types: Vec<Definition>,
 ) -> Result<ScriptedHost, CallError> {
     let mut hello = hello(100);
-    hello.labels.extend([("name".into(), "shop-0".into()), ("types".into(), label.into())]);
+    hello.labels.extend([("name".into(), "shop-0".into()), ("callboard.types".into(), label.into())]);
     let mut host = ScriptedHost::try_connect(channel.clone(), hello).await?;
     host.register("default", types).await?;
     Ok(host)
@@ -238,5 +238,5 @@ async fn the_label_types_splits_one_program_into_two_pools() {
     let _pool = host(&channel, "Render,Encode", types()).await.expect("connected");
     assert_eq!(demand(&channel, "Render 1+0").await.sessions[1].excluded_types, ["default/Cart"]);
     let error = host(&channel, "Render;Encode", types()).await.expect_err("refused");
-    assert!(error.message.contains("label \"types\""), "{error}");
+    assert!(error.message.contains("label \"callboard.types\""), "{error}");
 }

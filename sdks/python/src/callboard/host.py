@@ -50,8 +50,8 @@ class Host:
     - `threads`: the maximum number of plain (not async) actions that run at the same time.
     - `drain_timeout`: how many seconds running turns get to finish at shutdown. Default:
       CALLBOARD_HOST_DRAIN_SECONDS, or 25.
-    - `labels`: labels that describe the host. "name" and "types" default to CALLBOARD_HOST_NAME and
-      CALLBOARD_HOST_TYPES.
+    - `labels`: labels that describe the host. "name" and "callboard.types" default to
+      CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES.
     - `version`: the version of the code, for rollouts. Default: the label "version", or else
       CALLBOARD_HOST_VERSION.
     - `ca`, `cert`, `cert_key`, `token`: the TLS files and the credentials; see `Client`.
@@ -219,7 +219,8 @@ class Host:
 
 def _labels(labels: Mapping[str, str], version: str | None) -> dict[str, str]:
     version = version or labels.get("version") or environment.variable("CALLBOARD_HOST_VERSION")
-    for label, name in (("name", "CALLBOARD_HOST_NAME"), ("types", "CALLBOARD_HOST_TYPES")):
+    variables = {"name": "CALLBOARD_HOST_NAME", "callboard.types": "CALLBOARD_HOST_TYPES"}
+    for label, name in variables.items():
         if value := environment.variable(name):
             labels = {label: value, **labels}
     return {**labels, "version": version} if version else dict(labels)

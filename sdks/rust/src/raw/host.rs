@@ -70,7 +70,8 @@ pub struct HostOptions {
     pub drain_timeout: Duration,
     /// The version of the host's code, which rollouts refer to. The default is `CALLBOARD_HOST_VERSION`.
     pub version: Option<String>,
-    /// Labels that describe the host. `name` and `types` default to `CALLBOARD_HOST_NAME` and `CALLBOARD_HOST_TYPES`.
+    /// Labels that describe the host. `name` and `callboard.types` default to `CALLBOARD_HOST_NAME` and
+    /// `CALLBOARD_HOST_TYPES`.
     /// An empty value omits them.
     pub labels: Metadata,
     /// The SDK name that operators see. The default is `callboard-rust`.

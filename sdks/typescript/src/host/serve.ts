@@ -31,7 +31,7 @@ export interface ServeOptions extends ServerOptions {
    * Default: CALLBOARD_HOST_CONCURRENCY, or 1,000.
    */
   readonly maxConcurrentTurns?: number;
-  /** Labels that describe this host. "name" and "types" default to CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES. */
+  /** Host labels. "name" and "callboard.types" default to CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES. */
   readonly labels?: Readonly<Record<string, string>>;
   /**
    * The version of this host's code, for rollouts. Default: the label "version", or else the environment variable
@@ -126,5 +126,6 @@ export async function serve(options: ServeOptions): Promise<Host> {
 function labelsOf(options: ServeOptions): Record<string, string> {
   const [name, types] = [variable("CALLBOARD_HOST_NAME"), variable("CALLBOARD_HOST_TYPES")];
   const version = options.version || options.labels?.["version"] || variable("CALLBOARD_HOST_VERSION");
-  return { ...(name && { name }), ...(types && { types }), ...options.labels, ...(version && { version }) };
+  const defaults = { ...(name && { name }), ...(types && { "callboard.types": types }) };
+  return { ...defaults, ...options.labels, ...(version && { version }) };
 }

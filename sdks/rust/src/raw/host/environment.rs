@@ -9,7 +9,7 @@ const CONCURRENCY_MAX: u32 = 65_536;
 /// One week.
 const DRAIN_SECONDS_MAX: u32 = 604_800;
 const LABELS: [(&str, &str); 2] =
-    [("name", "CALLBOARD_HOST_NAME"), ("types", "CALLBOARD_HOST_TYPES")];
+    [("name", "CALLBOARD_HOST_NAME"), ("callboard.types", "CALLBOARD_HOST_TYPES")];
 
 /// Reads `CALLBOARD_HOST_CONCURRENCY`.
 pub fn concurrency_from_env() -> Result<Option<u32>> {

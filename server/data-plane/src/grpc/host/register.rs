@@ -77,7 +77,7 @@ impl Hosts {
         let (hosted, excluded): (Vec<_>, Vec<_>) =
             names.iter().cloned().partition(|(_, name)| filter.runs(name));
         if hosted.is_empty() {
-            tracing::warn!(session = %link.id, ?excluded, "the host's label \"types\" excludes all types that it registered");
+            tracing::warn!(session = %link.id, ?excluded, "the host's label \"callboard.types\" excludes all types that it registered");
         }
         self.directory.set_hosted(hosted.clone(), Hosting::Some).await;
         // Registering has made this node eligible for the shards of all these types, even if it cannot run them.

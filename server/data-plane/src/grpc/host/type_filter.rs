@@ -1,4 +1,4 @@
-//! Parses a host's label "types", which selects the registered types that the host runs.
+//! Parses a host's label "callboard.types", which selects the registered types that the host runs.
 
 use std::collections::HashSet;
 
@@ -20,7 +20,7 @@ pub(super) struct TypeFilter {
 impl TypeFilter {
     pub(super) fn parse(label: &str) -> Result<Self, CallError> {
         if label.len() > LABEL_BYTES_MAX {
-            let error = protocol_error("the host's label \"types\" is too long");
+            let error = protocol_error("the host's label \"callboard.types\" is too long");
             return Err(error.with("limit", LABEL_BYTES_MAX));
         }
         let mut filter = Self::default();
@@ -31,7 +31,7 @@ impl TypeFilter {
             };
             check_name("type", name).map_err(|error| {
                 protocol_error(format!(
-                    "the host's label \"types\" must be a list such as Render,Encode or !Render,!Encode: {}",
+                    "the host's label \"callboard.types\" must be a list such as Render,Encode or !Render,!Encode: {}",
                     error.message
                 ))
             })?;

@@ -256,8 +256,8 @@ public final class Host implements AutoCloseable {
     /**
      * Sets labels that describe the host and that the node may use for placement.
      *
-     * @param labels the labels. {@code name} and {@code types} default to the environment variables
-     *     CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES
+     * @param labels the labels. {@code name} and {@code callboard.types} default to the environment
+     *     variables CALLBOARD_HOST_NAME and CALLBOARD_HOST_TYPES
      * @return this builder
      */
     public Builder labels(Map<String, String> labels) {

@@ -46,7 +46,7 @@ public final class HostEnvironment {
   public static Map<String, String> labels(Map<String, String> labels, String version) {
     Map<String, String> all = new LinkedHashMap<>(labels);
     all.computeIfAbsent("name", label -> variable("CALLBOARD_HOST_NAME"));
-    all.computeIfAbsent("types", label -> variable("CALLBOARD_HOST_TYPES"));
+    all.computeIfAbsent("callboard.types", label -> variable("CALLBOARD_HOST_TYPES"));
     Stream.of(version, labels.get("version"), variable("CALLBOARD_HOST_VERSION"))
         .filter(named -> named != null && !named.isEmpty())
         .findFirst()
