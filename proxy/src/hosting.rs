@@ -79,7 +79,10 @@ impl Hosting {
     pub(crate) fn internal(settings: &Settings) -> Self {
         let mut hosting = Self::new(settings);
         hosting.options.credits = hosting.options.credits.max(CREDITS_MIN);
-        hosting.options.labels.extend(["name", "callboard.types"].map(|label| (label.into(), String::new())));
+        hosting
+            .options
+            .labels
+            .extend(["name", "callboard.types"].map(|label| (label.into(), String::new())));
         hosting
     }
 

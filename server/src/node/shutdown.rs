@@ -35,7 +35,8 @@ impl Node {
         self.data.start_draining();
         let control = &self.control_handle;
         // A removed node has no lease, but other nodes still reply to the calls that it has forwarded.
-        let is_connected = move || async move { control.can_renew_lease().await || control.is_removed() };
+        let is_connected =
+            move || async move { control.can_renew_lease().await || control.is_removed() };
         let mut isolation = Isolation::new(control.lease(), is_connected);
         // Spend at most half of the time on moving shards. The rest is for finishing calls on the shards that remain.
         let moving = Box::pin(self.control_handle.drain_self(timeout / 2));

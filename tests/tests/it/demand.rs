@@ -47,7 +47,9 @@ async fn host(
     types: Vec<Definition>,
 ) -> Result<ScriptedHost, CallError> {
     let mut hello = hello(100);
-    hello.labels.extend([("name".into(), "shop-0".into()), ("callboard.types".into(), label.into())]);
+    hello
+        .labels
+        .extend([("name".into(), "shop-0".into()), ("callboard.types".into(), label.into())]);
     let mut host = ScriptedHost::try_connect(channel.clone(), hello).await?;
     host.register("default", types).await?;
     Ok(host)

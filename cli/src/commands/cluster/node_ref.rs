@@ -47,19 +47,26 @@ impl NodeRef {
     }
 
     /// Like [`resolve`](Self::resolve), but refuses `self` if a load balancer may have chosen the node.
-    pub(super) async fn resolve_for_removal(&self, connection: &Connection) -> Result<u64, Failure> {
+    pub(super) async fn resolve_for_removal(
+        &self,
+        connection: &Connection,
+    ) -> Result<u64, Failure> {
         if *self != Self::Connected {
             return self.resolve(connection).await;
         }
         let mut cluster = connection.cluster();
-        let status = connection.call(cluster.get_cluster_status(GetClusterStatusRequest {})).await?;
+        let status =
+            connection.call(cluster.get_cluster_status(GetClusterStatusRequest {})).await?;
         let address = connection.address().to_ascii_lowercase();
         if identifies(&address, status.node_id, &status.nodes) {
             return Ok(status.node_id);
         }
-        let text = format!("no node was removed, because {address} may be a load balancer for several nodes");
+        let text = format!(
+            "no node was removed, because {address} may be a load balancer for several nodes"
+        );
         let nodes = list(status.nodes.iter());
-        Err(Failure::usage(text).advice(format!("run `callboard cluster remove NODE` with one of: {nodes}")))
+        Err(Failure::usage(text)
+            .advice(format!("run `callboard cluster remove NODE` with one of: {nodes}")))
     }
 }
 

@@ -247,7 +247,8 @@ impl HostService for Hosts {
         let (auth, remote) = (AuthContext::of(&request), request.remote_addr());
         let mut stream = request.into_inner();
         let (hello, early) = self.hello(&mut stream).await.map_err(|error| to_status(&error))?;
-        let filter = TypeFilter::parse(hello.labels.get("callboard.types").map_or("", String::as_str));
+        let filter =
+            TypeFilter::parse(hello.labels.get("callboard.types").map_or("", String::as_str));
         let filter = filter.map_err(|error| to_status(&error))?;
         let id = SessionId(self.ids.fetch_add(1, Ordering::Relaxed));
         let (sender, batches) = mpsc::channel(limits::SESSION_SEND_BUFFER_BATCHES);
