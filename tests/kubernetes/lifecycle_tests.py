@@ -102,7 +102,7 @@ def test_a_bad_canary_is_rolled_back(ns, load):
     ns.apply(host(behaviour="bad", rollout={"steps": [{"weight": 90, "pause": "1h"}]}))
     ns.wait(CART, "RolledBack", "turns failed")
     eventually(lambda: ns.hosts() == stable)
-    assert load.check(expected_error="the bad version") > 0
+    assert load.check(expected_error="ACTION_ERROR") > 0
     # The spec still has the bad version, but the Deployment must come back with the stable one.
     ns.kubectl("delete", "deployment/cart")
     eventually(lambda: not set(stable) & set(ns.hosts()))

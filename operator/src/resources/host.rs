@@ -1,4 +1,5 @@
 //! The resource ActorHost.
+#![expect(clippy::duplicated_attributes, reason = "several printer columns have the same type")]
 
 use std::collections::{BTreeMap, BTreeSet};
 

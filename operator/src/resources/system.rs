@@ -1,4 +1,5 @@
 //! The resource ActorSystem.
+#![expect(clippy::duplicated_attributes, reason = "several printer columns have the same type")]
 
 use kube::CustomResource;
 use schemars::JsonSchema;

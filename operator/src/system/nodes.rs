@@ -121,7 +121,7 @@ impl Nodes<'_> {
             }
         };
         self.cx.kubernetes.event(owner, EventType::Normal, observed.activity(), &action).await;
-        Err(progress(&action))
+        Err(progress("waiting for the last step to take effect"))
     }
 
     /// Asks the cluster for its members, and records them in the status. Returns `None` if it has no leader.
