@@ -50,7 +50,9 @@ class Http:
 class Load:
     """Counts up one actor per caller. Half of the callers use the SDK, and half use plain HTTP."""
 
-    def __init__(self, namespace, callers=8, argument=1, total=lambda reply: reply):
+    def __init__(
+        self, namespace, callers=8, argument=1, total=lambda reply: reply, plain_http=True
+    ):
         self.errors, self.wrong, self.slowest = [], [], 0
         self.counts = [0] * callers
         self._argument, self._total = argument, total
@@ -58,7 +60,9 @@ class Load:
         access, ca = namespace.secret("shop-client"), FOLDER / f"{namespace.name}-ca.crt"
         ca.write_text(access["ca.crt"])
         self._sdk = BlockingClient(access["server"], ca=ca, token=access["token"], timeout=120)
-        clients = [Http(namespace) if index % 2 else self._sdk for index in range(callers)]
+        clients = [
+            Http(namespace) if plain_http and index % 2 else self._sdk for index in range(callers)
+        ]
         self._threads = [
             threading.Thread(target=self._count, args=it, daemon=True) for it in enumerate(clients)
         ]
@@ -102,6 +106,10 @@ class Load:
             if not failure:
                 self.check()
         finally:
+            self.stop()
+
+    def stop(self):
+        if not self._stop.is_set():
             self._stop.set()
             for thread in self._threads:
                 thread.join()

@@ -2,6 +2,7 @@
 
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 from callers import Http
 from kube import IMAGE, eventually, host, run, system
@@ -108,8 +109,12 @@ def test_the_manual_recovers_a_cluster_that_has_lost_its_majority(ns):
 
 def test_a_namespace_can_be_deleted_while_the_database_is_gone(ns, postgres):
     postgres.control("halt")
+    # A node notices the outage when it next uses the database. These calls reach every node.
+    with ThreadPoolExecutor(30) as calls:
+        for key in range(30):
+            calls.submit(Http(ns).call, "Counter", str(key), "add", 1, timeout=5)
     ns.wait(SHOP, "NodeNotReady", "store")
     ns.wait(CART, "NodesUnreachable")
-    assert ns.condition(SHOP, "Available")["status"] == "False"
+    ns.wait(SHOP, "NoReadyPods", kind="Available")
     run("kubectl", "delete", "namespace", ns.name)
     assert not ns.get("namespace", ns.name)

@@ -53,7 +53,7 @@ def system(name="shop", **spec):
 def host(name="cart", behaviour="good", container=None, **spec):
     defaults = {"image": "local.test/shop:1", "env": [{"name": "BEHAVIOUR", "value": behaviour}]}
     # The machine has two cores, which the default requests would use up.
-    defaults["resources"] = {"requests": {"cpu": "5m"}}
+    defaults["resources"] = {"requests": {"cpu": "50m"}}
     return resource(
         "ActorHost", name, **{"actorSystem": "shop", "host": defaults | (container or {})} | spec
     )

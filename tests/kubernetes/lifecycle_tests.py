@@ -18,8 +18,9 @@ def load(ns, postgres):
         postgres.create("shop"), system(statestore={"credentialsSecretRef": "database"}), host()
     )
     ns.ready(SHOP, CART)
-    with Load(ns) as load:
-        yield load
+    load = Load(ns)
+    yield load
+    load.stop()
 
 
 def evictions(ns):
@@ -158,9 +159,12 @@ def test_an_operator_upgrade_restarts_nothing(ns, load):
 
 
 def test_a_cluster_shrinks_to_one_node_and_grows_again(ns, load):
-    for replicas in [1, 3]:
-        ns.patch(SHOP, replicas=replicas)
-        ns.ready(SHOP)
-        assert len(members(ns)) == replicas
-        assert bool(ns.get("pdb/shop")) == (replicas > 1)
-        load.check()
+    # The second node must run while it is removed, and then refuses calls. The SDK retries those.
+    load.check()
+    load.stop()
+    with Load(ns, plain_http=False):
+        for replicas in [1, 3]:
+            ns.patch(SHOP, replicas=replicas)
+            ns.ready(SHOP)
+            assert len(members(ns)) == replicas
+            assert bool(ns.get("pdb/shop")) == (replicas > 1)

@@ -67,7 +67,7 @@ impl Conditions {
         match cause.0 {
             UNSUPPORTED_FIELD => self.set("FieldsSupported", false, cause, now),
             _ if findings.ignored.is_empty() => {
-                self.set("FieldsSupported", true, ("AllSupported", ""), now)
+                self.set("FieldsSupported", true, ("AllSupported", ""), now);
             }
             _ => self.set("FieldsSupported", false, ("IgnoredFields", &ignored), now),
         }

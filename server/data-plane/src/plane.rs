@@ -30,7 +30,7 @@ use crate::{
     ports::Directory,
     router::Router,
     scheduler::Scheduler,
-    store::{ReadJob, ReadQueue, Reader, WriteQueue, Writer},
+    store::{ReadFailure, ReadJob, ReadQueue, Reader, WriteQueue, Writer},
     test_clock::TestClock,
     worker::{Worker, WorkerParts},
     workers::{self, Message, Workers},
@@ -93,6 +93,7 @@ pub struct Handle {
     router: Router,
     writes: WriteQueue,
     fatal: watch::Receiver<Option<String>>,
+    read_failure: ReadFailure,
 }
 
 impl DataPlane {
@@ -104,7 +105,7 @@ impl DataPlane {
         store: Arc<dyn StateStore>,
         directory: Arc<dyn Directory>,
     ) -> Self {
-        let (fatal, fatal_seen) = watch::channel(None);
+        let ((fatal, fatal_seen), read_failure) = (watch::channel(None), ReadFailure::default());
         let budget = Budget::new(options.memory);
         let (writer, writes) =
             Writer::new(Arc::clone(&store), node, limits::COMMIT_QUEUE_MAX, fatal.clone());
@@ -144,7 +145,8 @@ impl DataPlane {
         let insight = StatsCollector::new(router.clone(), peers, sessions.clone());
         let announce = sessions.clone().announce_nodes(router.catalog_reader());
         let reader = |jobs| {
-            Reader::new(Arc::clone(&store), workers.clone(), jobs, budget.clone(), fatal.clone())
+            let (store, failure) = (Arc::clone(&store), Arc::clone(&read_failure));
+            Reader::new(store, workers.clone(), jobs, budget.clone(), fatal.clone(), failure)
         };
         let scheduler =
             Scheduler::new(router.clone(), lease, Arc::clone(&schedules), Arc::clone(&store));
@@ -183,6 +185,7 @@ impl DataPlane {
                 router,
                 writes,
                 fatal: fatal_seen,
+                read_failure,
             },
         }
     }
@@ -237,10 +240,10 @@ impl Handle {
         self.channels.end();
     }
 
-    /// Returns the reason why commits are currently failing, if they are.
+    /// Returns the reason why commits or reads are currently failing, if they are.
     #[must_use]
     pub fn store_failure(&self) -> Option<Arc<String>> {
-        self.writes.is_down().then(|| self.writes.cause())
+        self.writes.is_down().then(|| self.writes.cause()).or_else(|| self.read_failure.load_full())
     }
 
     /// Returns the number of sessions that host a type on this node.

@@ -7,11 +7,18 @@ mod dead_letters;
 mod reader;
 mod writer;
 
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
 use callboard_statestore::Error;
 use callboard_types::{CallError, ErrorKind};
 
 pub use reader::{InboxRead, OutboxRead, ReadJob, ReadQueue, Reader, ScanRead};
 pub use writer::{WriteJob, WriteQueue, Writer};
+
+/// Why reads keep failing, if they do. Without it, a node that cannot even load an actor would never try a commit, and
+/// would stay ready while its database is down.
+pub type ReadFailure = Arc<ArcSwapOption<String>>;
 
 /// Converts a failed store read into an error for the caller.
 #[must_use]

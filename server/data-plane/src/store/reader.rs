@@ -15,7 +15,7 @@ use futures::{
 };
 use tokio::sync::{mpsc, watch};
 
-use super::dead_letters::SharedCounter;
+use super::{ReadFailure, dead_letters::SharedCounter};
 use crate::{
     activation::outcome::StoreLookup,
     budget::{Budget, MemoryCategory},
@@ -28,6 +28,8 @@ use crate::{
 
 /// The delay before a failed read is retried, in milliseconds.
 const RETRY_MS: u64 = 100;
+/// The number of failed attempts of one read after which the node reports that it is not ready.
+const OUTAGE_ATTEMPTS: u64 = 5;
 /// The maximum delay before a read that the store rejected is retried, in milliseconds.
 const REJECTED_RETRY_MAX_MS: u64 = 10_000;
 /// The delay between loads while memory is full, in milliseconds.
@@ -180,6 +182,7 @@ struct Reads {
     workers: Workers,
     budget: Budget,
     fatal: watch::Sender<Option<String>>,
+    failure: ReadFailure,
     dead_letters: SharedCounter,
 }
 
@@ -204,9 +207,10 @@ impl Reader {
         jobs: mpsc::Receiver<(usize, Vec<ReadJob>)>,
         budget: Budget,
         fatal: watch::Sender<Option<String>>,
+        failure: ReadFailure,
     ) -> Self {
         let dead_letters = SharedCounter::default();
-        Self { reads: Reads { store, workers, budget, fatal, dead_letters }, jobs }
+        Self { reads: Reads { store, workers, budget, fatal, failure, dead_letters }, jobs }
     }
 
     /// Runs until all queue handles are dropped or the store fails permanently.
@@ -484,19 +488,30 @@ impl Reads {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        loop {
+        let mut attempts = 0;
+        let result = loop {
             match read().await {
-                Ok(value) => return Some(Ok(value)),
-                Err(Error::Rejected(why)) => return Some(Err(why)),
+                Ok(value) => break Ok(value),
+                Err(Error::Rejected(why)) => break Err(why),
                 Err(error @ (Error::Fatal(_) | Error::Refused(_))) => {
                     tracing::error!(%error, "the state store failed");
                     self.fatal.send_replace(Some(error.to_string()));
                     return None;
                 }
-                Err(error) => tracing::warn!(%error, "failed to read from the store; retrying"),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to read from the store; retrying");
+                    attempts += 1;
+                    if attempts >= OUTAGE_ATTEMPTS {
+                        self.failure.store(Some(Arc::new(error.to_string())));
+                    }
+                }
             }
             tokio::time::sleep(Duration::from_millis(RETRY_MS)).await;
+        };
+        if attempts >= OUTAGE_ATTEMPTS {
+            self.failure.store(None);
         }
+        Some(result)
     }
 }
 
