@@ -123,7 +123,7 @@ Durability
 types (\v2".callboard.control.v1.TypeActivity
 \rbounds_micros (\r
 at_ms (
-\fsilent_nodes ("Ï
+\fsilent_nodes ("ñ
 \fTypeActivity
 system (	\f
 type (	
@@ -133,7 +133,10 @@ Durability
 \rmailbox_calls (
 \fstored_calls\x07 (
 \bsessions\b (\r5
-\x07actions	 (\v2$.callboard.control.v1.ActionActivity"
+\x07actions	 (\v2$.callboard.control.v1.ActionActivity
+\x07running
+ (
+\x07waiting\v ("
 ActionActivity
 action (	*
 wait (\v2.callboard.control.v1.Timing*
@@ -239,10 +242,11 @@ TraceTurns'.callboard.control.v1.TraceTurnsRequest(.callboard.control.v1.Trace
 definition (\v2&.callboard.type.v1.ActorTypeDefinition
 descriptor_hash (	\r
 hosts (\r
-active ("3
+active ("R
 GetActorTypeRequest
 system (	\f
-type (	"
+type (	
+known_descriptor_hash (	"
 GetActorTypeResponse-
 type (\v2.callboard.control.v1.ActorType
 descriptor_set (\f0
@@ -308,7 +312,7 @@ request_id (	
 	all_nodes (\b"T
 ListHostsResponse)
 hosts (\v2.callboard.control.v1.Host
-\fsilent_nodes ("å
+\fsilent_nodes ("ó
 Host
 
 session_id (
@@ -323,7 +327,8 @@ session_id (
 remote_address
  (	
 \x07version\v (	
-\x07node_id\f ("
+\x07node_id\f (\f
+name\r (	"
 GetClusterStatusRequest"ç
 GetClusterStatusResponse
 

@@ -2,8 +2,8 @@
 
     CALLBOARD=target/debug/callboard python3 tests/scripts/reference.py [--check]
 
-Each page has a module in manual/: configuration.py, commands.py, errors.py, metrics.py, limits.py
-and permissions.py. Shared code is in sources.py and markdown.py.
+Each page has a module in manual/: configuration.py, commands.py, errors.py, metrics.py, limits.py,
+kubernetes.py and permissions.py. Shared code is in sources.py and markdown.py.
 """
 
 import argparse

@@ -677,9 +677,11 @@ type GetActorTypeRequest struct {
 	// The type's system. Empty means "default".
 	System string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
 	// The type's name.
-	Type          string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// If this is the type's descriptor_hash, the response omits the descriptor set.
+	KnownDescriptorHash string `protobuf:"bytes,3,opt,name=known_descriptor_hash,json=knownDescriptorHash,proto3" json:"known_descriptor_hash,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetActorTypeRequest) Reset() {
@@ -722,6 +724,13 @@ func (x *GetActorTypeRequest) GetSystem() string {
 func (x *GetActorTypeRequest) GetType() string {
 	if x != nil {
 		return x.Type
+	}
+	return ""
+}
+
+func (x *GetActorTypeRequest) GetKnownDescriptorHash() string {
+	if x != nil {
+		return x.KnownDescriptorHash
 	}
 	return ""
 }
@@ -1694,7 +1703,9 @@ type Host struct {
 	// The version of the host's code, from the label "version" in its Hello frame; empty if there is no such label.
 	Version string `protobuf:"bytes,11,opt,name=version,proto3" json:"version,omitempty"`
 	// The node that holds the session.
-	NodeId        uint64 `protobuf:"varint,12,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId uint64 `protobuf:"varint,12,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The label "name" in the host's Hello frame; empty if there is no such label.
+	Name          string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1811,6 +1822,13 @@ func (x *Host) GetNodeId() uint64 {
 		return x.NodeId
 	}
 	return 0
+}
+
+func (x *Host) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
 }
 
 // The request for GetClusterStatus.
@@ -3695,10 +3713,11 @@ const file_callboard_control_v1_control_proto_rawDesc = "" +
 	"definition\x18\x02 \x01(\v2&.callboard.type.v1.ActorTypeDefinition\x12\x17\n" +
 	"\x0fdescriptor_hash\x18\x03 \x01(\t\x12\r\n" +
 	"\x05hosts\x18\x04 \x01(\r\x12\x0e\n" +
-	"\x06active\x18\x05 \x01(\x04\"3\n" +
+	"\x06active\x18\x05 \x01(\x04\"R\n" +
 	"\x13GetActorTypeRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
-	"\x04type\x18\x02 \x01(\t\"\x8f\x01\n" +
+	"\x04type\x18\x02 \x01(\t\x12\x1d\n" +
+	"\x15known_descriptor_hash\x18\x03 \x01(\t\"\x8f\x01\n" +
 	"\x14GetActorTypeResponse\x12-\n" +
 	"\x04type\x18\x01 \x01(\v2\x1f.callboard.control.v1.ActorType\x12\x16\n" +
 	"\x0edescriptor_set\x18\x02 \x01(\f\x120\n" +
@@ -3768,7 +3787,7 @@ const file_callboard_control_v1_control_proto_rawDesc = "" +
 	"\tall_nodes\x18\x01 \x01(\b\"T\n" +
 	"\x11ListHostsResponse\x12)\n" +
 	"\x05hosts\x18\x01 \x03(\v2\x1a.callboard.control.v1.Host\x12\x14\n" +
-	"\fsilent_nodes\x18\x02 \x03(\x04\"\xe5\x01\n" +
+	"\fsilent_nodes\x18\x02 \x03(\x04\"\xf3\x01\n" +
 	"\x04Host\x12\x12\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04\x12\x13\n" +
@@ -3783,7 +3802,8 @@ const file_callboard_control_v1_control_proto_rawDesc = "" +
 	"\x0eremote_address\x18\n" +
 	" \x01(\t\x12\x0f\n" +
 	"\aversion\x18\v \x01(\t\x12\x0f\n" +
-	"\anode_id\x18\f \x01(\x04\"\x19\n" +
+	"\anode_id\x18\f \x01(\x04\x12\f\n" +
+	"\x04name\x18\r \x01(\t\"\x19\n" +
 	"\x17GetClusterStatusRequest\"\xe7\x01\n" +
 	"\x18GetClusterStatusResponse\x12\x12\n" +
 	"\n" +

@@ -87,9 +87,11 @@ type GetOutboxResponse struct {
 	// True if the store may have side effects that the node has not counted yet.
 	Incomplete bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// One target whose action has failed and will be retried, or empty if there is none.
-	Failing       string `protobuf:"bytes,5,opt,name=failing,proto3" json:"failing,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Failing string `protobuf:"bytes,5,opt,name=failing,proto3" json:"failing,omitempty"`
+	// True if side effects are stalled while the actor's shard is at its limit of dead letters.
+	DeadLettersFull bool `protobuf:"varint,6,opt,name=dead_letters_full,json=deadLettersFull,proto3" json:"dead_letters_full,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetOutboxResponse) Reset() {
@@ -155,6 +157,13 @@ func (x *GetOutboxResponse) GetFailing() string {
 		return x.Failing
 	}
 	return ""
+}
+
+func (x *GetOutboxResponse) GetDeadLettersFull() bool {
+	if x != nil {
+		return x.DeadLettersFull
+	}
+	return false
 }
 
 // The request for GetActivity.
@@ -306,7 +315,11 @@ type TypeActivity struct {
 	// Host sessions that offer the type.
 	Sessions uint32 `protobuf:"varint,8,opt,name=sessions,proto3" json:"sessions,omitempty"`
 	// The actions that have run at least one turn, ordered by name.
-	Actions       []*ActionActivity `protobuf:"bytes,9,rep,name=actions,proto3" json:"actions,omitempty"`
+	Actions []*ActionActivity `protobuf:"bytes,9,rep,name=actions,proto3" json:"actions,omitempty"`
+	// Actors whose turn is running on a host.
+	Running uint64 `protobuf:"varint,10,opt,name=running,proto3" json:"running,omitempty"`
+	// Actors that could start a turn if a host had capacity.
+	Waiting       uint64 `protobuf:"varint,11,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +415,20 @@ func (x *TypeActivity) GetActions() []*ActionActivity {
 		return x.Actions
 	}
 	return nil
+}
+
+func (x *TypeActivity) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *TypeActivity) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
 }
 
 // The turn statistics of one action.
@@ -1351,14 +1378,15 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\n" +
 	"\"callboard/control/v1/insight.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"=\n" +
 	"\x10GetOutboxRequest\x12)\n" +
-	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\"j\n" +
+	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\"\x85\x01\n" +
 	"\x11GetOutboxResponse\x12\x0e\n" +
 	"\x06moving\x18\x01 \x03(\r\x12\x0f\n" +
 	"\astalled\x18\x02 \x03(\r\x12\x0f\n" +
 	"\abusiest\x18\x03 \x01(\t\x12\x12\n" +
 	"\n" +
 	"incomplete\x18\x04 \x01(\b\x12\x0f\n" +
-	"\afailing\x18\x05 \x01(\t\"2\n" +
+	"\afailing\x18\x05 \x01(\t\x12\x19\n" +
+	"\x11dead_letters_full\x18\x06 \x01(\b\"2\n" +
 	"\x12GetActivityRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\"\x84\x01\n" +
@@ -1366,7 +1394,7 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\x05types\x18\x01 \x03(\v2\".callboard.control.v1.TypeActivity\x12\x15\n" +
 	"\rbounds_micros\x18\x02 \x03(\x04\x12\r\n" +
 	"\x05at_ms\x18\x03 \x01(\x03\x12\x14\n" +
-	"\fsilent_nodes\x18\x04 \x03(\x04\"\xcf\x01\n" +
+	"\fsilent_nodes\x18\x04 \x03(\x04\"\xf1\x01\n" +
 	"\fTypeActivity\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\x12\x0e\n" +
@@ -1376,7 +1404,10 @@ const file_callboard_control_v1_insight_proto_rawDesc = "" +
 	"\rmailbox_calls\x18\x06 \x01(\x04\x12\x14\n" +
 	"\fstored_calls\x18\a \x01(\x04\x12\x10\n" +
 	"\bsessions\x18\b \x01(\r\x125\n" +
-	"\aactions\x18\t \x03(\v2$.callboard.control.v1.ActionActivity\"\x9d\x02\n" +
+	"\aactions\x18\t \x03(\v2$.callboard.control.v1.ActionActivity\x12\x0f\n" +
+	"\arunning\x18\n" +
+	" \x01(\x04\x12\x0f\n" +
+	"\awaiting\x18\v \x01(\x04\"\x9d\x02\n" +
 	"\x0eActionActivity\x12\x0e\n" +
 	"\x06action\x18\x01 \x01(\t\x12*\n" +
 	"\x04wait\x18\x02 \x01(\v2\x1c.callboard.control.v1.Timing\x12*\n" +

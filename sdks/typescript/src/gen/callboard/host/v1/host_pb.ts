@@ -182,8 +182,13 @@ export type Hello = Message<"callboard.host.v1.Hello"> & {
   instanceId: string;
 
   /**
-   * Labels that describe the host, which the node may use for placement. The label "version" is the version of the
-   * host's code, which rollouts refer to.
+   * Labels that describe the host. The node uses these, and ignores all others:
+   *
+   * - "version" is the version of the host's code, which rollouts refer to.
+   * - "name" identifies the host to operators and deployment tools, for example by its Pod's name.
+   * - "callboard.types" selects the types that the host runs, separated by commas. `Render,Encode` runs only these,
+   *   and `!Render,!Encode` runs all others. An empty list runs all types. Excluded types are still registered, so calls
+   *   to them wait for another host. The node refuses the session if an entry is not a valid type name.
    */
   labels: { [key: string]: string };
 

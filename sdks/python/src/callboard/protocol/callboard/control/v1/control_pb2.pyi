@@ -246,15 +246,19 @@ class GetActorTypeRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     SYSTEM_FIELD_NUMBER: _typing.Literal[1]
     TYPE_FIELD_NUMBER: _typing.Literal[2]
+    KNOWN_DESCRIPTOR_HASH_FIELD_NUMBER: _typing.Literal[3]
     system: _builtins.str
     """The type's system. Empty means "default"."""
     type: _builtins.str
     """The type's name."""
+    known_descriptor_hash: _builtins.str
+    """If this is the type's descriptor_hash, the response omits the descriptor set."""
     def __init__(
         self,
         *,
         system: _builtins.str | None = ...,
         type: _builtins.str | None = ...,
+        known_descriptor_hash: _builtins.str | None = ...,
     ) -> None: ...
 
 
@@ -626,6 +630,7 @@ class Host(_message.Message):
     REMOTE_ADDRESS_FIELD_NUMBER: _typing.Literal[10]
     VERSION_FIELD_NUMBER: _typing.Literal[11]
     NODE_ID_FIELD_NUMBER: _typing.Literal[12]
+    NAME_FIELD_NUMBER: _typing.Literal[13]
     session_id: _builtins.int
     """The session."""
     instance_id: _builtins.str
@@ -652,6 +657,8 @@ class Host(_message.Message):
     """The version of the host's code, from the label "version" in its Hello frame; empty if there is no such label."""
     node_id: _builtins.int
     """The node that holds the session."""
+    name: _builtins.str
+    """The label "name" in the host's Hello frame; empty if there is no such label."""
     def __init__(
         self,
         *,
@@ -667,6 +674,7 @@ class Host(_message.Message):
         remote_address: _builtins.str | None = ...,
         version: _builtins.str | None = ...,
         node_id: _builtins.int | None = ...,
+        name: _builtins.str | None = ...,
     ) -> None: ...
 
 

@@ -43,6 +43,7 @@ class GetOutboxResponse(_message.Message):
     BUSIEST_FIELD_NUMBER: _typing.Literal[3]
     INCOMPLETE_FIELD_NUMBER: _typing.Literal[4]
     FAILING_FIELD_NUMBER: _typing.Literal[5]
+    DEAD_LETTERS_FULL_FIELD_NUMBER: _typing.Literal[6]
     @_builtins.property
     def moving(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The numbers of side effects for the targets that are making progress."""
@@ -57,6 +58,8 @@ class GetOutboxResponse(_message.Message):
     """True if the store may have side effects that the node has not counted yet."""
     failing: _builtins.str
     """One target whose action has failed and will be retried, or empty if there is none."""
+    dead_letters_full: _builtins.bool
+    """True if side effects are stalled while the actor's shard is at its limit of dead letters."""
     def __init__(
         self,
         *,
@@ -65,6 +68,7 @@ class GetOutboxResponse(_message.Message):
         busiest: _builtins.str | None = ...,
         incomplete: _builtins.bool | None = ...,
         failing: _builtins.str | None = ...,
+        dead_letters_full: _builtins.bool | None = ...,
     ) -> None: ...
 
 
@@ -130,6 +134,8 @@ class TypeActivity(_message.Message):
     STORED_CALLS_FIELD_NUMBER: _typing.Literal[7]
     SESSIONS_FIELD_NUMBER: _typing.Literal[8]
     ACTIONS_FIELD_NUMBER: _typing.Literal[9]
+    RUNNING_FIELD_NUMBER: _typing.Literal[10]
+    WAITING_FIELD_NUMBER: _typing.Literal[11]
     system: _builtins.str
     """The type's system."""
     type: _builtins.str
@@ -150,6 +156,10 @@ class TypeActivity(_message.Message):
     def actions(self) -> _containers.RepeatedCompositeFieldContainer[ActionActivity]:
         """The actions that have run at least one turn, ordered by name."""
         ...
+    running: _builtins.int
+    """Actors whose turn is running on a host."""
+    waiting: _builtins.int
+    """Actors that could start a turn if a host had capacity."""
     def __init__(
         self,
         *,
@@ -162,6 +172,8 @@ class TypeActivity(_message.Message):
         stored_calls: _builtins.int | None = ...,
         sessions: _builtins.int | None = ...,
         actions: _abc.Iterable[ActionActivity] | None = ...,
+        running: _builtins.int | None = ...,
+        waiting: _builtins.int | None = ...,
     ) -> None: ...
 
 

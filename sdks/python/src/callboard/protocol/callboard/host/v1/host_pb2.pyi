@@ -221,8 +221,13 @@ class Hello(_message.Message):
     """A UUID that identifies the host process. The host generates it at startup and uses it for all of its sessions."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """Labels that describe the host, which the node may use for placement. The label "version" is the version of the
-        host's code, which rollouts refer to.
+        """Labels that describe the host. The node uses these, and ignores all others:
+
+        - "version" is the version of the host's code, which rollouts refer to.
+        - "name" identifies the host to operators and deployment tools, for example by its Pod's name.
+        - "callboard.types" selects the types that the host runs, separated by commas. `Render,Encode` runs only these,
+          and `!Render,!Encode` runs all others. An empty list runs all types. Excluded types are still registered, so calls
+          to them wait for another host. The node refuses the session if an entry is not a valid type name.
         """
         ...
     credits: _builtins.int
