@@ -89,7 +89,15 @@ impl Reconciler for Hosts {
         let model = Model::new(object, spec)?;
 
         pass.findings.is_available = Some(false);
-        let (cluster, system) = cx.system(owner, &model.system).await?;
+        let (cluster, system) =
+            cx.system(owner, &model.system).await.map_err(|problem| {
+                match (&spec.actor_system, problem.reason) {
+                    (None, "ActorSystemNotFound") => problem.about(
+                        "spec.actorSystem is not set, so Spawn's annotation or default applies",
+                    ),
+                    _ => problem,
+                }
+            })?;
         let demand = cluster.demand().await;
         pass.findings.is_available = Some(has_ready_pod && demand.is_ok());
         let credentials = keys::ensure(
@@ -107,7 +115,11 @@ impl Reconciler for Hosts {
                 it.data["replicas"].as_u64()?.try_into().ok()?,
             ))
         });
+        let can_create_pods = deployments.iter().any(|it| {
+            it.name_any() == owner.name && pod::deployed(it).err().is_none_or(|it| it.is_progress)
+        });
         let observed = Observed {
+            can_create_pods,
             pods: &pods,
             sizes: sizes.collect(),
             key: &credentials.key,

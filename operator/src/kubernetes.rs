@@ -87,7 +87,7 @@ impl Kubernetes {
             None => api.get_opt(name).await?.map(Arc::new),
             cached => cached,
         };
-        if let Some(live) = live {
+        if let Some(live) = live.clone() {
             if !owner.matches(live.labels()) {
                 return Err(name_conflict(owner, &format!("{kind:?} {name}")));
             }
@@ -98,6 +98,19 @@ impl Kubernetes {
         tracing::debug!(?kind, name, "applying");
         let patch = Patch::Apply(without_nulls(object.clone()));
         let result = api.patch(name, &apply_params(), &patch).await;
+        // A mistake in a Pod template must not keep the existing Deployment from scaling.
+        let replicas = &object["spec"]["replicas"];
+        if result.is_err()
+            && kind == Kind::Deployment
+            && live.is_some_and(|live| live.data["replicas"] != *replicas)
+        {
+            api.patch(
+                name,
+                &PatchParams::default(),
+                &Patch::Merge(json!({"spec": {"replicas": replicas}})),
+            )
+            .await?;
+        }
         let mut live =
             result.map_err(|error| Problem::from(error).about(&format!("{kind:?} {name}")))?;
         cache::summarize(kind, &mut live);

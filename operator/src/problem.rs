@@ -52,7 +52,13 @@ impl From<callboard::Error> for Problem {
     fn from(error: callboard::Error) -> Self {
         use callboard::Code::{DeadlineExceeded, Unavailable};
         match error.code() {
-            DeadlineExceeded | Unavailable => Self::new("NodesUnreachable", error.message()),
+            DeadlineExceeded | Unavailable => {
+                // The rest of the message advises callers of actors on retries.
+                Self::new(
+                    "NodesUnreachable",
+                    error.message().split("; ").next().unwrap_or_default(),
+                )
+            }
             _ => Self::new("RejectedByNodes", error.message()),
         }
     }

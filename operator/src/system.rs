@@ -95,6 +95,12 @@ impl Reconciler for Systems {
         {
             pass.status.image = Some(image.clone());
         }
+        // Pods stay ready for a few seconds after the cluster has lost its majority.
+        if pass.status.leader.is_none()
+            && pass.status.ready_replicas <= pass.status.members.map(|it| usize::from(it / 2))
+        {
+            pass.findings.is_available = Some(false);
+        }
         let mut results =
             vec![secrets_result, nodes_result, volumes::expand(cx, &layout, &pods).await];
         if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {

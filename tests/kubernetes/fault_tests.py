@@ -115,6 +115,6 @@ def test_a_namespace_can_be_deleted_while_the_database_is_gone(ns, postgres):
             calls.submit(Http(ns).call, "Counter", str(key), "add", 1, timeout=5)
     ns.wait(SHOP, "NodeNotReady", "store")
     ns.wait(CART, "NodesUnreachable")
-    ns.wait(SHOP, "NoReadyPods", kind="Available")
+    ns.wait(SHOP, "NotServing", kind="Available")
     run("kubectl", "delete", "namespace", ns.name)
     assert not ns.get("namespace", ns.name)

@@ -50,6 +50,28 @@ def test_a_call_and_a_timer_start_a_host_from_zero(ns):
     eventually(lambda: total(ns, "timer") == 1)
 
 
+def test_a_mistake_in_a_host_at_zero_leaves_the_old_version_serving(ns):
+    for mistake, reason in [
+        ({"image": "local.test/shop:typo"}, "ImagePullFailed"),
+        ({"resources": {"limit": {}}}, "RejectedByKubernetes"),
+    ]:
+        eventually(lambda: not ns.hosts())
+        ns.apply(host(container=mistake, autoscaler=FROM_ZERO))
+        ns.wait(CART, reason)
+        assert Http(ns).call("Counter", "a", "add", 0) == 2
+        ns.apply(host(autoscaler=FROM_ZERO))
+    eventually(lambda: not ns.hosts())
+
+
+def test_scaling_to_zero_by_hand_also_stops_a_canary(ns):
+    ns.apply(host(behaviour="better", rollout={"steps": [{"weight": 50, "pause": "1h"}]}))
+    ns.wait(CART, "Canary", "runs 50%")
+    ns.kubectl("scale", CART, "--replicas=0")
+    eventually(lambda: not ns.hosts())
+    ns.apply(host(replicas=1, autoscaler=FROM_ZERO))
+    ns.ready(CART)
+
+
 def test_the_pods_follow_the_demand_and_a_busy_one_is_spared(ns):
     turns = [LongTurn(ns, "Counter").started() for _ in range(2)]
     eventually(lambda: ns.status(CART)["readyReplicas"] == 2)
@@ -87,7 +109,9 @@ def test_a_schedule_follows_its_activator(ns):
         resource("Activator", "tick", actorSystem="shop", schedule={"cron": "61 * * * *"} | call)
     )
     ns.wait("activator/tick", "RejectedByNodes", "cron")
-    ns.patch("activator/tick", schedule={"cron": "* * * * * *"})
+    ns.patch("activator/tick", schedule={"cron": "@yearly", "action": "ad"})
+    ns.wait("activator/tick", "UnknownTarget", "no action ad")
+    ns.patch("activator/tick", schedule={"cron": "* * * * * *", "action": "add"})
     eventually(lambda: total(ns, "cron") >= 20)
     ns.patch("activator/tick", suspend=True)
     ns.ready("activator/tick")

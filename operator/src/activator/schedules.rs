@@ -1,8 +1,10 @@
 //! Keeps the cluster's schedules in line with the Activators.
 
+use callboard::ActorId;
 use callboard::proto::control::v1::{
-    CreateScheduleRequest, DeleteScheduleRequest, GetScheduleRequest, ListSchedulesRequest,
-    ListSystemsRequest, PauseScheduleRequest, ResumeScheduleRequest, Schedule, ScheduleSpec,
+    CreateScheduleRequest, DeleteScheduleRequest, GetScheduleRequest, ListActorTypesRequest,
+    ListSchedulesRequest, ListSystemsRequest, PauseScheduleRequest, ResumeScheduleRequest,
+    Schedule, ScheduleSpec, actor_types_service_client::ActorTypesServiceClient,
     schedules_service_client::SchedulesServiceClient as Schedules,
     systems_service_client::SystemsServiceClient,
 };
@@ -52,10 +54,29 @@ async fn apply_one(cluster: &Cluster, wanted: &CreateScheduleRequest) -> Result<
             })
             .await?;
     }
+    if let Some(spec) = wanted.spec.as_ref().filter(|_| !wanted.paused) {
+        check_target(cluster, spec).await?;
+    }
     if wanted.paused || live.last_error.is_empty() {
         return Ok(());
     }
     Err(Problem::new("LastRunFailed", live.last_error))
+}
+
+/// Finds a mistyped name now, instead of at the first run.
+async fn check_target(cluster: &Cluster, spec: &ScheduleSpec) -> Result<()> {
+    let ActorId { system, r#type: name, .. } = spec.target.clone().unwrap_or_default();
+    let request = ListActorTypesRequest { system: system.clone() };
+    let listed = cluster.rpc(request, |channel, request| async {
+        ActorTypesServiceClient::new(channel).list_actor_types(request).await
+    });
+    let mut types = or_missing(listed.await)?.types.into_iter().filter_map(|it| it.definition);
+    let message = match types.find(|it| it.name == name) {
+        Some(found) if found.actions.iter().any(|it| it.name == spec.action) => return Ok(()),
+        Some(_) => format!("the type {name} has no action {}", spec.action),
+        None => format!("no host has registered the type {name} in the system {system}"),
+    };
+    Err(Problem::new("UnknownTarget", message))
 }
 
 fn declaration(spec: Option<&ScheduleSpec>) -> Option<&String> {

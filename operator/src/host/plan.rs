@@ -29,6 +29,8 @@ pub(super) struct Observed<'a> {
     pub(super) pods: &'a [Pod],
     /// The replicas of each pool's Deployment.
     pub(super) sizes: BTreeMap<String, u16>,
+    /// True if the main Deployment exists, and Kubernetes reports no obstacle to creating its Pods.
+    pub(super) can_create_pods: bool,
     /// The name of the current API key.
     pub(super) key: &'a str,
     pub(super) now: Time,
@@ -89,7 +91,10 @@ impl<'a> Plan<'a> {
         usage: &mut Usage,
         demand: Option<&GetDemandResponse>,
     ) -> Result<Self> {
-        let canary = status.rollout.as_ref().and_then(|it| it.canary.as_ref());
+        // Scaling to 0 by hand also stops the canary, and its clock.
+        let is_stopped = matches!(model.scaling, Scaling::Fixed(0));
+        let canary =
+            status.rollout.as_ref().and_then(|it| it.canary.as_ref()).filter(|_| !is_stopped);
         track_pods(usage, observed);
         track_pools(usage, model, status, observed);
         usage.follow(canary, observed.now);
@@ -106,20 +111,19 @@ impl<'a> Plan<'a> {
         let floor = observed.sizes.get(MAIN_POOL).filter(|_| canary.is_some() && replicas > 0);
         let replicas = replicas.max(floor.copied().unwrap_or(0));
         let evidence = Evidence { elapsed, ..evidence(model, status, observed, usage, replicas) };
-        let rollout = machine_rollout::next(
-            status.rollout.as_ref(),
-            &model.revision,
-            model.strategy.as_ref(),
-            &evidence,
-        );
+        let rollout = match &status.rollout {
+            Some(rollout) if starts_old_pod_first(model, status, observed) => rollout.clone(),
+            rollout => machine_rollout::next(
+                rollout.as_ref(),
+                &model.revision,
+                model.strategy.as_ref(),
+                &evidence,
+            ),
+        };
         let mut pools = vec![Pool::new(MAIN_POOL, &rollout.stable, replicas, None)?];
         if let Some((canary, strategy)) = rollout.canary.as_ref().zip(model.strategy.as_ref()) {
-            pools.push(Pool::new(
-                CANARY_POOL,
-                &model.revision,
-                strategy.replicas(canary, replicas),
-                None,
-            )?);
+            let replicas = if is_stopped { 0 } else { strategy.replicas(canary, replicas) };
+            pools.push(Pool::new(CANARY_POOL, &model.revision, replicas, None)?);
         }
         for task in &model.tasks {
             pools.push(Pool::new(&task.pool, &rollout.stable, size(&task.pool), Some(task))?);
@@ -189,6 +193,18 @@ pub(super) fn count_pods(owner: &Owner, pods: &[Pod], status: &mut HostStatus) -
     status.ready_replicas > Some(0)
 }
 
+/// A rolling update from zero would leave no old Pod to serve calls if the new version does not start.
+fn starts_old_pod_first(model: &Model, status: &HostStatus, observed: &Observed<'_>) -> bool {
+    let stable =
+        status.rollout.as_ref().filter(|it| it.failed.is_none()).map(|it| &it.stable.version);
+    matches!(model.scaling, Scaling::Demand(_))
+        && stable.is_some_and(|it| {
+            *it != model.revision.version && Some(it) == status.registered_version.as_ref()
+        })
+        && observed.can_create_pods
+        && observed.pool(MAIN_POOL).next().is_none()
+}
+
 fn pod_problem(pod: &Pod, now: Time) -> Option<Problem> {
     let is_overdue = pod.is_running && !pod.is_registered && now > pod.since + REGISTRATION_GRACE;
     let unregistered = is_overdue.then(|| {
@@ -199,7 +215,15 @@ fn pod_problem(pod: &Pod, now: Time) -> Option<Problem> {
         )
     });
     // A container that crashes at every start also runs for a moment each time.
-    pod.problem.clone().or_else(|| pod.crash.clone().filter(|_| !pod.is_ready)).or(unregistered)
+    let mut problem = pod
+        .problem
+        .clone()
+        .or_else(|| pod.crash.clone().filter(|_| !pod.is_ready))
+        .or(unregistered)?;
+    if problem.message.contains("callboard access allow") {
+        problem.message.push_str(" (the operator manages this key; change spec.access instead)");
+    }
+    Some(problem)
 }
 
 fn track_pods(usage: &mut Usage, observed: &Observed<'_>) {
@@ -294,6 +318,10 @@ fn evidence(
     let overridden = sessions.find(|session| session.version != *version).map(|session| {
         format!("the program reports the version {:?}; remove the option that overrides CALLBOARD_HOST_VERSION", session.version)
     });
+    let rejection = status
+        .conditions
+        .ready()
+        .filter(|it| matches!(&*it.reason, "RejectedByKubernetes" | "PodsRejected"));
     // A single crash can be a race at the start, for example with a sidecar.
     let crash = pods.clone().filter(|pod| pod.crashes > 1);
     Evidence {
@@ -307,7 +335,11 @@ fn evidence(
             .map(|it| it.message)
             .chain(overridden)
             .next(),
-        delay: pods.clone().find_map(|pod| pod_problem(pod, observed.now)).map(|it| it.message),
+        delay: pods
+            .clone()
+            .find_map(|pod| pod_problem(pod, observed.now))
+            .map(|it| it.message)
+            .or_else(|| Some(rejection?.message.clone())),
         stable: usage.turns.0,
         canary: usage.turns.1,
         has_long_turn,

@@ -11,7 +11,13 @@ fn objects(spec: &Value, status: &mut HostStatus) -> Vec<Value> {
     )
     .unwrap();
     let model = Model::new(&object, &serde_json::from_value(spec.clone()).unwrap()).unwrap();
-    let observed = Observed { pods: &[], sizes: [].into(), key: "key", now: Duration::ZERO };
+    let observed = Observed {
+        pods: &[],
+        can_create_pods: true,
+        sizes: [].into(),
+        key: "key",
+        now: Duration::ZERO,
+    };
     let plan = Plan::new(&model, status, &observed, &mut Usage::default(), None).unwrap();
     plan.record(status);
     let credentials =

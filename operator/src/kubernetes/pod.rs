@@ -115,8 +115,14 @@ pub(crate) fn deployed(deployment: &DynamicObject) -> Result<(), Problem> {
 fn unschedulable(status: &Value) -> Option<Problem> {
     let scheduled = condition(status, "PodScheduled");
     // This is normal while a volume or a machine is being provisioned.
+    let cause = text(&scheduled["message"]);
+    let advice = if cause.contains("unbound") {
+        " (if this lasts, check the claim's storage class with `kubectl describe pvc`)"
+    } else {
+        ""
+    };
     (scheduled["status"] == "False")
-        .then(|| Problem::progress("Unschedulable", text(&scheduled["message"])))
+        .then(|| Problem::progress("Unschedulable", format!("{cause}{advice}")))
 }
 
 fn waiting(container: &Value) -> Option<Problem> {

@@ -36,7 +36,7 @@ pub(crate) struct Condition {
 /// What a reconciliation found out, apart from its result.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    /// Whether calls are served. `None` leaves the condition as it is.
+    /// Whether calls are served. If that is not known, the condition is removed.
     pub(crate) is_available: Option<bool>,
     /// Fields of Spawn that are set and have no effect.
     pub(crate) ignored: Vec<String>,
@@ -60,8 +60,8 @@ impl Conditions {
         self.set("Progressing", problem.is_some_and(|it| it.is_progress), cause, now);
         match findings.is_available {
             Some(true) => self.set("Available", true, ("ServingCalls", ""), now),
-            Some(false) => self.set("Available", false, ("NoReadyPods", ""), now),
-            None => {}
+            Some(false) => self.set("Available", false, ("NotServing", ""), now),
+            None => self.conditions.retain(|it| it.r#type != "Available"),
         }
         let ignored = format!("these fields have no effect: {}", findings.ignored.join(", "));
         match cause.0 {

@@ -38,8 +38,14 @@ pub(super) async fn unready_node(pod: &Pod) -> Problem {
         Some(String::from_utf8_lossy(&body).split_whitespace().collect::<Vec<_>>().join(" "))
     };
     let cause = tokio::time::timeout(PROBE_TIMEOUT, probe).await.ok().flatten();
-    let cause = cause.as_deref().unwrap_or("see its log");
-    Problem::new("NodeNotReady", format!("Pod {} is not ready: {cause}", pod.name))
+    let cause = cause.as_deref().unwrap_or("see its log").trim_start_matches("not ready ");
+    let advice = match cause.contains("waiting for the cluster") {
+        true => {
+            "; if this lasts, most members are missing: restore the earlier spec.replicas, or recover the cluster"
+        }
+        false => "",
+    };
+    Problem::new("NodeNotReady", format!("Pod {} is not ready: {cause}{advice}", pod.name))
 }
 
 /// Returns why the StatefulSet cannot create a Pod. Unlike a Deployment, it reports that only in an event.

@@ -130,7 +130,13 @@ impl Observed {
             return Step::Remove(member.id);
         }
         let last = self.size - 1;
-        if self.size > self.wanted && self.member(last).is_none_or(|member| !member.is_up) {
+        // A member can look down for a moment while its vote is still needed.
+        let voters = members.iter().filter(|it| it.is_voter);
+        let has_majority = 2 * voters.clone().filter(|it| it.is_up).count() > voters.count();
+        if self.size > self.wanted
+            && has_majority
+            && self.member(last).is_none_or(|member| !member.is_up)
+        {
             return Step::Resize(last);
         }
         self.wait_for_pods().unwrap_or_else(|| self.change_healthy_cluster(members))

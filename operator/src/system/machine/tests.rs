@@ -115,6 +115,8 @@ fn each_member_is_removed_before_the_next_pod_stops() {
     assert_eq!(it.next_step(), Step::Remove(3));
     members(&mut it).pop();
     assert_eq!(it.next_step(), Step::RemoveAndShrink(2));
+    members(&mut it)[1].is_up = false;
+    assert!(matches!(it.next_step(), Step::Wait(_)), "one of two voters has no majority");
 }
 
 #[test]
