@@ -189,7 +189,7 @@ impl Harness {
         let (maintenance, maintenance_jobs) = mpsc::channel(64);
         let reader = |jobs| {
             let (store, budget) = (Arc::clone(&store), budget.clone());
-            Reader::new(store, workers.clone(), jobs, budget, fatal.clone())
+            Reader::new(store, workers.clone(), jobs, budget, fatal.clone(), Arc::default())
         };
         let spawn = |task: futures::future::BoxFuture<'static, ()>| {
             tokio_util::task::AbortOnDropHandle::new(tokio::spawn(task))

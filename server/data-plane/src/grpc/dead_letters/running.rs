@@ -13,9 +13,12 @@ const BUSY_RESULT_TIMEOUT: Duration = Duration::from_millis(50);
 /// The maximum number of unfinished retries per node.
 const RUNNING_MAX: usize = 1_024;
 
-/// The ids of the dead letters whose retries are unfinished, each with its target's type id. Cheap to clone.
+/// A dead letter's id, and its target's type id.
+type Retry = (Arc<str>, u32);
+
+/// The retries that are unfinished. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct RunningRetries(Arc<ArcSwap<HashSet<(Arc<str>, u32)>>>);
+pub(super) struct RunningRetries(Arc<ArcSwap<HashSet<Retry>>>);
 
 impl RunningRetries {
     /// Starts a retry unless one is running for this dead letter. Returns its error if it fails quickly.
