@@ -114,7 +114,10 @@ fn schedule(cx: &Context, Change { kind, old, new }: &Change) {
         queue.push((namespace.clone(), name));
     }
     if *kind == Kind::ActorSystem {
-        if differs(|it| json!([it.data["status"]["clusterId"], it.data["status"]["image"]])) {
+        if differs(|it| {
+            let status = &it.data["status"];
+            json!([status["clusterId"], status["image"], status["readyReplicas"] == 0])
+        }) {
             cx.wake_dependents(&namespace);
         }
     } else if new.is_none()

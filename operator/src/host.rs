@@ -28,12 +28,13 @@ use crate::{
     cluster::{Cluster, keys},
     context::{Key, Pass, Reconciler, key},
     kubernetes::{
+        cache::Cache,
         kind::Kind,
         pod::{self, Pod},
         secret::Retention,
     },
-    names::POOL_LABEL,
-    problem::Result,
+    names::{Owner, POOL_LABEL},
+    problem::{Problem, Result},
     resources::{
         conditions::Conditions,
         host::{HostSpec, HostStatus},
@@ -98,7 +99,11 @@ impl Reconciler for Hosts {
                     _ => problem,
                 }
             })?;
-        let demand = cluster.demand().await;
+        // Nodes that have lost their database still answer on an open connection.
+        let demand = match system.data["status"]["readyReplicas"].as_u64() {
+            Some(0) => Err(Problem::new("NodesUnreachable", "no node is ready")),
+            _ => cluster.demand().await,
+        };
         pass.findings.is_available = Some(has_ready_pod && demand.is_ok());
         let credentials = keys::ensure(
             &cluster,
@@ -108,23 +113,7 @@ impl Reconciler for Hosts {
         )
         .await?;
 
-        let deployments = kubernetes.cache.of(Kind::Deployment, owner, COMPONENT);
-        let sizes = deployments.iter().filter_map(|it| {
-            Some((
-                it.labels().get(POOL_LABEL)?.clone(),
-                it.data["replicas"].as_u64()?.try_into().ok()?,
-            ))
-        });
-        let can_create_pods = deployments.iter().any(|it| {
-            it.name_any() == owner.name && pod::deployed(it).err().is_none_or(|it| it.is_progress)
-        });
-        let observed = Observed {
-            can_create_pods,
-            pods: &pods,
-            sizes: sizes.collect(),
-            key: &credentials.key,
-            now: clock::now(),
-        };
+        let observed = observe(&kubernetes.cache, owner, &pods, &credentials.key);
         let plan = self
             .monitor(pass, &cluster)
             .with(|usage, demand| Plan::new(&model, &pass.status, &observed, usage, demand))?;
@@ -166,6 +155,17 @@ impl Reconciler for Hosts {
             [weighted.err(), plan.problem(&observed)].into_iter().chain(deployments).flatten();
         problems.min_by_key(|problem| problem.is_progress).map_or(Ok(()), Err)
     }
+}
+
+fn observe<'a>(cache: &Cache, owner: &Owner, pods: &'a [Pod], key: &'a str) -> Observed<'a> {
+    let deployments = cache.of(Kind::Deployment, owner, COMPONENT);
+    let sizes = deployments.iter().filter_map(|it| {
+        Some((it.labels().get(POOL_LABEL)?.clone(), it.data["replicas"].as_u64()?.try_into().ok()?))
+    });
+    let can_create_pods = deployments.iter().any(|it| {
+        it.name_any() == owner.name && pod::deployed(it).err().is_none_or(|it| it.is_progress)
+    });
+    Observed { can_create_pods, pods, sizes: sizes.collect(), key, now: clock::now() }
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{machine_usage::Usage, *};
-use crate::{cluster::keys::Credentials, names::Owner};
+use crate::cluster::keys::Credentials;
 
 fn objects(spec: &Value, status: &mut HostStatus) -> Vec<Value> {
     let object = serde_json::from_value(
