@@ -21,10 +21,11 @@ pub(super) const SECRETS_PATH: &str = "/etc/callboard";
 /// The endpoint removal, the node's drain of 20 s, and a margin.
 const GRACE_SECONDS: u32 = 45;
 /// The node's own timeouts suit local disks. Network volumes and CPU limits cause longer pauses, which must not cost a
-/// lease. A planned restart does not wait for these timeouts.
+/// lease. After a failed transfer of the leadership, an election can take four times `election_max_ms`, so the lease is
+/// twice that long.
 const TIMING: [(&str, &str); 4] = [
-    ("cluster.election_min_ms", "1000"),
-    ("cluster.election_max_ms", "2000"),
+    ("cluster.election_min_ms", "500"),
+    ("cluster.election_max_ms", "1000"),
     ("cluster.lease_ms", "8000"),
     ("cluster.lease_margin_ms", "500"),
 ];
