@@ -7,9 +7,8 @@ mod connectors;
 mod model;
 mod schedules;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use kube::ResourceExt;
 use serde::Deserialize;
 
 use self::model::{Declared, Model};
@@ -69,18 +68,17 @@ pub(crate) async fn remove_undeclared(
     system: &Owner,
     cluster: &Cluster,
 ) -> Result<()> {
-    // An Activator that cannot be read maps to `None`. A mistake in it must not delete anything.
-    let activators: BTreeMap<String, Option<Model>> = {
-        let listed = cx.kubernetes.cache.list(Kind::Activator, &system.namespace).into_iter();
-        let read =
-            |name: &str, spec| Model::new(name, &ActivatorSpec::deserialize(spec).ok()?).ok();
-        listed.map(|it| (it.name_any(), read(&it.name_any(), it.data["spec"].clone()))).collect()
-    };
-    let declares =
-        |activator: &str, test: &dyn Fn(&Declared) -> bool| match activators.get(activator) {
-            Some(Some(model)) => model.system == system.name && test(&model.declared),
-            unreadable => unreadable.is_some(),
+    // An Activator is looked up only after its schedule or connector was seen. It may have been created just before.
+    let declares = |name: &str, test: &dyn Fn(&Declared) -> bool| {
+        let Some(activator) = cx.kubernetes.cache.get(Kind::Activator, &system.namespace, name)
+        else {
+            return false;
         };
+        let spec = ActivatorSpec::deserialize(&activator.data["spec"]).ok();
+        // A mistake in an Activator must not delete anything.
+        spec.and_then(|spec| Model::new(name, &spec).ok())
+            .is_none_or(|model| model.system == system.name && test(&model.declared))
+    };
     schedules::retain(cluster, |activator, live| {
         declares(activator, &|declared| match declared {
             Declared::Schedules(all) => {

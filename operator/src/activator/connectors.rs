@@ -94,13 +94,19 @@ pub(super) async fn retain(
     keep: impl Fn(&str) -> bool,
 ) -> Result<()> {
     for name in listed(cx, system).await? {
-        if !keep(&name) && running_status(cluster).await?.is_some() {
-            tracing::info!(name, "deleting a connector that no Activator declares");
-            if state::<Registry>(cluster, REGISTRY).await?.connectors.contains_key(&name) {
-                call(cluster, "delete", json!({"name": name})).await?;
-            }
-            set_listed(cx, system, &name, false).await?;
+        if keep(&name) || running_status(cluster).await?.is_none() {
+            continue;
         }
+        let exists = state::<Registry>(cluster, REGISTRY).await?.connectors.contains_key(&name);
+        // The Activator may have been applied again during these requests.
+        if keep(&name) {
+            continue;
+        }
+        tracing::info!(name, "deleting a connector that no Activator declares");
+        if exists {
+            call(cluster, "delete", json!({"name": name})).await?;
+        }
+        set_listed(cx, system, &name, false).await?;
     }
     Ok(())
 }
