@@ -13,9 +13,7 @@ use std::{
 
 use callboard::{
     ClientOptions, Code, Connection, Transport,
-    proto::control::v1::{
-        GetDemandRequest, GetDemandResponse, demand_service_client::DemandServiceClient,
-    },
+    proto::control::v1::{GetDemandRequest, demand_service_client::DemandServiceClient},
     raw::{Channel, Client},
 };
 use parking_lot::Mutex;
@@ -24,6 +22,7 @@ use tonic::{Response, Status};
 
 use crate::{
     context::Key,
+    demand::Demand,
     kubernetes::secret::Secret,
     names::Addresses,
     problem::{Problem, Result},
@@ -37,7 +36,7 @@ const ERROR_REFRESH_POLLS: u64 = 10;
 const DEMAND_BYTES_MAX: usize = 64 << 20;
 
 /// The last result of polling, or `None` before the first.
-pub(crate) type Sample = Option<Result<Arc<GetDemandResponse>>>;
+pub(crate) type Sample = Option<Result<Arc<Demand>>>;
 
 #[derive(Default)]
 pub(crate) struct Clusters(Mutex<HashMap<Key, Arc<Cluster>>>);
@@ -111,7 +110,7 @@ impl Cluster {
     }
 
     /// Returns the last demand. Callers use its error to avoid waiting for nodes that are known to be unreachable.
-    pub(crate) async fn demand(&self) -> Result<Arc<GetDemandResponse>> {
+    pub(crate) async fn demand(&self) -> Result<Arc<Demand>> {
         let sample = self.samples().wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         sample
             .unwrap_or_else(|| Err(Problem::new("NodesUnreachable", "the ActorSystem was deleted")))
@@ -179,12 +178,14 @@ async fn poll(cluster: Weak<Cluster>) {
                 .get_demand(request)
                 .await
         });
-        let sample = demand.await.map(Arc::new).map_err(|error| match error.code() {
-            Code::Unimplemented => {
-                Problem::new("NodesTooOld", "the operator needs nodes of version 0.1.0 or later")
-            }
-            _ => Problem::from(error),
-        });
+        let sample =
+            demand.await.map(|it| Arc::new(it.into())).map_err(|error| match error.code() {
+                Code::Unimplemented => Problem::new(
+                    "NodesTooOld",
+                    "the operator needs nodes of version 0.1.0 or later",
+                ),
+                _ => Problem::from(error),
+            });
         if sample.is_err() {
             // The cluster may return with other keys, for example from a backup.
             *cluster.keys.lock() = keys::KeyList::default();

@@ -20,7 +20,7 @@ pub(crate) use self::model::system_name;
 use self::{
     model::Model,
     monitor::Monitor,
-    objects::{COMPONENT, Environment},
+    objects::{COMPONENT, ENDPOINT_SECRET, Environment},
     plan::{Observed, Plan},
 };
 use crate::{
@@ -105,13 +105,13 @@ impl Reconciler for Hosts {
             _ => cluster.demand().await,
         };
         pass.findings.is_available = Some(has_ready_pod && demand.is_ok());
-        let credentials = keys::ensure(
-            &cluster,
-            &cx.secrets(owner),
-            (COMPONENT, Retention::Delete),
-            &model.rules,
-        )
-        .await?;
+        let secret = keys::KeySecret {
+            suffix: COMPONENT,
+            retention: Retention::Delete,
+            rules: &model.rules,
+            generated: &[ENDPOINT_SECRET],
+        };
+        let credentials = keys::ensure(&cluster, &cx.secrets(owner), secret).await?;
 
         let observed = observe(&kubernetes.cache, owner, &pods, &credentials.key);
         let plan = self

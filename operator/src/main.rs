@@ -5,6 +5,7 @@ mod clock;
 mod cluster;
 mod context;
 mod controller;
+mod demand;
 mod host;
 mod kubernetes;
 mod leader;

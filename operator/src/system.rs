@@ -105,12 +105,13 @@ impl Reconciler for Systems {
             vec![secrets_result, nodes_result, volumes::expand(cx, &layout, &pods).await];
         if let (Some(_), Some(image)) = (&pass.status.leader, &pass.status.image) {
             let image = &Image::of(pass.object, image);
-            let caller = [keys::rule(Role::Caller, "*", "*")];
-            results.push(
-                keys::ensure(&cluster, &cx.secrets(owner), ("client", Retention::Keep), &caller)
-                    .await
-                    .map(drop),
-            );
+            let client = keys::KeySecret {
+                suffix: "client",
+                retention: Retention::Keep,
+                rules: &[keys::rule(Role::Caller, "*", "*")],
+                generated: &[],
+            };
+            results.push(keys::ensure(&cluster, &cx.secrets(owner), client).await.map(drop));
             results.push(
                 connectors::reconcile(cx, owner, &cluster, spec.connectors.as_ref(), image).await,
             );

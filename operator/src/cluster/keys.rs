@@ -74,12 +74,21 @@ impl Credentials {
     }
 }
 
+/// Describes a Secret that holds a key.
+pub(crate) struct KeySecret<'a> {
+    /// The part of the Secret's name that follows its owner's name.
+    pub(crate) suffix: &'a str,
+    pub(crate) retention: Retention,
+    pub(crate) rules: &'a [Rule],
+    /// Further entries, each of which gets a random value once.
+    pub(crate) generated: &'a [&'a str],
+}
+
 /// Makes sure that a Secret holds a valid key with these rules. An existing key is trusted while the nodes are down.
 pub(crate) async fn ensure(
     cluster: &Cluster,
     secrets: &Secrets<'_>,
-    (suffix, retention): (&str, Retention),
-    rules: &[Rule],
+    KeySecret { suffix, retention, rules, generated }: KeySecret<'_>,
 ) -> Result<Credentials> {
     let grants: Vec<_> = rules.iter().map(|rule| (rule.role, &rule.system, &rule.r#type)).collect();
     let (grants, ca) = (&hash(&json!([cluster.url, grants])), &cluster.ca());
@@ -101,8 +110,10 @@ pub(crate) async fn ensure(
             secret.set("keyName", &name);
             secret.set("rulesHash", grants);
         }
-        if suffix == "host" && secret.get("endpointSecret").is_none() {
-            secret.set("endpointSecret", &random_secret());
+        for entry in generated {
+            if secret.get(entry).is_none() {
+                secret.set(entry, &random_secret());
+            }
         }
         secret.set("server", &cluster.url);
         secret.set("ca.crt", ca);

@@ -6,13 +6,13 @@ use std::{
     time::Duration,
 };
 
-use callboard::proto::control::v1::{GetDemandResponse, SessionLoad};
+use callboard::proto::control::v1::SessionLoad;
 
 use super::{
     machine_rollout::Turns,
     machine_scaling::{Autoscaler, Load, Policy},
 };
-use crate::{clock::Time, resources::host::Canary};
+use crate::{clock::Time, demand::Demand, resources::host::Canary};
 
 pub(super) const MAIN_POOL: &str = "main";
 pub(super) const CANARY_POOL: &str = "canary";
@@ -41,17 +41,20 @@ impl PodUsage {
     }
 
     /// Older SDKs send no name. The address alone is not enough, because a service mesh hides it.
-    fn owns(&self, name: &str, session: &SessionLoad) -> bool {
-        if !session.name.is_empty() {
-            return session.name == name;
-        }
-        session
-            .remote_address
-            .parse::<SocketAddr>()
-            .is_ok_and(|it| self.ip.parse() == Ok(it.ip().to_canonical()))
+    fn find_sessions<'a>(
+        &'a self,
+        name: &str,
+        demand: &'a Demand,
+    ) -> impl Iterator<Item = &'a SessionLoad> {
+        let [named, unnamed] =
+            [name, ""].map(|name| demand.sessions.get(name).into_iter().flatten());
+        named.chain(unnamed.filter(|session| {
+            let address = session.remote_address.parse::<SocketAddr>();
+            address.is_ok_and(|it| self.ip.parse() == Ok(it.ip().to_canonical()))
+        }))
     }
 
-    fn update_registration(&mut self, demand: &GetDemandResponse, now: Time) {
+    fn update_registration(&mut self, demand: &Demand, now: Time) {
         let has_any = !self.sessions.is_empty();
         let has_all = has_any
             && demand.nodes.iter().all(|node| self.sessions.iter().any(|it| it.node_id == *node));
@@ -100,7 +103,7 @@ impl Usage {
     }
 
     /// Takes a sample, or `None` if the nodes did not answer. Returns true if the ActorHost must be reconciled.
-    pub(super) fn observe(&mut self, demand: Option<&GetDemandResponse>, now: Time) -> bool {
+    pub(super) fn observe(&mut self, demand: Option<&Demand>, now: Time) -> bool {
         let before = self.outcome();
         if let Some((_, since)) = self.trial.as_mut().filter(|_| !self.is_reachable) {
             *since = now;
@@ -108,15 +111,12 @@ impl Usage {
         let used = demand.map(|demand| self.observe_sessions(demand, now)).unwrap_or_default();
         self.is_reachable = demand.is_some();
         for (name, pool) in &mut self.pools {
-            let types = demand.iter().flat_map(|it| &it.types);
-            let types =
-                types.filter(|it| pool.types.contains(&format!("{}/{}", it.system, it.r#type)));
             let busy = self
                 .pods
                 .values()
                 .filter(|pod| pod.pool == *name && pod.longest_turn_ms() >= LONG_TURN_MS);
             let load = Load {
-                actors: types.map(|it| it.running.saturating_sub(it.background) + it.waiting).sum(),
+                actors: pool.types.iter().filter_map(|name| demand?.actors.get(name)).sum(),
                 busy_pods: busy.count() as u64,
                 was_used: used.contains(name),
                 is_partial: demand.is_none_or(|it| !it.silent_nodes.is_empty()),
@@ -127,7 +127,7 @@ impl Usage {
     }
 
     /// Returns the pools that have completed turns since the last sample.
-    fn observe_sessions(&mut self, demand: &GetDemandResponse, now: Time) -> BTreeSet<String> {
+    fn observe_sessions(&mut self, demand: &Demand, now: Time) -> BTreeSet<String> {
         let (mut used, previous) = (BTreeSet::new(), self.counters.clone());
         self.counters.retain(|(node, ..), _| demand.silent_nodes.contains(node));
         for (name, pod) in &mut self.pods {
@@ -139,12 +139,8 @@ impl Usage {
                         .chain(&it.excluded_types)
                         .any(|name| !name.ends_with(PROXY_TYPE))
             };
-            pod.sessions = demand
-                .sessions
-                .iter()
-                .filter(|it| pod.owns(name, it) && serves(it))
-                .cloned()
-                .collect();
+            pod.sessions =
+                pod.find_sessions(name, demand).filter(|it| serves(it)).cloned().collect();
             pod.update_registration(demand, now);
             let is_canary =
                 self.trial.as_ref().is_some_and(|(canary, _)| canary.version == pod.version);
@@ -180,10 +176,12 @@ impl Usage {
 
 #[cfg(test)]
 mod tests {
+    use callboard::proto::control::v1::GetDemandResponse;
+
     use super::*;
 
     /// A cluster of two nodes, in which an unnamed host has a session with each of `nodes`.
-    fn sample(nodes: &[u64], turns: u64) -> GetDemandResponse {
+    fn sample(nodes: &[u64], turns: u64) -> Demand {
         let session = |&node_id| SessionLoad {
             node_id,
             remote_address: "[::ffff:10.0.0.7]:4000".into(),
@@ -196,6 +194,7 @@ mod tests {
             nodes: vec![1, 2],
             ..Default::default()
         }
+        .into()
     }
 
     fn usage() -> Usage {
@@ -225,7 +224,7 @@ mod tests {
     fn a_canarys_turns_count_once_and_an_outage_restarts_its_pause() {
         let (mut usage, canary) = (usage(), Canary { version: "v2".into(), ..Canary::default() });
         usage.follow(Some(&canary), Time::ZERO);
-        let partial = GetDemandResponse { silent_nodes: vec![2], ..sample(&[1], 6) };
+        let partial = Demand { silent_nodes: vec![2], ..sample(&[1], 6) };
         for (second, demand) in
             (1..).zip([Some(sample(&[1, 2], 5)), Some(partial), None, Some(sample(&[1, 2], 7))])
         {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use callboard::proto::control::v1::GetDemandResponse;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -12,6 +11,7 @@ use crate::{
     clock,
     cluster::{Cluster, Sample},
     context::{Key, Queue},
+    demand::Demand,
 };
 
 pub(super) struct Monitor {
@@ -39,14 +39,11 @@ impl Monitor {
     }
 
     /// The sample is read under the lock, so the state machine never sees samples out of order.
-    pub(super) fn with<T>(
-        &self,
-        decide: impl FnOnce(&mut Usage, Option<&GetDemandResponse>) -> T,
-    ) -> T {
+    pub(super) fn with<T>(&self, decide: impl FnOnce(&mut Usage, Option<&Demand>) -> T) -> T {
         decide(&mut self.usage.lock(), latest(&self.samples).as_deref())
     }
 }
 
-fn latest(samples: &watch::Receiver<Sample>) -> Option<Arc<GetDemandResponse>> {
+fn latest(samples: &watch::Receiver<Sample>) -> Option<Arc<Demand>> {
     samples.borrow().clone()?.ok()
 }

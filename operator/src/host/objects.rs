@@ -18,6 +18,8 @@ use crate::{
 };
 
 pub(super) const COMPONENT: &str = "host";
+/// The entry of the host's Secret with which the proxy signs its requests to an HTTP host.
+pub(super) const ENDPOINT_SECRET: &str = "endpointSecret";
 const PROXY_HEALTH_PORT: u16 = 7076;
 const PROXY_DATA_PATH: &str = "/var/run/callboard-proxy";
 const GRACE_SECONDS: u64 = 60;
@@ -221,7 +223,7 @@ impl Environment<'_> {
                 secret_variable(
                     "CALLBOARD_ENDPOINT_SECRET",
                     &self.credentials.secret,
-                    "endpointSecret",
+                    ENDPOINT_SECRET,
                 ),
             ]),
             Protocol::Spawn => variables.extend([

@@ -5,8 +5,6 @@ use std::{
     time::Duration,
 };
 
-use callboard::proto::control::v1::GetDemandResponse;
-
 use super::{
     machine_rollout::{self, Evidence},
     machine_scaling::{Autoscaler, Policy},
@@ -15,6 +13,7 @@ use super::{
 };
 use crate::{
     clock::Time,
+    demand::Demand,
     kubernetes::pod::Pod,
     names::{HOST_LABEL, KEY_ANNOTATION, Owner, POOL_LABEL, VERSION_LABEL},
     problem::{Problem, Result},
@@ -89,7 +88,7 @@ impl<'a> Plan<'a> {
         status: &HostStatus,
         observed: &'a Observed<'a>,
         usage: &mut Usage,
-        demand: Option<&GetDemandResponse>,
+        demand: Option<&Demand>,
     ) -> Result<Self> {
         // Scaling to 0 by hand also stops the canary, and its clock.
         let is_stopped = matches!(model.scaling, Scaling::Fixed(0));

@@ -41,9 +41,13 @@ pub(super) async fn reconcile(
     let rules = ["*", callboard_connect_api::SYSTEM].map(|system| {
         [Role::Host, Role::Caller, Role::Viewer].map(|role| keys::rule(role, system, "*"))
     });
-    let credentials =
-        keys::ensure(cluster, &secrets, (COMPONENT, Retention::Delete), rules.as_flattened())
-            .await?;
+    let secret = keys::KeySecret {
+        suffix: COMPONENT,
+        retention: Retention::Delete,
+        rules: rules.as_flattened(),
+        generated: &[],
+    };
+    let credentials = keys::ensure(cluster, &secrets, secret).await?;
     let applied =
         cx.kubernetes.sync(owner, COMPONENT, &objects(owner, spec, image, &credentials)).await?;
     let pods = cx.kubernetes.cache.of(Kind::Pod, owner, COMPONENT);

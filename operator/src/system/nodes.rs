@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use callboard::proto::control::v1::{
-    GetClusterStatusRequest, GetDemandResponse, NodeState, RemoveNodeRequest,
+    GetClusterStatusRequest, NodeState, RemoveNodeRequest,
     cluster_service_client::ClusterServiceClient,
 };
 use kube::{
@@ -21,6 +21,7 @@ use crate::{
     clock,
     cluster::{Cluster, or_missing},
     context::Context,
+    demand::Demand,
     kubernetes::{kind::Kind, pod::Pod, unless_gone},
     names::{self, Owner, SYSTEM_LABEL},
     problem::{Problem, Result},
@@ -232,9 +233,12 @@ fn node_pod(pod: &Pod, revision: Option<&str>) -> NodePod {
     }
 }
 
-fn hosts_are_connected(demand: &GetDemandResponse) -> bool {
-    let serving =
-        demand.sessions.iter().filter(|session| !session.draining && !session.types.is_empty());
+fn hosts_are_connected(demand: &Demand) -> bool {
+    let serving = demand
+        .sessions
+        .values()
+        .flatten()
+        .filter(|session| !session.draining && !session.types.is_empty());
     let sessions: BTreeSet<_> =
         serving.map(|session| (&session.instance_id, &session.node_id)).collect();
     demand.silent_nodes.is_empty()
