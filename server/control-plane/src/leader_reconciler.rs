@@ -10,7 +10,7 @@ mod held_types;
 mod voters;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     convert::Infallible,
     sync::{
         Arc,
@@ -34,6 +34,7 @@ use crate::{
     metrics,
     propose::Proposer,
     raft::types::LeaderId,
+    transfer::transfer_leadership,
 };
 use down_nodes::DownNodes;
 use held_types::HeldTypes;
@@ -379,41 +380,4 @@ async fn change_membership(proposer: Proposer, change: Change) -> Result<(), Cal
             format!("failed to change the Raft membership: {error}"),
         )
     })
-}
-
-/// Transfers leadership to the voter `to`, or to the running voter with the longest log if `to` is 0. Returns the id of
-/// the chosen voter.
-///
-/// # Errors
-/// There is no such voter, or this node is not the leader.
-pub(crate) async fn transfer_leadership(proposer: &Proposer, to: u64) -> Result<u64, CallError> {
-    let own = *proposer.raft.node_id();
-    let to = {
-        let metrics = proposer.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        if metrics.current_leader != Some(own) {
-            let text = "this node does not lead the control plane";
-            return Err(CallError::new(ErrorKind::NotOwner, text));
-        }
-        let view = proposer.publisher.current();
-        let is_up = |node: u64| {
-            view.node_of(NodeId(node)).is_some_and(|node| node.state != NodeState::Down)
-        };
-        let matched = metrics.replication.iter().flatten();
-        let mut others: Vec<(Option<u64>, u64)> =
-            matched.map(|(node, at)| (at.map(|log_id| log_id.index), *node)).collect();
-        let voters: BTreeSet<u64> = metrics.membership_config.membership().voter_ids().collect();
-        others.retain(|(_, node)| {
-            *node != own && voters.contains(node) && (to == *node || to == 0 && is_up(*node))
-        });
-        others.into_iter().max().map(|(_, node)| node)
-    };
-    let Some(to) = to else {
-        let text = "there is no other voter that could become the leader; `callboard cluster status` shows which nodes \
-             are voters and are up";
-        return Err(CallError::new(ErrorKind::InvalidArgument, text));
-    };
-    let asked = proposer.raft.trigger().transfer_leader(to).await;
-    asked.map_err(|_| crate::propose::stopped())?;
-    Ok(to)
 }

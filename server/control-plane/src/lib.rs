@@ -40,6 +40,7 @@ pub mod schedules;
 pub mod service;
 mod startup;
 pub mod tolerance;
+mod transfer;
 mod view;
 
 pub use error::{Error, Fatal};

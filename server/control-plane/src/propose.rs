@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use callboard_types::{CallError, ClusterClock, ErrorKind, Millis, Retry, Tick};
+use callboard_types::{CallError, ClusterClock, ErrorKind, Millis, NodeId, Retry, Tick};
 use openraft::{
     ReadPolicy,
     async_runtime::watch::WatchReceiver,
@@ -68,6 +68,15 @@ impl Proposer {
         let voters = metrics.membership_config.membership().voter_ids();
         let has = voters.filter_map(|voter| Some(matched.get(&voter)?.map_or(0, |at| at.index)));
         last.saturating_sub(has.min().unwrap_or(last))
+    }
+
+    /// Returns true if a member responds in time, or is this node.
+    pub(crate) async fn ping(&self, node: NodeId, timeout: Duration) -> bool {
+        let view = self.publisher.current();
+        let Some(known) = view.node_of(node) else { return false };
+        // Every member responds to the lease query immediately, even on older releases.
+        let asked = self.peers.list_leases(node.0, &known.peer_address, false, timeout);
+        node.0 == *self.raft.node_id() || asked.await.is_ok()
     }
 
     /// Returns the current cluster time.

@@ -11,10 +11,10 @@ use tonic::{Request, Response, Status};
 
 use super::peer::check;
 use crate::{
-    leader_reconciler::transfer_leadership,
     lease::Timings,
     machine::{Command, command::AllocateNode},
     peer_context::PeerContext,
+    transfer::transfer_leadership,
 };
 
 /// The maximum message size. Messages contain only names and addresses.

@@ -9,7 +9,6 @@ use futures::{StreamExt, stream::FuturesUnordered};
 
 use super::Handle;
 use crate::{
-    leader_reconciler::transfer_leadership,
     machine::{
         Command,
         command::{PlanMoves, RemoveType, SetNodeState},
@@ -18,6 +17,7 @@ use crate::{
     propose::{PROPOSAL_TIMEOUT, stopped},
     raft::types::LogId,
     recover,
+    transfer::transfer_leadership,
 };
 
 /// The timeout for querying the leader about leases. If the query times out, the cluster status is returned without
@@ -122,12 +122,7 @@ impl Handle {
     }
 
     async fn is_reachable(&self, node: NodeId) -> bool {
-        let view = self.proposer.publisher.current();
-        let Some(known) = view.node_of(node) else { return false };
-        // Use the lease query as a ping, because every member responds to it immediately, even on older releases.
-        let peers = &self.proposer.peers;
-        let asked = peers.list_leases(node.0, &known.peer_address, false, PROBE_TIMEOUT);
-        node == self.node || asked.await.is_ok()
+        self.proposer.ping(node, PROBE_TIMEOUT).await
     }
 
     /// Waits until the node owns no shards or no other node can take them. Returns true if it owns none.
@@ -208,8 +203,8 @@ impl Handle {
             .ok_or_else(|| unavailable("the control plane currently has no leader; try again"))?;
         let is_wanted =
             |leader: NodeId| if to == NodeId::ZERO { leader.0 != first } else { leader == to };
-        // Retry the request with each new leader. Raft sends the transfer message only once, and the old leader stops
-        // its heartbeats even if that message is lost. A voter other than the target can then win the election.
+        // Retry the request with each new leader. The old leader stops its heartbeats even if the transfer cannot be
+        // delivered. A voter other than the target can then win the election.
         let requests = async {
             let mut view = self.view();
             for attempt in 0..TRANSFER_ATTEMPTS {

@@ -15,6 +15,7 @@ use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
     raft,
 };
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::{
@@ -27,9 +28,14 @@ use crate::peers::{Peers, RaftClient};
 /// The minimum timeout for an append, so that a brief stall of the peer's disk does not cause all entries to be sent
 /// again.
 const APPEND_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// For how long a leadership transfer is sent to the successor, and the pause between the attempts.
+const TRANSFER_DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
+const TRANSFER_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+type TransferResult = Result<raft::TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>>;
 
 /// openraft's client for one peer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Peer {
     peers: Peers,
     target: u64,
@@ -67,6 +73,36 @@ impl Peer {
         let body = codec::encode(request).into();
         let request = VoteRequest { envelope: self.envelope(), body, pre_vote };
         let answer = await_response(option.hard_ttl(), client.vote(request)).await?;
+        Ok(codec::decode(&answer.body).map_err(decode_error)?)
+    }
+
+    /// Repeats a transfer until the successor accepts it or the term ends. The leader stops confirming leases when it
+    /// starts a transfer, and openraft makes only one attempt, which a busy successor misses.
+    async fn deliver_transfer(
+        self,
+        request: raft::TransferLeaderRequest<TypeConfig>,
+    ) -> TransferResult {
+        let deadline = Instant::now() + TRANSFER_DELIVERY_TIMEOUT;
+        loop {
+            let result = self.send_transfer(&request, deadline - Instant::now()).await;
+            let is_final =
+                matches!(result, Ok(Ok(()) | Err(raft::TransferLeaderError::VoteChanged { .. })));
+            if is_final || Instant::now() >= deadline {
+                return result;
+            }
+            tokio::time::sleep(TRANSFER_RETRY_PAUSE).await;
+        }
+    }
+
+    async fn send_transfer(
+        &self,
+        request: &raft::TransferLeaderRequest<TypeConfig>,
+        timeout: Duration,
+    ) -> TransferResult {
+        let mut client = self.client()?;
+        let body = codec::encode(request).into();
+        let request = TransferLeaderRequest { envelope: self.envelope(), body };
+        let answer = await_response(timeout, client.transfer_leader(request)).await?;
         Ok(codec::decode(&answer.body).map_err(decode_error)?)
     }
 
@@ -122,12 +158,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &mut self,
         request: raft::TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<raft::TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let mut client = self.client()?;
-        let body = codec::encode(&request).into();
-        let request = TransferLeaderRequest { envelope: self.envelope(), body };
-        let answer = await_response(option.hard_ttl(), client.transfer_leader(request)).await?;
-        Ok(codec::decode(&answer.body).map_err(decode_error)?)
+    ) -> TransferResult {
+        if *request.to_node_id() != self.target {
+            return self.send_transfer(&request, option.hard_ttl()).await;
+        }
+        // The delivery is a task, because openraft drops this future after half an election timeout.
+        let delivery = tokio::spawn(self.clone().deliver_transfer(request));
+        delivery.await.map_err(|error| NetworkError::new(&error))?
     }
 
     async fn full_snapshot(

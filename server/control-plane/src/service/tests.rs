@@ -19,3 +19,4 @@ mod requests;
 mod schedules;
 mod snapshots;
 mod stopwatch;
+mod transfer;

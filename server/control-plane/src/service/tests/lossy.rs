@@ -8,7 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 use tonic::{
     Status,
     body::Body,
@@ -19,14 +19,13 @@ use tonic::{
     server::NamedService,
 };
 
-/// The peer addresses of the nodes that will drop the next leadership transfer that they receive. Addresses are unique
-/// within this process.
-static LOSING: Mutex<Vec<(SocketAddr, oneshot::Sender<()>)>> = Mutex::new(Vec::new());
+/// The peer addresses of the nodes that drop leadership transfers. Addresses are unique within this process.
+static LOSING: Mutex<Vec<(SocketAddr, watch::Sender<()>)>> = Mutex::new(Vec::new());
 
-/// Makes the node at `address` drop the next leadership transfer that it receives. The returned receiver completes when
-/// that happens.
-pub(super) fn lose_next_transfer(address: SocketAddr) -> oneshot::Receiver<()> {
-    let (sender, lost) = oneshot::channel();
+/// Makes the node at `address` drop leadership transfers for as long as the returned receiver exists. The receiver is
+/// notified of each one.
+pub(super) fn lose_transfers(address: SocketAddr) -> watch::Receiver<()> {
+    let (sender, lost) = watch::channel(());
     LOSING.lock().push((address, sender));
     lost
 }
@@ -55,10 +54,8 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         if request.uri().path().ends_with("/TransferLeader")
-            && let Some((_, lost)) =
-                LOSING.lock().extract_if(.., |(at, _)| *at == self.address).next()
+            && LOSING.lock().iter().any(|(at, lost)| *at == self.address && lost.send(()).is_ok())
         {
-            let _ = lost.send(());
             return Box::pin(ready(Ok(Status::unavailable("lost by the test").into_http())));
         }
         self.service.call(request)

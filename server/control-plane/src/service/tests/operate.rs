@@ -8,59 +8,20 @@ use callboard_proto::control::v1::{
     cluster_service_server::ClusterService,
 };
 use callboard_types::{
-    Epoch, NodeId, ShardId, Tick,
+    Epoch, ShardId, Tick,
     access::{Effect, Role, Rule},
 };
 use futures::StreamExt;
 
-use super::{
-    fixture::{
-        Node, TIMEOUT, cluster, counter, leader_index, long_timeouts, measured, prepare,
-        start_together,
-    },
-    lossy::lose_next_transfer,
+use super::fixture::{
+    Node, TIMEOUT, cluster, counter, leader_index, long_timeouts, measured, prepare, start_together,
 };
 use crate::{
     Error, FirstStart,
     grpc::{cluster::Cluster, trusted},
-    leader_reconciler::transfer_leadership,
     machine::{COMMAND_VERSIONS, command::AccessChange},
     recover,
 };
-
-#[test]
-fn any_node_can_transfer_the_leadership() {
-    let nodes = cluster(3, long_timeouts);
-    let leader = nodes[leader_index(&nodes)].id();
-    let follower = nodes.iter().find(|node| node.id() != leader).expect("others follow");
-    let since = Tick::now();
-    let moved = follower.run(follower.handle.transfer_leader(follower.id()));
-    measured(&format!("the leadership moved in {} us", Tick::now().micros_since(since)));
-    assert_eq!(moved.map(|(leader, _)| leader), Ok(follower.id()));
-    let moved = follower
-        .run(follower.handle.transfer_leader(NodeId::ZERO))
-        .expect("transferred to any voter");
-    assert_ne!(moved.0, follower.id());
-    let error = follower.run(follower.handle.transfer_leader(NodeId(9))).expect_err("nobody");
-    assert!(error.message.contains("cluster status"), "{error}");
-}
-
-#[test]
-fn a_lost_transfer_is_retried_when_another_voter_wins_the_election() {
-    let nodes = cluster(3, long_timeouts);
-    let first = leader_index(&nodes);
-    let [leader, target, other] = [0, 1, 2].map(|offset| &nodes[(first + offset) % 3]);
-    let lost = lose_next_transfer(target.peer_address);
-    // Force `other` to win. Otherwise the target could win by chance.
-    let elect_other = async {
-        let lost = tokio::time::timeout(TIMEOUT, lost).await;
-        assert_eq!(lost, Ok(Ok(())), "the transfer was sent");
-        transfer_leadership(&leader.handle.proposer, other.id().0).await.expect("it still leads");
-    };
-    let transfer = leader.handle.transfer_leader(target.id());
-    let (moved, ()) = leader.run(async { tokio::join!(transfer, elect_other) });
-    assert_eq!(moved.map(|(leader, _)| leader), Ok(target.id()));
-}
 
 #[test]
 fn every_node_reports_the_status_with_leases_and_watchers_receive_events() {
