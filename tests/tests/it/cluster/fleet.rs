@@ -137,9 +137,13 @@ impl Member {
 
     /// Sends a signal, waits for the process to exit, and returns its exit code.
     pub(super) fn end(&mut self, signal: &str) -> Option<i32> {
-        let mut process = self.process.take().expect("it runs");
-        node::succeeds(Command::new("kill").args([signal, &process.id().to_string()]));
-        process.wait().expect("it ends").code()
+        self.signal(signal);
+        self.process.take().expect("it runs").wait().expect("it ends").code()
+    }
+
+    pub(super) fn signal(&self, signal: &str) {
+        let id = self.process.as_ref().expect("it runs").id();
+        node::succeeds(Command::new("kill").args([signal, &id.to_string()]));
     }
 }
 
@@ -264,8 +268,12 @@ impl Fleet {
     }
 
     pub(super) async fn start_all_again(&mut self) {
+        self.start_all_with(&[]);
+    }
+
+    pub(super) fn start_all_with(&mut self, extra: &[(&str, &str)]) {
         for at in 0..self.members.len() {
-            self.spawn(at, &[]);
+            self.spawn(at, extra);
         }
         tokio::task::block_in_place(|| self.members.iter_mut().for_each(Member::wait_until_ready));
     }

@@ -108,3 +108,16 @@ async fn a_node_is_found_by_its_name_and_an_ambiguous_address_lists_the_candidat
         assert!([cause, &at[1], "shop-2"].iter().all(|part| error.contains(part)), "{error}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_whose_nodes_all_leave_at_once_starts_again() {
+    let settings = [REJOIN[0], ("cluster.leave_on_stop", "true")];
+    let mut fleet = Fleet::start(3).await;
+    (0..3).for_each(|at| fleet.kill(at));
+    fleet.start_all_with(&settings);
+    let cluster = until_size(&fleet, 3, 3).await["clusterId"].clone();
+    (0..3).for_each(|at| fleet.member(at).signal("-TERM"));
+    (0..3).for_each(|at| assert_eq!(fleet.member(at).exit_code(), Some(0)));
+    fleet.start_all_with(&settings);
+    assert_eq!(until_size(&fleet, 3, 3).await["clusterId"], cluster);
+}
