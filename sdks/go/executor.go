@@ -90,6 +90,13 @@ func (e *executor) enqueue(frame *hostv1.TurnRun) {
 	}
 }
 
+// turnCount returns the number of queued and running turns.
+func (e *executor) turnCount() int {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.turns)
+}
+
 // assignWorker requires e.mu.
 func (e *executor) assignWorker(queue *turnQueue) {
 	if last := len(e.idle) - 1; last >= 0 {

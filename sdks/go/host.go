@@ -42,6 +42,7 @@ type Host struct {
 	instanceID string
 	ready      chan struct{}
 	tasks      sync.WaitGroup
+	limit      strictLimit
 
 	mu            sync.Mutex
 	running       context.Context // nil before Run

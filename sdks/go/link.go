@@ -56,9 +56,8 @@ func (h *Host) update(change func()) {
 	}
 	share := h.creditShare(0)
 	for _, l := range h.links {
-		if s := l.session; s != nil && s.welcomed.Load() && s.credits != share {
-			s.credits = share
-			s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Credit{Credit: &hostv1.Credit{Turns: share}}})
+		if s := l.session; s != nil && s.welcomed.Load() {
+			s.setCredits(share)
 		}
 	}
 }

@@ -39,11 +39,23 @@ type session struct {
 	draining atomic.Bool
 	lost     chan error // receives the first reason to open another session
 	credits  uint32     // guarded by Host.mu
+	strict   bool       // Welcome.StrictLimit; set before welcomed
 }
 
 // send queues a control frame. This fails only on a closed session, which needs none.
 func (s *session) send(frame *hostv1.HostFrame) {
 	_ = s.writer.Add(&hostv1.ConnectRequest{Frames: []*hostv1.HostFrame{frame}})
+}
+
+// setCredits requires Host.mu. With a strict limit, the session gets the whole limit instead of its share.
+func (s *session) setCredits(turns uint32) {
+	if s.strict {
+		turns = uint32(s.host.config.TurnsMax)
+	}
+	if s.credits != turns {
+		s.credits = turns
+		s.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Credit{Credit: &hostv1.Credit{Turns: turns}}})
+	}
 }
 
 func (s *session) report(reason error) {
@@ -67,6 +79,7 @@ func (s *session) run(wanted context.Context) {
 	s.writer.Close()
 	if s.executor != nil {
 		s.executor.abort()
+		s.host.limit.remove(s.executor)
 	}
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -154,6 +167,7 @@ func (s *session) register(ctx context.Context, welcome *hostv1.Welcome) error {
 	if err := s.executor.send(&hostv1.HostFrame{Frame: &hostv1.HostFrame_Register{Register: s.host.registry.frame}}); err != nil {
 		return fmt.Errorf("%w: its types cannot be sent: %w", errRejected, err)
 	}
+	s.strict = welcome.StrictLimit
 	s.welcomed.Store(true)
 	s.host.update(func() {}) // redistributes the credits, which must follow Register
 	return nil
@@ -166,7 +180,11 @@ func (s *session) handle(frame *hostv1.NodeFrame) error {
 		if f.Run.State != nil && f.Run.GetStateFull() == nil {
 			return errors.New("the node referred to a cached state, but this host has no state cache")
 		}
-		s.executor.enqueue(f.Run)
+		if s.strict {
+			s.host.limit.offer(s.executor, f.Run, s.host.config.TurnsMax)
+		} else {
+			s.executor.enqueue(f.Run)
+		}
 	case *hostv1.NodeFrame_CallResult:
 		s.executor.with(f.CallResult.TurnId, func(t *turn) { t.completeCall(f.CallResult) })
 	case *hostv1.NodeFrame_Window:

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from callers import CallError, Http, Load
+from callers import CallError, Http, Load, LongTurn
 from kube import IMAGE, CommandError, audit_log, eventually, host, system
 
 SHOP, CART = "actorsystem/shop", "actorhost/cart"
@@ -155,6 +155,19 @@ def test_an_operator_upgrade_restarts_nothing(ns, load):
     ns.ready(SHOP, CART)
     assert ns.leading_operator() != leader
     assert ns.nodes() | ns.hosts() == pods
+    load.check()
+
+
+def test_a_pod_of_a_task_pool_runs_one_task_although_three_nodes_have_some(ns, load):
+    pool = {"max": 4, "maxConcurrency": 1, "idleShutdownAfter": 2000}
+    ns.apply(host(container={"taskActors": [{"actorName": "Render", "workerPool": pool}]}))
+    ns.ready(CART)
+    eventually(lambda: len(ns.hosts()) == 1)
+    turns = [LongTurn(ns, "Render") for _ in range(4)]
+    assert len({turn.started().pod for turn in turns}) == 4
+    for turn in turns:
+        turn.finish()
+    eventually(lambda: len(ns.hosts()) == 1)
     load.check()
 
 

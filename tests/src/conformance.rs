@@ -37,6 +37,7 @@ mod lifecycle;
 mod nested;
 mod settings;
 mod streams;
+mod strict_limit;
 mod turns;
 mod typed;
 mod values;
@@ -118,6 +119,7 @@ pub fn all() -> Vec<Scenario> {
         streams::SCENARIOS,
         lifecycle::SCENARIOS,
         environment::SCENARIOS,
+        strict_limit::SCENARIOS,
         balanced::SCENARIOS,
         cluster::SCENARIOS,
         client_calls::SCENARIOS,

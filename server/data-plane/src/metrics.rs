@@ -23,6 +23,8 @@ pub const ACTORS_ACTIVE: &str = "callboard_actors_active";
 pub const CALLS_HELD: &str = "callboard_calls_held";
 /// Turn results that were dropped because the turn was not assigned to their host any more.
 pub const STALE_RESULTS_TOTAL: &str = "callboard_stale_results_total";
+/// Turns that a full host returned without starting them. They also count as sent turns and as mailbox waits.
+pub const TURNS_DECLINED_TOTAL: &str = "callboard_turns_declined_total";
 /// Calls that activations handed back for rerouting, because their shard moved or its epoch ended.
 pub const CALLS_HANDED_BACK_TOTAL: &str = "callboard_calls_handed_back_total";
 /// Shards that this node released to another node.
@@ -138,6 +140,11 @@ impl WorkerMetrics {
     /// Counts a turn result that arrived too late.
     pub fn stale_result(&self) {
         counter!(STALE_RESULTS_TOTAL).increment(1);
+    }
+
+    /// Counts a turn that its host declined.
+    pub fn declined(&self) {
+        counter!(TURNS_DECLINED_TOTAL).increment(1);
     }
 
     /// Counts a call that an activation handed back.

@@ -10,8 +10,15 @@ use std::sync::{
 };
 
 use callboard_proto::host::v1::NodeFrame;
-use callboard_types::{Millis, SessionId};
+use callboard_types::{Millis, SessionId, Tick};
 use tokio::sync::mpsc;
+
+/// How long a session gets no turns after its host has declined a run, in milliseconds.
+const DECLINE_PAUSE_MS: u64 = 100;
+/// The pause grows by a millisecond for this many bytes of the run, which limits the traffic to a busy host.
+const DECLINED_BYTES_PER_MS: usize = 1_024;
+/// For how long after that pause other sessions are tried first, in milliseconds.
+const DECLINE_MEMORY_MS: u64 = 10_000;
 
 /// The information that a host reported about itself.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +37,8 @@ pub struct HostInfo {
     pub remote_address: String,
     /// When the session began.
     pub connected_at: Millis,
+    /// True if the host was asked to decline the runs that exceed its concurrency limit.
+    pub strict_limit: bool,
 }
 
 /// A worker's handle to a host session.
@@ -44,6 +53,8 @@ pub struct SessionLink {
     in_flight: AtomicU32,
     turns: AtomicU64,
     failed_turns: AtomicU64,
+    /// The tick at which the latest pause ends, or 0 if there has been none.
+    paused_until: AtomicU64,
     /// True if a worker tried to reserve credit and got none.
     starved: AtomicBool,
     draining: AtomicBool,
@@ -67,6 +78,7 @@ impl SessionLink {
             in_flight: AtomicU32::new(0),
             turns: AtomicU64::new(0),
             failed_turns: AtomicU64::new(0),
+            paused_until: AtomicU64::new(0),
             starved: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             closed: AtomicBool::new(false),
@@ -75,10 +87,12 @@ impl SessionLink {
 
     /// Reserves up to `wanted` credits and returns the number reserved.
     pub fn reserve(&self, wanted: u32) -> u32 {
-        if self.draining.load(Ordering::Acquire) || self.is_closed() {
+        if self.draining.load(Ordering::Acquire) || self.is_closed() || self.is_paused() {
             return 0;
         }
         let credits = self.credits.load(Ordering::Relaxed);
+        // Turns that wait behind their own actor would use up a strict limit, while other actors could run.
+        let wanted = if self.info.strict_limit { wanted.min(1) } else { wanted };
         let mut got = 0;
         let taken = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
             got = credits.saturating_sub(in_flight).min(wanted);
@@ -89,6 +103,26 @@ impl SessionLink {
             return 0;
         }
         got
+    }
+
+    /// Stops reservations for a short time, because the host has declined a run of this size.
+    pub fn pause_after_decline(&self, run_bytes: usize) {
+        let millis = DECLINE_PAUSE_MS + (run_bytes / DECLINED_BYTES_PER_MS) as u64;
+        self.paused_until.fetch_max(Tick::now().plus_millis(millis).0, Ordering::Release);
+    }
+
+    /// Returns the key by which sessions are ordered for the next run. A host that other nodes have filled looks idle to
+    /// this node, so recent declines count before the turns in flight.
+    #[must_use]
+    pub fn load(&self) -> (Option<Tick>, u32) {
+        let until = Tick(self.paused_until.load(Ordering::Relaxed));
+        let is_recent = until.0 != 0 && Tick::now() < until.plus_millis(DECLINE_MEMORY_MS);
+        (is_recent.then_some(until), self.in_flight())
+    }
+
+    fn is_paused(&self) -> bool {
+        let until = self.paused_until.load(Ordering::Acquire);
+        until != 0 && Tick::now() < Tick(until)
     }
 
     /// Releases reserved credits, because turns have completed or fewer were sent than reserved.

@@ -242,6 +242,9 @@ impl Worker {
             Message::Heartbeat { session, turns } => {
                 host_events::on_heartbeat(executor, session, &turns);
             }
+            Message::Declined { session, turn_id } => {
+                host_events::on_declined(executor, &session, turn_id);
+            }
             Message::CreditsChanged => dispatcher.retry_all(),
             Message::SessionClosed(session) => {
                 host_events::on_closed(executor, session);
@@ -364,7 +367,7 @@ impl Worker {
         let Self { executor, admission, .. } = self;
         admission.on_tick(executor);
         self.ownership.on_tick(executor);
-        // Sessions are shared, so another worker's turns may have returned credit.
+        // Sessions are shared, so another worker's turns may have returned credit. A pause may also have ended.
         self.dispatcher.retry_all();
         let calls_held = admission.calls_held(executor);
         executor.cx.metrics.flush(calls_held);

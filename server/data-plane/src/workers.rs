@@ -317,6 +317,13 @@ pub enum Message {
         /// The turns.
         turns: Vec<u64>,
     },
+    /// A host had no capacity for a run.
+    Declined {
+        /// The host's session.
+        session: Arc<SessionLink>,
+        /// The first turn of the run.
+        turn_id: u64,
+    },
     /// A session has more credit available.
     CreditsChanged,
     /// A session has ended.

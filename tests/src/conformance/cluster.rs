@@ -85,12 +85,12 @@ impl Cluster {
     }
 }
 
-fn addresses(servers: &[FakeServer]) -> Vec<NodeAddress> {
+pub(super) fn addresses(servers: &[FakeServer]) -> Vec<NodeAddress> {
     let name = |server: &FakeServer| server.address().to_string();
     (1..).zip(servers).map(|(node_id, s)| NodeAddress { node_id, address: name(s) }).collect()
 }
 
-async fn credit(session: &mut Session) -> Result<u32, Failure> {
+pub(super) async fn credit(session: &mut Session) -> Result<u32, Failure> {
     session
         .take("Credit", |frame| match frame {
             host_frame::Frame::Credit(credit) => Some(credit.turns),

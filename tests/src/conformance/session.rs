@@ -46,6 +46,8 @@ pub enum End {
 pub struct Session {
     /// The session's index within its fake server, starting at 0.
     pub number: usize,
+    /// The value to send in Welcome.
+    pub strict_limit: bool,
     inbound: Streaming<ConnectRequest>,
     outbound: Option<mpsc::Sender<Result<Outgoing, Status>>>,
     waiting: VecDeque<host_frame::Frame>,
@@ -63,6 +65,7 @@ impl Session {
     ) -> Self {
         Session {
             number,
+            strict_limit: false,
             inbound,
             outbound: Some(outbound),
             waiting: VecDeque::new(),
@@ -182,6 +185,7 @@ impl Session {
             node_id,
             protocol_major: 1,
             protocol_minor: 0,
+            strict_limit: self.strict_limit,
             server_version: "0.0.0-conformance".to_owned(),
             nodes,
             limits: Some(Limits {

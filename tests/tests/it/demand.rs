@@ -8,7 +8,7 @@ use callboard_proto::{
         GetDemandRequest, GetDemandResponse, demand_service_client::DemandServiceClient,
     },
     gateway::v1::{InvokeMode, InvokeRequest, gateway_service_client::GatewayServiceClient},
-    host::v1::{Effect, TimerChange, Workflow},
+    host::v1::{Decline, Effect, TimerChange, Workflow, host_frame, node_frame},
     types::v1::{Deliver, Durability, Kind, RetryPolicy, TimerDefinition},
 };
 use callboard_tests::{
@@ -241,4 +241,35 @@ async fn the_label_types_splits_one_program_into_two_pools() {
     assert_eq!(demand(&channel, "Render 1+0").await.sessions[1].excluded_types, ["default/Cart"]);
     let error = host(&channel, "Render;Encode", types()).await.expect_err("refused");
     assert!(error.message.contains("label \"callboard.types\""), "{error}");
+}
+
+#[tokio::test]
+async fn a_declined_call_waits_for_a_host_with_capacity_and_keeps_its_attempts() {
+    let node = LocalNode::start().await;
+    let (channel, caller) = (node.channel().await, node.caller().await);
+    let mut full = host(&channel, "Render", vec![durable("Render")]).await.expect("registered");
+    full.credit(2).await;
+    for _ in 0..2 {
+        caller.invoke(one_way("Render", "a")).await.expect("accepted");
+    }
+    let mut decline_next = async || loop {
+        if let node_frame::Frame::Run(run) = full.next().await.expect("the session is open") {
+            assert_eq!(run.turns.len(), 1, "a queued turn would use up the limit");
+            let turn_ids = vec![run.turns[0].turn_id];
+            break full.send(vec![host_frame::Frame::Decline(Decline { turn_ids })]).await;
+        }
+    };
+    for _ in 0..5 {
+        decline_next().await;
+    }
+    let mut free = host(&channel, "Render", vec![durable("Render")]).await.expect("registered");
+    let keep_declining = async {
+        for _ in 0..100 {
+            decline_next().await;
+        }
+    };
+    tokio::select! {
+        turn = free.turn() => assert_eq!(turn.attempt, 1),
+        () = keep_declining => panic!("the call was never offered to the free host"),
+    }
 }

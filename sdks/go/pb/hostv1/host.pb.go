@@ -144,6 +144,7 @@ type HostFrame struct {
 	//	*HostFrame_StateMissing
 	//	*HostFrame_Alive
 	//	*HostFrame_Message
+	//	*HostFrame_Decline
 	Frame         isHostFrame_Frame `protobuf_oneof:"frame"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -276,6 +277,15 @@ func (x *HostFrame) GetMessage() *TurnMessage {
 	return nil
 }
 
+func (x *HostFrame) GetDecline() *Decline {
+	if x != nil {
+		if x, ok := x.Frame.(*HostFrame_Decline); ok {
+			return x.Decline
+		}
+	}
+	return nil
+}
+
 type isHostFrame_Frame interface {
 	isHostFrame_Frame()
 }
@@ -330,6 +340,11 @@ type HostFrame_Message struct {
 	Message *TurnMessage `protobuf:"bytes,10,opt,name=message,proto3,oneof"`
 }
 
+type HostFrame_Decline struct {
+	// The host has no capacity for a run.
+	Decline *Decline `protobuf:"bytes,11,opt,name=decline,proto3,oneof"`
+}
+
 func (*HostFrame_Hello) isHostFrame_Frame() {}
 
 func (*HostFrame_Register) isHostFrame_Frame() {}
@@ -349,6 +364,8 @@ func (*HostFrame_StateMissing) isHostFrame_Frame() {}
 func (*HostFrame_Alive) isHostFrame_Frame() {}
 
 func (*HostFrame_Message) isHostFrame_Frame() {}
+
+func (*HostFrame_Decline) isHostFrame_Frame() {}
 
 // One frame from the node.
 type NodeFrame struct {
@@ -730,7 +747,10 @@ type Welcome struct {
 	// All nodes of the cluster. A host in cluster mode opens a session to each.
 	Nodes []*typev1.NodeAddress `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// The size limits that the node enforces.
-	Limits        *Limits `protobuf:"bytes,7,opt,name=limits,proto3" json:"limits,omitempty"`
+	Limits *Limits `protobuf:"bytes,7,opt,name=limits,proto3" json:"limits,omitempty"`
+	// If true, the host gives this session its whole concurrency limit as credits instead of a share, and enforces the
+	// limit with Decline. The node sets this if the label "callboard.types" lists the types to run, as in a task pool.
+	StrictLimit   bool `protobuf:"varint,8,opt,name=strict_limit,json=strictLimit,proto3" json:"strict_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -812,6 +832,13 @@ func (x *Welcome) GetLimits() *Limits {
 		return x.Limits
 	}
 	return nil
+}
+
+func (x *Welcome) GetStrictLimit() bool {
+	if x != nil {
+		return x.StrictLimit
+	}
+	return false
 }
 
 // The limits of a session. If a frame exceeds a limit, the turn that it belongs to fails. If the node cannot attribute
@@ -2428,6 +2455,54 @@ func (x *Credit) GetTurns() uint32 {
 	return 0
 }
 
+// Returns a run that the host has not started. The turns get no results and use up no attempt. The node pauses the
+// session briefly, and dispatches them again with new turn ids. Older nodes ignore this frame, so a host must send it
+// only if Welcome.strict_limit is true.
+type Decline struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All turns of the run, in order.
+	TurnIds       []uint64 `protobuf:"varint,1,rep,packed,name=turn_ids,json=turnIds,proto3" json:"turn_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Decline) Reset() {
+	*x = Decline{}
+	mi := &file_callboard_host_v1_host_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Decline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Decline) ProtoMessage() {}
+
+func (x *Decline) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_host_v1_host_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Decline.ProtoReflect.Descriptor instead.
+func (*Decline) Descriptor() ([]byte, []int) {
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Decline) GetTurnIds() []uint64 {
+	if x != nil {
+		return x.TurnIds
+	}
+	return nil
+}
+
 // The host is shutting down. The node stops sending turns and replies with Drained. The host finishes its current
 // turns.
 type Drain struct {
@@ -2440,7 +2515,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[25]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2527,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[25]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2540,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{25}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Drain) GetPermanent() bool {
@@ -2484,7 +2559,7 @@ type Drained struct {
 
 func (x *Drained) Reset() {
 	*x = Drained{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[26]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2496,7 +2571,7 @@ func (x *Drained) String() string {
 func (*Drained) ProtoMessage() {}
 
 func (x *Drained) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[26]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2509,7 +2584,7 @@ func (x *Drained) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drained.ProtoReflect.Descriptor instead.
 func (*Drained) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{26}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{27}
 }
 
 // The node is shutting down. The host finishes its turns. It then connects to another node, or reconnects later.
@@ -2523,7 +2598,7 @@ type Draining struct {
 
 func (x *Draining) Reset() {
 	*x = Draining{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[27]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2610,7 @@ func (x *Draining) String() string {
 func (*Draining) ProtoMessage() {}
 
 func (x *Draining) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[27]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2623,7 @@ func (x *Draining) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draining.ProtoReflect.Descriptor instead.
 func (*Draining) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{27}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Draining) GetGraceMs() uint32 {
@@ -2569,7 +2644,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[28]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2581,7 +2656,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[28]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2594,7 +2669,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{28}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Ping) GetNonce() uint64 {
@@ -2615,7 +2690,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[29]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2627,7 +2702,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[29]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2640,7 +2715,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{29}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Pong) GetNonce() uint64 {
@@ -2662,7 +2737,7 @@ type CancelTurn struct {
 
 func (x *CancelTurn) Reset() {
 	*x = CancelTurn{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[30]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2674,7 +2749,7 @@ func (x *CancelTurn) String() string {
 func (*CancelTurn) ProtoMessage() {}
 
 func (x *CancelTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[30]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2687,7 +2762,7 @@ func (x *CancelTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelTurn.ProtoReflect.Descriptor instead.
 func (*CancelTurn) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{30}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CancelTurn) GetTurnId() uint64 {
@@ -2710,7 +2785,7 @@ type Deactivated struct {
 
 func (x *Deactivated) Reset() {
 	*x = Deactivated{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[31]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2722,7 +2797,7 @@ func (x *Deactivated) String() string {
 func (*Deactivated) ProtoMessage() {}
 
 func (x *Deactivated) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[31]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2735,7 +2810,7 @@ func (x *Deactivated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivated.ProtoReflect.Descriptor instead.
 func (*Deactivated) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{31}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Deactivated) GetActor() *typev1.ActorId {
@@ -2765,7 +2840,7 @@ type TurnsAlive struct {
 
 func (x *TurnsAlive) Reset() {
 	*x = TurnsAlive{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[32]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +2852,7 @@ func (x *TurnsAlive) String() string {
 func (*TurnsAlive) ProtoMessage() {}
 
 func (x *TurnsAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[32]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +2865,7 @@ func (x *TurnsAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TurnsAlive.ProtoReflect.Descriptor instead.
 func (*TurnsAlive) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{32}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TurnsAlive) GetTurnIds() []uint64 {
@@ -2811,7 +2886,7 @@ type StateMissing struct {
 
 func (x *StateMissing) Reset() {
 	*x = StateMissing{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[33]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2823,7 +2898,7 @@ func (x *StateMissing) String() string {
 func (*StateMissing) ProtoMessage() {}
 
 func (x *StateMissing) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[33]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2836,7 +2911,7 @@ func (x *StateMissing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateMissing.ProtoReflect.Descriptor instead.
 func (*StateMissing) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{33}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StateMissing) GetTurnId() uint64 {
@@ -2859,7 +2934,7 @@ type Topology struct {
 
 func (x *Topology) Reset() {
 	*x = Topology{}
-	mi := &file_callboard_host_v1_host_proto_msgTypes[34]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2946,7 @@ func (x *Topology) String() string {
 func (*Topology) ProtoMessage() {}
 
 func (x *Topology) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_host_v1_host_proto_msgTypes[34]
+	mi := &file_callboard_host_v1_host_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2959,7 @@ func (x *Topology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topology.ProtoReflect.Descriptor instead.
 func (*Topology) Descriptor() ([]byte, []int) {
-	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{34}
+	return file_callboard_host_v1_host_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Topology) GetNodes() []*typev1.NodeAddress {
@@ -2909,7 +2984,7 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x0eConnectRequest\x12,\n" +
 	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.HostFrame\"?\n" +
 	"\x0fConnectResponse\x12,\n" +
-	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.NodeFrame\"\xec\x03\n" +
+	"\x06frames\x18\x01 \x03(\v2\x1c.callboard.host.v1.NodeFrame\"\x9b\x04\n" +
 	"\tHostFrame\x12)\n" +
 	"\x05hello\x18\x01 \x01(\v2\x18.callboard.host.v1.HelloH\x00\x12/\n" +
 	"\bregister\x18\x02 \x01(\v2\x1b.callboard.host.v1.RegisterH\x00\x12/\n" +
@@ -2921,7 +2996,8 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\rstate_missing\x18\b \x01(\v2\x1f.callboard.host.v1.StateMissingH\x00\x12.\n" +
 	"\x05alive\x18\t \x01(\v2\x1d.callboard.host.v1.TurnsAliveH\x00\x121\n" +
 	"\amessage\x18\n" +
-	" \x01(\v2\x1e.callboard.host.v1.TurnMessageH\x00B\a\n" +
+	" \x01(\v2\x1e.callboard.host.v1.TurnMessageH\x00\x12-\n" +
+	"\adecline\x18\v \x01(\v2\x1a.callboard.host.v1.DeclineH\x00B\a\n" +
 	"\x05frame\"\xb0\x04\n" +
 	"\tNodeFrame\x12-\n" +
 	"\awelcome\x18\x01 \x01(\v2\x1a.callboard.host.v1.WelcomeH\x00\x123\n" +
@@ -2950,7 +3026,7 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x11state_cache_bytes\x18\t \x01(\x04\x1a-\n" +
 	"\vLabelsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
-	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xd0\x01\n" +
+	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xe6\x01\n" +
 	"\aWelcome\x12\x12\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04\x12\x0f\n" +
@@ -2959,7 +3035,8 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x0eprotocol_minor\x18\x04 \x01(\r\x12\x16\n" +
 	"\x0eserver_version\x18\x05 \x01(\t\x12-\n" +
 	"\x05nodes\x18\x06 \x03(\v2\x1e.callboard.type.v1.NodeAddress\x12)\n" +
-	"\x06limits\x18\a \x01(\v2\x19.callboard.host.v1.Limits\"n\n" +
+	"\x06limits\x18\a \x01(\v2\x19.callboard.host.v1.Limits\x12\x14\n" +
+	"\fstrict_limit\x18\b \x01(\b\"n\n" +
 	"\x06Limits\x12\x19\n" +
 	"\x11message_bytes_max\x18\x01 \x01(\r\x12\x19\n" +
 	"\x11payload_bytes_max\x18\x02 \x01(\r\x12\x17\n" +
@@ -3104,7 +3181,9 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\x05error\x18\x04 \x01(\v2\x1c.callboard.type.v1.CallErrorH\x00B\t\n" +
 	"\aoutcome\"\x17\n" +
 	"\x06Credit\x12\r\n" +
-	"\x05turns\x18\x01 \x01(\r\"\x1a\n" +
+	"\x05turns\x18\x01 \x01(\r\"\x1b\n" +
+	"\aDecline\x12\x10\n" +
+	"\bturn_ids\x18\x01 \x03(\x04\"\x1a\n" +
 	"\x05Drain\x12\x11\n" +
 	"\tpermanent\x18\x01 \x01(\b\"\t\n" +
 	"\aDrained\"\x1c\n" +
@@ -3144,7 +3223,7 @@ func file_callboard_host_v1_host_proto_rawDescGZIP() []byte {
 	return file_callboard_host_v1_host_proto_rawDescData
 }
 
-var file_callboard_host_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_callboard_host_v1_host_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_callboard_host_v1_host_proto_goTypes = []any{
 	(*ConnectRequest)(nil),             // 0: callboard.host.v1.ConnectRequest
 	(*ConnectResponse)(nil),            // 1: callboard.host.v1.ConnectResponse
@@ -3171,30 +3250,31 @@ var file_callboard_host_v1_host_proto_goTypes = []any{
 	(*TurnCall)(nil),                   // 22: callboard.host.v1.TurnCall
 	(*TurnCallResult)(nil),             // 23: callboard.host.v1.TurnCallResult
 	(*Credit)(nil),                     // 24: callboard.host.v1.Credit
-	(*Drain)(nil),                      // 25: callboard.host.v1.Drain
-	(*Drained)(nil),                    // 26: callboard.host.v1.Drained
-	(*Draining)(nil),                   // 27: callboard.host.v1.Draining
-	(*Ping)(nil),                       // 28: callboard.host.v1.Ping
-	(*Pong)(nil),                       // 29: callboard.host.v1.Pong
-	(*CancelTurn)(nil),                 // 30: callboard.host.v1.CancelTurn
-	(*Deactivated)(nil),                // 31: callboard.host.v1.Deactivated
-	(*TurnsAlive)(nil),                 // 32: callboard.host.v1.TurnsAlive
-	(*StateMissing)(nil),               // 33: callboard.host.v1.StateMissing
-	(*Topology)(nil),                   // 34: callboard.host.v1.Topology
-	nil,                                // 35: callboard.host.v1.Hello.LabelsEntry
-	nil,                                // 36: callboard.host.v1.TurnRun.TagsEntry
-	nil,                                // 37: callboard.host.v1.Turn.MetadataEntry
-	nil,                                // 38: callboard.host.v1.TurnResult.ReplyMetadataEntry
-	nil,                                // 39: callboard.host.v1.TurnMessage.ReplyMetadataEntry
-	nil,                                // 40: callboard.host.v1.Effect.MetadataEntry
-	nil,                                // 41: callboard.host.v1.Broadcast.MetadataEntry
-	nil,                                // 42: callboard.host.v1.Tags.ValuesEntry
-	nil,                                // 43: callboard.host.v1.TurnCall.MetadataEntry
-	(*typev1.NodeAddress)(nil),         // 44: callboard.type.v1.NodeAddress
-	(*typev1.ActorTypeDefinition)(nil), // 45: callboard.type.v1.ActorTypeDefinition
-	(*typev1.CallError)(nil),           // 46: callboard.type.v1.CallError
-	(*typev1.ActorId)(nil),             // 47: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),             // 48: callboard.type.v1.Payload
+	(*Decline)(nil),                    // 25: callboard.host.v1.Decline
+	(*Drain)(nil),                      // 26: callboard.host.v1.Drain
+	(*Drained)(nil),                    // 27: callboard.host.v1.Drained
+	(*Draining)(nil),                   // 28: callboard.host.v1.Draining
+	(*Ping)(nil),                       // 29: callboard.host.v1.Ping
+	(*Pong)(nil),                       // 30: callboard.host.v1.Pong
+	(*CancelTurn)(nil),                 // 31: callboard.host.v1.CancelTurn
+	(*Deactivated)(nil),                // 32: callboard.host.v1.Deactivated
+	(*TurnsAlive)(nil),                 // 33: callboard.host.v1.TurnsAlive
+	(*StateMissing)(nil),               // 34: callboard.host.v1.StateMissing
+	(*Topology)(nil),                   // 35: callboard.host.v1.Topology
+	nil,                                // 36: callboard.host.v1.Hello.LabelsEntry
+	nil,                                // 37: callboard.host.v1.TurnRun.TagsEntry
+	nil,                                // 38: callboard.host.v1.Turn.MetadataEntry
+	nil,                                // 39: callboard.host.v1.TurnResult.ReplyMetadataEntry
+	nil,                                // 40: callboard.host.v1.TurnMessage.ReplyMetadataEntry
+	nil,                                // 41: callboard.host.v1.Effect.MetadataEntry
+	nil,                                // 42: callboard.host.v1.Broadcast.MetadataEntry
+	nil,                                // 43: callboard.host.v1.Tags.ValuesEntry
+	nil,                                // 44: callboard.host.v1.TurnCall.MetadataEntry
+	(*typev1.NodeAddress)(nil),         // 45: callboard.type.v1.NodeAddress
+	(*typev1.ActorTypeDefinition)(nil), // 46: callboard.type.v1.ActorTypeDefinition
+	(*typev1.CallError)(nil),           // 47: callboard.type.v1.CallError
+	(*typev1.ActorId)(nil),             // 48: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),             // 49: callboard.type.v1.Payload
 }
 var file_callboard_host_v1_host_proto_depIdxs = []int32{
 	2,  // 0: callboard.host.v1.ConnectRequest.frames:type_name -> callboard.host.v1.HostFrame
@@ -3204,72 +3284,73 @@ var file_callboard_host_v1_host_proto_depIdxs = []int32{
 	12, // 4: callboard.host.v1.HostFrame.result:type_name -> callboard.host.v1.TurnResult
 	22, // 5: callboard.host.v1.HostFrame.call:type_name -> callboard.host.v1.TurnCall
 	24, // 6: callboard.host.v1.HostFrame.credit:type_name -> callboard.host.v1.Credit
-	25, // 7: callboard.host.v1.HostFrame.drain:type_name -> callboard.host.v1.Drain
-	29, // 8: callboard.host.v1.HostFrame.pong:type_name -> callboard.host.v1.Pong
-	33, // 9: callboard.host.v1.HostFrame.state_missing:type_name -> callboard.host.v1.StateMissing
-	32, // 10: callboard.host.v1.HostFrame.alive:type_name -> callboard.host.v1.TurnsAlive
+	26, // 7: callboard.host.v1.HostFrame.drain:type_name -> callboard.host.v1.Drain
+	30, // 8: callboard.host.v1.HostFrame.pong:type_name -> callboard.host.v1.Pong
+	34, // 9: callboard.host.v1.HostFrame.state_missing:type_name -> callboard.host.v1.StateMissing
+	33, // 10: callboard.host.v1.HostFrame.alive:type_name -> callboard.host.v1.TurnsAlive
 	13, // 11: callboard.host.v1.HostFrame.message:type_name -> callboard.host.v1.TurnMessage
-	5,  // 12: callboard.host.v1.NodeFrame.welcome:type_name -> callboard.host.v1.Welcome
-	8,  // 13: callboard.host.v1.NodeFrame.registered:type_name -> callboard.host.v1.Registered
-	10, // 14: callboard.host.v1.NodeFrame.run:type_name -> callboard.host.v1.TurnRun
-	30, // 15: callboard.host.v1.NodeFrame.cancel:type_name -> callboard.host.v1.CancelTurn
-	23, // 16: callboard.host.v1.NodeFrame.call_result:type_name -> callboard.host.v1.TurnCallResult
-	31, // 17: callboard.host.v1.NodeFrame.deactivated:type_name -> callboard.host.v1.Deactivated
-	28, // 18: callboard.host.v1.NodeFrame.ping:type_name -> callboard.host.v1.Ping
-	26, // 19: callboard.host.v1.NodeFrame.drained:type_name -> callboard.host.v1.Drained
-	27, // 20: callboard.host.v1.NodeFrame.draining:type_name -> callboard.host.v1.Draining
-	34, // 21: callboard.host.v1.NodeFrame.topology:type_name -> callboard.host.v1.Topology
-	14, // 22: callboard.host.v1.NodeFrame.window:type_name -> callboard.host.v1.TurnWindow
-	35, // 23: callboard.host.v1.Hello.labels:type_name -> callboard.host.v1.Hello.LabelsEntry
-	44, // 24: callboard.host.v1.Welcome.nodes:type_name -> callboard.type.v1.NodeAddress
-	6,  // 25: callboard.host.v1.Welcome.limits:type_name -> callboard.host.v1.Limits
-	45, // 26: callboard.host.v1.Register.types:type_name -> callboard.type.v1.ActorTypeDefinition
-	46, // 27: callboard.host.v1.Registered.error:type_name -> callboard.type.v1.CallError
-	47, // 28: callboard.host.v1.TurnRun.actor:type_name -> callboard.type.v1.ActorId
-	48, // 29: callboard.host.v1.TurnRun.state_full:type_name -> callboard.type.v1.Payload
-	9,  // 30: callboard.host.v1.TurnRun.state_token:type_name -> callboard.host.v1.StateToken
-	36, // 31: callboard.host.v1.TurnRun.tags:type_name -> callboard.host.v1.TurnRun.TagsEntry
-	11, // 32: callboard.host.v1.TurnRun.turns:type_name -> callboard.host.v1.Turn
-	48, // 33: callboard.host.v1.Turn.payload:type_name -> callboard.type.v1.Payload
-	47, // 34: callboard.host.v1.Turn.caller:type_name -> callboard.type.v1.ActorId
-	37, // 35: callboard.host.v1.Turn.metadata:type_name -> callboard.host.v1.Turn.MetadataEntry
-	47, // 36: callboard.host.v1.Turn.chain:type_name -> callboard.type.v1.ActorId
-	48, // 37: callboard.host.v1.TurnResult.reply:type_name -> callboard.type.v1.Payload
-	46, // 38: callboard.host.v1.TurnResult.error:type_name -> callboard.type.v1.CallError
-	21, // 39: callboard.host.v1.TurnResult.cancelled:type_name -> callboard.host.v1.Cancelled
-	48, // 40: callboard.host.v1.TurnResult.state:type_name -> callboard.type.v1.Payload
-	20, // 41: callboard.host.v1.TurnResult.tags:type_name -> callboard.host.v1.Tags
-	15, // 42: callboard.host.v1.TurnResult.workflow:type_name -> callboard.host.v1.Workflow
-	38, // 43: callboard.host.v1.TurnResult.reply_metadata:type_name -> callboard.host.v1.TurnResult.ReplyMetadataEntry
-	48, // 44: callboard.host.v1.TurnMessage.payload:type_name -> callboard.type.v1.Payload
-	39, // 45: callboard.host.v1.TurnMessage.reply_metadata:type_name -> callboard.host.v1.TurnMessage.ReplyMetadataEntry
-	17, // 46: callboard.host.v1.Workflow.effects:type_name -> callboard.host.v1.Effect
-	18, // 47: callboard.host.v1.Workflow.broadcasts:type_name -> callboard.host.v1.Broadcast
-	19, // 48: callboard.host.v1.Workflow.pipe:type_name -> callboard.host.v1.NextCall
-	19, // 49: callboard.host.v1.Workflow.forward:type_name -> callboard.host.v1.NextCall
-	16, // 50: callboard.host.v1.Workflow.timers:type_name -> callboard.host.v1.TimerChange
-	17, // 51: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
-	47, // 52: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
-	48, // 53: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
-	40, // 54: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
-	48, // 55: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
-	41, // 56: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
-	47, // 57: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
-	42, // 58: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
-	47, // 59: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
-	48, // 60: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
-	43, // 61: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
-	48, // 62: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
-	46, // 63: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
-	47, // 64: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
-	44, // 65: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
-	0,  // 66: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
-	1,  // 67: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
-	67, // [67:68] is the sub-list for method output_type
-	66, // [66:67] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	25, // 12: callboard.host.v1.HostFrame.decline:type_name -> callboard.host.v1.Decline
+	5,  // 13: callboard.host.v1.NodeFrame.welcome:type_name -> callboard.host.v1.Welcome
+	8,  // 14: callboard.host.v1.NodeFrame.registered:type_name -> callboard.host.v1.Registered
+	10, // 15: callboard.host.v1.NodeFrame.run:type_name -> callboard.host.v1.TurnRun
+	31, // 16: callboard.host.v1.NodeFrame.cancel:type_name -> callboard.host.v1.CancelTurn
+	23, // 17: callboard.host.v1.NodeFrame.call_result:type_name -> callboard.host.v1.TurnCallResult
+	32, // 18: callboard.host.v1.NodeFrame.deactivated:type_name -> callboard.host.v1.Deactivated
+	29, // 19: callboard.host.v1.NodeFrame.ping:type_name -> callboard.host.v1.Ping
+	27, // 20: callboard.host.v1.NodeFrame.drained:type_name -> callboard.host.v1.Drained
+	28, // 21: callboard.host.v1.NodeFrame.draining:type_name -> callboard.host.v1.Draining
+	35, // 22: callboard.host.v1.NodeFrame.topology:type_name -> callboard.host.v1.Topology
+	14, // 23: callboard.host.v1.NodeFrame.window:type_name -> callboard.host.v1.TurnWindow
+	36, // 24: callboard.host.v1.Hello.labels:type_name -> callboard.host.v1.Hello.LabelsEntry
+	45, // 25: callboard.host.v1.Welcome.nodes:type_name -> callboard.type.v1.NodeAddress
+	6,  // 26: callboard.host.v1.Welcome.limits:type_name -> callboard.host.v1.Limits
+	46, // 27: callboard.host.v1.Register.types:type_name -> callboard.type.v1.ActorTypeDefinition
+	47, // 28: callboard.host.v1.Registered.error:type_name -> callboard.type.v1.CallError
+	48, // 29: callboard.host.v1.TurnRun.actor:type_name -> callboard.type.v1.ActorId
+	49, // 30: callboard.host.v1.TurnRun.state_full:type_name -> callboard.type.v1.Payload
+	9,  // 31: callboard.host.v1.TurnRun.state_token:type_name -> callboard.host.v1.StateToken
+	37, // 32: callboard.host.v1.TurnRun.tags:type_name -> callboard.host.v1.TurnRun.TagsEntry
+	11, // 33: callboard.host.v1.TurnRun.turns:type_name -> callboard.host.v1.Turn
+	49, // 34: callboard.host.v1.Turn.payload:type_name -> callboard.type.v1.Payload
+	48, // 35: callboard.host.v1.Turn.caller:type_name -> callboard.type.v1.ActorId
+	38, // 36: callboard.host.v1.Turn.metadata:type_name -> callboard.host.v1.Turn.MetadataEntry
+	48, // 37: callboard.host.v1.Turn.chain:type_name -> callboard.type.v1.ActorId
+	49, // 38: callboard.host.v1.TurnResult.reply:type_name -> callboard.type.v1.Payload
+	47, // 39: callboard.host.v1.TurnResult.error:type_name -> callboard.type.v1.CallError
+	21, // 40: callboard.host.v1.TurnResult.cancelled:type_name -> callboard.host.v1.Cancelled
+	49, // 41: callboard.host.v1.TurnResult.state:type_name -> callboard.type.v1.Payload
+	20, // 42: callboard.host.v1.TurnResult.tags:type_name -> callboard.host.v1.Tags
+	15, // 43: callboard.host.v1.TurnResult.workflow:type_name -> callboard.host.v1.Workflow
+	39, // 44: callboard.host.v1.TurnResult.reply_metadata:type_name -> callboard.host.v1.TurnResult.ReplyMetadataEntry
+	49, // 45: callboard.host.v1.TurnMessage.payload:type_name -> callboard.type.v1.Payload
+	40, // 46: callboard.host.v1.TurnMessage.reply_metadata:type_name -> callboard.host.v1.TurnMessage.ReplyMetadataEntry
+	17, // 47: callboard.host.v1.Workflow.effects:type_name -> callboard.host.v1.Effect
+	18, // 48: callboard.host.v1.Workflow.broadcasts:type_name -> callboard.host.v1.Broadcast
+	19, // 49: callboard.host.v1.Workflow.pipe:type_name -> callboard.host.v1.NextCall
+	19, // 50: callboard.host.v1.Workflow.forward:type_name -> callboard.host.v1.NextCall
+	16, // 51: callboard.host.v1.Workflow.timers:type_name -> callboard.host.v1.TimerChange
+	17, // 52: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
+	48, // 53: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
+	49, // 54: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
+	41, // 55: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
+	49, // 56: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
+	42, // 57: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
+	48, // 58: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
+	43, // 59: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
+	48, // 60: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
+	49, // 61: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
+	44, // 62: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
+	49, // 63: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
+	47, // 64: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
+	48, // 65: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
+	45, // 66: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
+	0,  // 67: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
+	1,  // 68: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
+	68, // [68:69] is the sub-list for method output_type
+	67, // [67:68] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_callboard_host_v1_host_proto_init() }
@@ -3288,6 +3369,7 @@ func file_callboard_host_v1_host_proto_init() {
 		(*HostFrame_StateMissing)(nil),
 		(*HostFrame_Alive)(nil),
 		(*HostFrame_Message)(nil),
+		(*HostFrame_Decline)(nil),
 	}
 	file_callboard_host_v1_host_proto_msgTypes[3].OneofWrappers = []any{
 		(*NodeFrame_Welcome)(nil),
@@ -3325,7 +3407,7 @@ func file_callboard_host_v1_host_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_host_v1_host_proto_rawDesc), len(file_callboard_host_v1_host_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,10 +24,12 @@ from .protocol.callboard.host.v1.host_pb2 import (
     NodeFrame,
     Register,
     Topology,
+    TurnRun,
     Welcome,
 )
 from .protocol.callboard.host.v1.host_rpc import HostService
 from .rpcstatus import call_error
+from .strictlimit import StrictLimit
 from .version import VERSION
 
 LOG = logs.logger("callboard.host")
@@ -52,6 +54,7 @@ class HostConfig:
     drain_timeout: float
     access: ConnectionConfig
     labels: Mapping[str, str] = field(default_factory=dict)
+    strict_limit: StrictLimit = field(default_factory=StrictLimit)
 
     def hello(self, credits: int) -> Hello:
         """Returns the first frame of a session with this many credits."""
@@ -104,6 +107,7 @@ class Session:
         self._turns = executor.attach(self)
         self._send_buffer: SendBuffer[ConnectRequest] = SendBuffer(ConnectRequest)
         self._broken = False
+        self._is_strict = False
         self._drained = asyncio.Event()
         self.payload_bytes_max = 0
         self.state_bytes_max = 0
@@ -130,7 +134,9 @@ class Session:
         return self._send_buffer.batch(size).frames.add()
 
     def set_credits(self, credits: int) -> None:
-        """Sets how many turns the node may have in flight."""
+        """Sets how many turns the node may have in flight. A strict limit is not divided."""
+        if self._is_strict:
+            credits = self._config.credits
         frame = self.frame(8) if credits != self._credits else None
         if frame is not None:
             self._credits = credits
@@ -164,6 +170,7 @@ class Session:
         finally:
             self._broken = True
             self._executor.detach(self._turns)
+            self._config.strict_limit.sessions.discard(self._turns)
             if pump is not None:
                 pump.cancel()
                 await asyncio.gather(pump, return_exceptions=True)
@@ -234,6 +241,9 @@ class Session:
                 f"this SDK ({VERSION}) speaks {PROTOCOL_MAJOR}: use compatible versions"
             )
         self.protocol_minor = welcome.protocol_minor
+        self._is_strict = welcome.strict_limit
+        if self._is_strict:
+            self._config.strict_limit.sessions.add(self._turns)
         limits = welcome.limits
         self.payload_bytes_max = limits.payload_bytes_max
         self.state_bytes_max = limits.state_bytes_max
@@ -243,15 +253,21 @@ class Session:
                 self._send_buffer.bytes_max, limits.message_bytes_max // 2
             )
 
+    def _on_run(self, run: TurnRun) -> None:
+        if run.HasField("state_token"):
+            # This host has no state cache, so ask the node to resend the run with the state.
+            missing = self._send_buffer.batch(16).frames.add().state_missing
+            missing.turn_id = run.turns[0].turn_id if run.turns else 0
+        elif self._is_strict and not self._config.strict_limit.admit(self._config.credits):
+            decline = self._send_buffer.batch(10 * len(run.turns)).frames.add().decline
+            decline.turn_ids.extend(turn.turn_id for turn in run.turns)
+        else:
+            self._executor.run(run, self._turns)
+
     def _handle_frame(self, frame: NodeFrame) -> None:
         kind = frame.WhichOneof("frame")
         if kind == "run":
-            if frame.run.HasField("state_token"):
-                # This host has no state cache, so ask the node to resend the run with the state.
-                missing = self._send_buffer.batch(16).frames.add().state_missing
-                missing.turn_id = frame.run.turns[0].turn_id if frame.run.turns else 0
-            else:
-                self._executor.run(frame.run, self._turns)
+            self._on_run(frame.run)
         elif kind == "call_result":
             self._turns.answer(frame.call_result)
         elif kind == "cancel":

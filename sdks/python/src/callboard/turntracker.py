@@ -30,6 +30,10 @@ class TurnTracker:
         #: True once the link cannot deliver results.
         self.broken = False
 
+    def count(self) -> int:
+        """Returns the number of queued and running turns."""
+        return len(self._waiting)
+
     def admit(self, turn: Turn, now: float) -> bool:
         """Queues a turn. Returns False for a duplicate of a queued, running or completed turn."""
         turn_id = turn.turn_id

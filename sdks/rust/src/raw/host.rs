@@ -11,6 +11,7 @@ mod handler;
 mod results;
 mod search;
 mod session;
+mod strict_limit;
 mod turn;
 
 use std::{fmt, io, sync::Arc, thread, time::Duration};

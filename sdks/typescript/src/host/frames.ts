@@ -86,6 +86,12 @@ export function stateMissing(turnId: bigint): Uint8Array {
   return encodeFrame({ case: "stateMissing", value: { $typeName: "callboard.host.v1.StateMissing", turnId } });
 }
 
+/** Encodes a frame that returns a run for which the host has no capacity. */
+export function decline(run: TurnRun): Uint8Array {
+  const turnIds = run.turns.map(({ turnId }) => turnId);
+  return encodeFrame({ case: "decline", value: { $typeName: "callboard.host.v1.Decline", turnIds } });
+}
+
 /** Encodes the result of a turn. */
 export function result(turnId: bigint, end: TurnCompletion, replyMetadata: Record<string, string> = {}): Uint8Array {
   const value: TurnResult = {

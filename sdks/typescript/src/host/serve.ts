@@ -14,6 +14,7 @@ import { bindAll } from "./bindings.js";
 import type { HostHealth, HostMode } from "./connection-manager.js";
 import { ConnectionManager } from "./connection-manager.js";
 import { stopOnSignals } from "./signals.js";
+import { StrictLimit } from "./strict-limit.js";
 
 /** Settings of a host. */
 export interface ServeOptions extends ServerOptions {
@@ -96,6 +97,8 @@ export async function serve(options: ServeOptions): Promise<Host> {
   );
   const logger = guarded(options.logger ?? stderrLogger());
   const bindings = bindAll("serve", options.actors, logger);
+  const credits =
+    options.maxConcurrentTurns ?? wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, CONCURRENCY_MAX) ?? DEFAULT_TURNS;
   const connections = new ConnectionManager({
     identity: { instanceId: randomUUID(), labels: labelsOf(options) },
     system: options.system ?? "default",
@@ -103,7 +106,8 @@ export async function serve(options: ServeOptions): Promise<Host> {
     logger,
     access: new ChannelFactory(options),
     mode: options.mode ?? "cluster",
-    credits: options.maxConcurrentTurns ?? wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, CONCURRENCY_MAX) ?? DEFAULT_TURNS,
+    credits,
+    strictLimit: new StrictLimit(credits),
     drainMs,
   });
   const removeSignalHandlers = options.handleSignals === false ? () => undefined : stopOnSignals(connections, drainMs, logger);

@@ -21,6 +21,7 @@ import { watchDeadline } from "./deadline.js";
 import { supportedEnd, unsupportedTypes } from "./features.js";
 import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
+import type { StrictLimit } from "./strict-limit.js";
 import type { TurnQueueEvents } from "./turn-queue.js";
 import { TurnQueue } from "./turn-queue.js";
 import { TurnScheduler } from "./turn-scheduler.js";
@@ -36,6 +37,7 @@ export interface SessionConfig {
   /** The bindings, keyed by actor type name. */
   readonly bindings: ReadonlyMap<string, Binding>;
   readonly logger: Logger;
+  readonly strictLimit: StrictLimit;
 }
 
 /** The events that a session reports to its `NodeConnection`. */
@@ -75,6 +77,7 @@ export class Session implements TurnQueueEvents {
   #nodeMinor = 0;
   #registerId = 0n;
   #credits: number;
+  #strictLimit: StrictLimit | undefined;
   #welcomed = false;
   #timeout: NodeJS.Timeout | undefined;
   #closing = false;
@@ -120,8 +123,9 @@ export class Session implements TurnQueueEvents {
     this.#writer.push(frames.register(this.#registerId, this.#config.system, types, descriptorSetOf(defs)));
   }
 
-  /** Sets the maximum number of concurrent turns. */
-  setCredits(credits: number): void {
+  /** Sets the maximum number of concurrent turns. A strict limit is not divided. */
+  setCredits(share: number): void {
+    const credits = this.#strictLimit?.turnsMax ?? share;
     if (credits !== this.#credits && !this.#closed) {
       this.#credits = credits;
       this.#writer.push(frames.credit(credits));
@@ -216,6 +220,8 @@ export class Session implements TurnQueueEvents {
     clearTimeout(this.#timeout);
     this.#limits = welcome.limits;
     this.#nodeMinor = welcome.protocolMinor;
+    this.#strictLimit = welcome.strictLimit ? this.#config.strictLimit : undefined;
+    this.#strictLimit?.sessions.add(this.#turns);
     if (welcome.limits !== undefined && welcome.limits.messageBytesMax > 0) {
       this.#writer.maxBytes = welcome.limits.messageBytesMax;
     }
@@ -254,6 +260,10 @@ export class Session implements TurnQueueEvents {
       // A state token refers to a cached state, but this host has no cache, as it announced in Hello. Ask the node to
       // send the full state.
       this.#writer.push(frames.stateMissing(first.turnId));
+      return undefined;
+    }
+    if (this.#strictLimit?.admit() === false) {
+      this.#writer.push(frames.decline(run));
       return undefined;
     }
     const turns: Execution[] = [];
@@ -378,6 +388,7 @@ export class Session implements TurnQueueEvents {
       turn.abort("detached");
     }
     this.#turns.clear();
+    this.#strictLimit?.sessions.delete(this.#turns);
     this.#queues.clear();
     this.#scheduler.clear();
     this.#events.closed(error);

@@ -198,8 +198,9 @@ impl Hosts {
         Ok((hello, rest.collect()))
     }
 
-    fn welcome(&self, session: SessionId, nodes: Vec<NodeAddress>) -> Welcome {
+    fn welcome(&self, session: SessionId, nodes: Vec<NodeAddress>, strict_limit: bool) -> Welcome {
         Welcome {
+            strict_limit,
             session_id: session.0,
             node_id: self.router.node().0,
             protocol_major: PROTOCOL.0,
@@ -252,9 +253,9 @@ impl HostService for Hosts {
         let filter = filter.map_err(|error| to_status(&error))?;
         let id = SessionId(self.ids.fetch_add(1, Ordering::Relaxed));
         let (sender, batches) = mpsc::channel(limits::SESSION_SEND_BUFFER_BATCHES);
-        let link = SessionLink::new(id, host_info(&hello, remote), hello.credits, sender);
+        let link = SessionLink::new(id, host_info(&hello, remote, &filter), hello.credits, sender);
         let nodes = addresses(&self.router.catalog().view);
-        let welcome = self.welcome(id, nodes.clone());
+        let welcome = self.welcome(id, nodes.clone(), link.info.strict_limit);
         link.send(vec![NodeFrame { frame: Some(Frame::Welcome(welcome)) }]);
         let reader = reader::Reader::new(self.clone(), auth, Arc::clone(&link), filter);
         // The session receives updates of the node list only from here on. If the list has changed since the Welcome
@@ -276,9 +277,10 @@ impl HostService for Hosts {
     }
 }
 
-fn host_info(hello: &Hello, remote: Option<SocketAddr>) -> HostInfo {
+fn host_info(hello: &Hello, remote: Option<SocketAddr>, filter: &TypeFilter) -> HostInfo {
     let short = |text: &str| text.chars().take(128).collect::<String>();
     HostInfo {
+        strict_limit: filter.is_dedicated(),
         instance_id: short(&hello.instance_id),
         name: hello
             .labels

@@ -77,6 +77,18 @@ pub(super) fn on_result(
     }
 }
 
+/// Returns a run that its host has declined to the mailbox.
+pub(super) fn on_declined(executor: &mut Executor, session: &SessionLink, turn_id: u64) {
+    executor.cx.metrics.declined();
+    let Some(slot) = executor.table.slot_of_turn(turn_id) else { return };
+    executor.step(slot, |activation, env, fx| {
+        let state = activation.state().0.map_or(0, |state| state.data.len());
+        let arguments: usize = activation.run().map(|turn| turn.call.argument.data.len()).sum();
+        session.pause_after_decline(state + arguments);
+        activation.on_run_declined(env, session.id, turn_id, fx);
+    });
+}
+
 /// Counts a turn whose state is close to the size limit, and logs the turn that crosses the warning threshold.
 fn warn_of_large_state(executor: &Executor, slot: Slot, end: &TurnCompletion) {
     let size = |state: Option<&StateBlob>| state.map_or(0, |state| state.data.len());

@@ -15,6 +15,7 @@ use super::{
     discovery::Discovery,
     search::{TICK_MS, address_of},
     session::{self, SessionEnd},
+    strict_limit::StrictLimit,
 };
 use crate::raw::backoff::Backoff;
 
@@ -22,6 +23,7 @@ pub(super) struct Cluster {
     pub(super) config: Arc<Config>,
     /// The credits of each session.
     pub(super) share: watch::Sender<u32>,
+    pub(super) strict_limit: Mutex<StrictLimit>,
     nodes: Mutex<Nodes>,
     startup: watch::Sender<Startup>,
     draining: CancellationToken,
@@ -65,6 +67,7 @@ impl Cluster {
         let cluster = Self {
             share: watch::Sender::new(config.options.credits),
             config: Arc::new(config),
+            strict_limit: Mutex::default(),
             nodes: Mutex::new(Nodes {
                 discovery,
                 connectors: BTreeMap::new(),

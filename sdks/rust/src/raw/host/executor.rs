@@ -158,8 +158,9 @@ impl Executor {
         }
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.turns.lock().active.is_empty()
+    /// Returns the number of queued and running turns.
+    pub(super) fn turn_count(&self) -> usize {
+        self.turns.lock().active.len()
     }
 
     /// Interrupts the turns that have timed out, and sends a heartbeat for those that are still queued.

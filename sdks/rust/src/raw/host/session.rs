@@ -3,8 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use callboard_proto::host::v1::{
-    ConnectRequest, ConnectResponse, Credit, Drain, Hello, HostFrame, NodeFrame, Pong, Register,
-    Welcome, host_frame::Frame, host_service_client::HostServiceClient, node_frame,
+    ConnectRequest, ConnectResponse, Credit, Decline, Drain, Hello, HostFrame, NodeFrame, Pong,
+    Register, TurnRun, Welcome, host_frame::Frame, host_service_client::HostServiceClient,
+    node_frame,
 };
 use prost::Message;
 use tokio::{
@@ -96,9 +97,13 @@ pub(super) async fn run(
                 connector,
                 outgoing,
                 credits,
+                is_strict: welcome.strict_limit,
                 phase: Phase::Serving,
                 report: Some(report),
             };
+            if session.is_strict {
+                session.cluster.strict_limit.lock().add(&session.executor);
+            }
             let end = session.serve(frames, incoming).await.err();
             session.report(end.unwrap_or_else(|| SessionEnd::lost("the node closed the session")));
         }
@@ -188,6 +193,8 @@ struct Session {
     /// The number of Register frames that the node has not confirmed.
     unregistered: usize,
     credits: u32,
+    /// True if the session has the host's whole limit as credits, and declines the runs that would exceed it.
+    is_strict: bool,
     phase: Phase,
     report: Option<oneshot::Sender<SessionEnd>>,
 }
@@ -207,7 +214,7 @@ impl Session {
         let drain_deadline = sleep(Duration::ZERO);
         tokio::pin!(stop, drain_deadline);
         loop {
-            let (serving, idle) = (self.phase == Phase::Serving, self.executor.is_idle());
+            let (serving, idle) = (self.phase == Phase::Serving, self.executor.turn_count() == 0);
             if idle && self.phase == Phase::Drained {
                 // The node closes its side once it has read the last results.
                 self.outgoing.0.close();
@@ -238,7 +245,7 @@ impl Session {
         // Frames of newer protocol versions decode as `None`.
         for frame in frames.into_iter().filter_map(|frame| frame.frame) {
             match frame {
-                Node::Run(run) => self.executor.enqueue(run),
+                Node::Run(run) => self.on_run(run),
                 Node::CallResult(result) => {
                     self.executor.with_turn(result.turn_id, |turn| turn.complete_call(result));
                 }
@@ -262,6 +269,17 @@ impl Session {
         Ok(())
     }
 
+    fn on_run(&self, run: TurnRun) {
+        // All sessions run on one thread, so no other run is admitted before this one is counted.
+        let limit = self.cluster.config.options.credits;
+        if self.is_strict && !self.cluster.strict_limit.lock().admit(limit) {
+            let turn_ids = run.turns.iter().map(|turn| turn.turn_id).collect();
+            self.outgoing.0.send(Frame::Decline(Decline { turn_ids }));
+        } else {
+            self.executor.enqueue(run);
+        }
+    }
+
     fn registered(&mut self, error: Option<Error>) -> Result<(), SessionEnd> {
         match error {
             // For example, the cluster has no leader at the moment.
@@ -278,7 +296,8 @@ impl Session {
         Ok(())
     }
 
-    fn set_credits(&mut self, turns: u32) {
+    fn set_credits(&mut self, share: u32) {
+        let turns = if self.is_strict { self.cluster.config.options.credits } else { share };
         if turns != self.credits && self.report.is_some() {
             self.credits = turns;
             self.outgoing.0.send(Frame::Credit(Credit { turns }));

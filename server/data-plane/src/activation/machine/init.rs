@@ -62,6 +62,10 @@ impl Init {
         Some(QueuedCall { attempts: self.attempts, ..QueuedCall::new(call, Work::Init, env.now) })
     }
 
+    pub(super) fn on_declined(&mut self) {
+        self.attempts = self.attempts.saturating_sub(1);
+    }
+
     pub(super) fn on_success(&mut self) {
         self.pending = false;
         self.attempts = 0;

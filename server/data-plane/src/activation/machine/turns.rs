@@ -269,6 +269,32 @@ impl Activation {
         self.release_if_idle(env, fx);
     }
 
+    /// Returns a run that its host did not start to the mailbox. No turn is charged an attempt, or is delayed.
+    pub fn on_run_declined(
+        &mut self,
+        env: Env<'_>,
+        session: SessionId,
+        turn_id: u64,
+        fx: &mut Vec<Effect>,
+    ) {
+        let Some(busy) = self.busy.as_mut().filter(|busy| busy.session == session) else { return };
+        let Some(head) = busy.run.front().filter(|head| head.turn_id == turn_id) else { return };
+        if head.item.stopped {
+            return self.on_run_lost(env, session, fx);
+        }
+        busy.window = None;
+        while let Some(RunningTurn { mut item, .. }) = busy.run.pop_back() {
+            item.attempts = item.attempts.saturating_sub(1);
+            if item.work == Work::Init {
+                self.init.on_declined();
+            } else if item.is_wanted() {
+                busy.mailbox.push_front(item);
+            }
+        }
+        self.settle_in_memory(env, fx);
+        self.release_if_idle(env, fx);
+    }
+
     /// Restarts the turn timeout after a heartbeat. A host sends heartbeats for a turn that is queued there, has just
     /// started, or is running.
     pub fn on_heartbeat(&mut self, env: Env<'_>, session: SessionId, turn_id: u64) {

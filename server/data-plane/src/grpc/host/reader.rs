@@ -163,6 +163,7 @@ impl Reader {
                         .push(convert::streamed_message(message, self.hosts.router.budget()));
                 }
                 Some(FromHost::Alive(alive)) => self.alive(&alive.turn_ids).await,
+                Some(FromHost::Decline(decline)) => self.declined(&decline.turn_ids).await,
                 // A frame of a later minor version.
                 None => {}
             }
@@ -177,6 +178,15 @@ impl Reader {
             self.flush_results(worker, &mut sorted).await;
         }
         Ok(())
+    }
+
+    async fn declined(&self, turn_ids: &[u64]) {
+        let Some(&turn_id) = turn_ids.first() else { return };
+        // Pause first, or a worker would use the released credits at once.
+        self.link.pause_after_decline(0);
+        self.link.release(u32::try_from(turn_ids.len()).unwrap_or(u32::MAX));
+        let (workers, session) = (self.hosts.router.workers(), Arc::clone(&self.link));
+        workers.send(workers.of_turn(turn_id), Message::Declined { session, turn_id }).await;
     }
 
     async fn alive(&self, turn_ids: &[u64]) {

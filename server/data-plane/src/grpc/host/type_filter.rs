@@ -40,6 +40,11 @@ impl TypeFilter {
         Ok(filter)
     }
 
+    /// Returns true if the host is reserved for the listed types.
+    pub(super) fn is_dedicated(&self) -> bool {
+        !self.only.is_empty()
+    }
+
     pub(super) fn runs(&self, name: &str) -> bool {
         (self.only.is_empty() || self.only.contains(name)) && !self.except.contains(name)
     }

@@ -54,7 +54,7 @@ pub(super) enum ReserveError {
 /// 2. The session is not the one to avoid.
 /// 3. The host has the version that the rollout assigns to the actor.
 ///
-/// The remaining session with the fewest turns in flight is chosen.
+/// The remaining session with the lowest [load](SessionLink::load) is chosen.
 ///
 /// `is_overdue` returns true if the call has waited too long for the assigned version. The call may then use another
 /// version, unless the actor is pinned.
@@ -74,7 +74,8 @@ pub(super) fn reserve(
     if offers.len() > 1 {
         prefer(&mut offers, |offer| offer.settings.state_version >= wanted.state_version);
         prefer(&mut offers, |offer| offer.link.id != wanted.avoided);
-        offers.sort_by_key(|offer| offer.link.in_flight());
+        // Other workers change the loads, and a sort may panic if its keys change.
+        offers.sort_by_cached_key(|offer| offer.link.load());
     }
     let rollout = &actor_type.runtime.evolution.rollout;
     if rollout.is_empty() {

@@ -90,3 +90,36 @@ fn an_initialisation_whose_hosts_are_cut_off_waits_before_its_last_attempt_too()
     stage.advance(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
     assert_eq!(stage.run().len(), 1);
 }
+
+#[test]
+fn a_declined_run_uses_up_no_attempt() {
+    let cases = [(definition(Durability::Durable), 2), (with_init(Durability::Durable), 1)];
+    for (definition, turns) in cases {
+        let mut stage = Fixture::new(definition);
+        let _waiters = (stage.call("1", "add"), stage.call("2", "add"));
+        let mut earlier = u64::MAX;
+        for _ in 0..2 * limits::TURN_ATTEMPTS_MAX {
+            let first = stage.run()[0];
+            stage.with(|it, env, fx| it.on_run_declined(env, SESSION, earlier, fx));
+            let attempts: Vec<_> = stage.activation.run().map(|turn| turn.attempt).collect();
+            assert_eq!(attempts, vec![1; turns]);
+            stage.with(|it, env, fx| it.on_run_declined(env, SESSION, first, fx));
+            earlier = first;
+        }
+    }
+}
+
+#[test]
+fn a_declined_last_attempt_is_not_delayed_again() {
+    let mut stage = Fixture::durable();
+    let _waiter = stage.call("1", "add");
+    for _ in 1..limits::TURN_ATTEMPTS_MAX {
+        stage.run();
+        stage.lost();
+    }
+    stage.advance(limits::TURN_LAST_ATTEMPT_PAUSE_MS);
+    let last = stage.run()[0];
+    stage.with(|it, env, fx| it.on_run_declined(env, SESSION, last, fx));
+    assert!(stage.activation.has_due_call(stage.now));
+    assert_eq!(stage.run().len(), 1);
+}

@@ -60,6 +60,7 @@ class HostFrame(_message.Message):
     STATE_MISSING_FIELD_NUMBER: _typing.Literal[8]
     ALIVE_FIELD_NUMBER: _typing.Literal[9]
     MESSAGE_FIELD_NUMBER: _typing.Literal[10]
+    DECLINE_FIELD_NUMBER: _typing.Literal[11]
     @_builtins.property
     def hello(self) -> Hello:
         """Identifies the host. Must be the first frame, and is sent only once."""
@@ -100,6 +101,10 @@ class HostFrame(_message.Message):
     def message(self) -> TurnMessage:
         """A message of a streaming action."""
         ...
+    @_builtins.property
+    def decline(self) -> Decline:
+        """The host has no capacity for a run."""
+        ...
     def __init__(
         self,
         *,
@@ -113,9 +118,10 @@ class HostFrame(_message.Message):
         state_missing: StateMissing | None = ...,
         alive: TurnsAlive | None = ...,
         message: TurnMessage | None = ...,
+        decline: Decline | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "frame"]) -> _builtins.bool: ...
-    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message"] | None: ...
+    def HasField(self, field_name: _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline", "frame"]) -> _builtins.bool: ...
+    def WhichOneof(self, oneof_group: _typing.Literal["frame"]) -> _typing.Literal["hello", "register", "result", "call", "credit", "drain", "pong", "state_missing", "alive", "message", "decline"] | None: ...
 
 
 class NodeFrame(_message.Message):
@@ -259,6 +265,7 @@ class Welcome(_message.Message):
     SERVER_VERSION_FIELD_NUMBER: _typing.Literal[5]
     NODES_FIELD_NUMBER: _typing.Literal[6]
     LIMITS_FIELD_NUMBER: _typing.Literal[7]
+    STRICT_LIMIT_FIELD_NUMBER: _typing.Literal[8]
     session_id: _builtins.int
     """The id that the node assigned to this session."""
     node_id: _builtins.int
@@ -277,6 +284,10 @@ class Welcome(_message.Message):
     def limits(self) -> Limits:
         """The size limits that the node enforces."""
         ...
+    strict_limit: _builtins.bool
+    """If true, the host gives this session its whole concurrency limit as credits instead of a share, and enforces the
+    limit with Decline. The node sets this if the label "callboard.types" lists the types to run, as in a task pool.
+    """
     def __init__(
         self,
         *,
@@ -287,6 +298,7 @@ class Welcome(_message.Message):
         server_version: _builtins.str | None = ...,
         nodes: _abc.Iterable[_callboard_type_v1_type_pb2.NodeAddress] | None = ...,
         limits: Limits | None = ...,
+        strict_limit: _builtins.bool | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["limits"]) -> _builtins.bool: ...
 
@@ -929,6 +941,24 @@ class Credit(_message.Message):
         self,
         *,
         turns: _builtins.int | None = ...,
+    ) -> None: ...
+
+
+class Decline(_message.Message):
+    """Returns a run that the host has not started. The turns get no results and use up no attempt. The node pauses the
+    session briefly, and dispatches them again with new turn ids. Older nodes ignore this frame, so a host must send it
+    only if Welcome.strict_limit is true.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    TURN_IDS_FIELD_NUMBER: _typing.Literal[1]
+    @_builtins.property
+    def turn_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """All turns of the run, in order."""
+        ...
+    def __init__(
+        self,
+        *,
+        turn_ids: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
 
 

@@ -5,6 +5,7 @@ import io.callboard.sdk.internal.HostEnvironment;
 import io.callboard.sdk.internal.HostRunner;
 import io.callboard.sdk.internal.HostSettings;
 import io.callboard.sdk.internal.Registration;
+import io.callboard.sdk.internal.StrictLimit;
 import io.callboard.sdk.internal.Signals;
 import io.callboard.sdk.internal.Token;
 import io.callboard.sdk.internal.TurnEngine;
@@ -360,6 +361,7 @@ public final class Host implements AutoCloseable {
               HostEnvironment.labels(labels, version),
               UUID.randomUUID().toString(),
               Objects.requireNonNullElseGet(credits, HostEnvironment::credits),
+              new StrictLimit(),
               Objects.requireNonNullElseGet(drainTimeout, HostEnvironment::drainTimeout));
       HostRunner runner =
           new HostRunner(

@@ -88,6 +88,7 @@ final class HostSession {
   /** True once the node has stopped sending turns. The session then ends after the last result is sent. */
   private volatile boolean noMoreTurns;
   private int credits;
+  private boolean isStrict;
   /** The {@link System#nanoTime} of the next timeout check; 0 if none is scheduled. */
   private long nextCheckAt;
   private boolean welcomed;
@@ -129,8 +130,9 @@ final class HostSession {
     }
   }
 
-  /** Sets the maximum number of concurrent turns. */
-  void credits(int turns) {
+  /** Sets the maximum number of concurrent turns. A strict limit is not divided. */
+  void credits(int share) {
+    int turns = isStrict ? settings.credits() : share;
     if (turns != credits && !closed) {
       credits = turns;
       sendBuffer.add(HostFrame.newBuilder().setCredit(Credit.newBuilder().setTurns(turns)).build());
@@ -150,6 +152,10 @@ final class HostSession {
   /** Ends the session at once. */
   void abandon() {
     call.cancel("the host closed the session", null);
+  }
+
+  int turnCount() {
+    return turns.size();
   }
 
   boolean isClosed() {
@@ -238,6 +244,7 @@ final class HostSession {
       return;
     }
     welcomed = true;
+    isStrict = welcome.getStrictLimit();
     if (welcome.getProtocolMajor() != Version.PROTOCOL_MAJOR) {
       refuse("PROTOCOL_VERSION", "the node uses protocol version " + welcome.getProtocolMajor() + ", but this SDK uses "
           + Version.PROTOCOL_MAJOR + "; use compatible versions of the node and the SDK");
@@ -287,6 +294,10 @@ final class HostSession {
       long first = run.getTurns(0).getTurnId();
       sendBuffer.add(
           HostFrame.newBuilder().setStateMissing(StateMissing.newBuilder().setTurnId(first)).build());
+      return;
+    }
+    if (isStrict && !settings.strictLimit().admit(this, settings.credits())) {
+      sendBuffer.add(StrictLimit.decline(run));
       return;
     }
     List<RunningTurn> fresh = new ArrayList<>(run.getTurnsCount());

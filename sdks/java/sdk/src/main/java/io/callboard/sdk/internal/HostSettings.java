@@ -15,6 +15,7 @@ import java.util.Map;
  * @param labels labels that the node may use for placement
  * @param instanceId the id of this host process
  * @param credits the maximum number of concurrent turns across all sessions
+ * @param strictLimit enforces the credits if the nodes ask for that
  * @param drainTimeout how long a drain may take
  */
 public record HostSettings(
@@ -25,6 +26,7 @@ public record HostSettings(
     Map<String, String> labels,
     String instanceId,
     int credits,
+    StrictLimit strictLimit,
     Duration drainTimeout) {
 
   Hello hello(int turns) {
