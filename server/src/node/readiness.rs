@@ -50,10 +50,12 @@ impl ReadinessMonitor {
             }
         };
         let checking = async {
+            let mut lease_log = LeaseLog::default();
             loop {
                 let mut changes = tolerance.subscribe();
                 let _ = tokio::time::timeout(CHECK_INTERVAL, changes.changed()).await;
                 let warning = warning(&changes.borrow());
+                lease_log.update(self.control.lease().is_valid_at(Tick::now()));
                 self.check(warning).await;
             }
         };
@@ -102,6 +104,28 @@ fn warning(tolerance: &Tolerance) -> String {
             format!("no leader with a majority is responding. If this persists, {advice}")
         }
         advice => format!("losing one more voter would stop the cluster: {advice}"),
+    }
+}
+
+/// Logs the start and the end of each period in which the node refuses calls because its lease has expired.
+#[derive(Default)]
+struct LeaseLog {
+    /// `None` until the node has had its first lease.
+    was_valid: Option<bool>,
+}
+
+impl LeaseLog {
+    fn update(&mut self, is_valid: bool) {
+        match (self.was_valid, is_valid) {
+            (None, false) => return,
+            (Some(true), false) => tracing::warn!(
+                "this node's lease has expired, so it cannot serve calls; check that most nodes are running, \
+                 can reach each other and get enough CPU time"
+            ),
+            (Some(false), true) => tracing::info!("this node has a lease again"),
+            _ => {}
+        }
+        self.was_valid = Some(is_valid);
     }
 }
 

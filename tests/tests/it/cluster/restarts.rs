@@ -130,3 +130,14 @@ async fn stored_work_is_demand_after_all_nodes_restarted_without_hosts() {
     demand::demand(&channels[1], demand::STORED_DEMAND).await;
     eprintln!("the stored work took {:?}", demand::run_stored_work(&channels).await);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_logs_that_it_has_lost_and_regained_its_lease() {
+    let mut fleet = Fleet::start(3).await;
+    (1..3).for_each(|at| fleet.kill(at));
+    let survivor = fleet.member(0);
+    fleet::eventually("the loss is logged", || survivor.log().contains("lease has expired")).await;
+    fleet.start_again(1).await;
+    let survivor = fleet.member(0);
+    fleet::eventually("the recovery is logged", || survivor.log().contains("a lease again")).await;
+}
