@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{report, root};
 
 /// Restricted libraries, each with the only crates that may depend on it.
-const QUARANTINED: [(&str, &[&str]); 14] = [
+const QUARANTINED: [(&str, &[&str]); 15] = [
     ("k8s-openapi", &["callboard-operator"]),
     ("kube", &["callboard-operator"]),
     ("async-nats", &["callboard-connect"]),
@@ -18,6 +18,7 @@ const QUARANTINED: [(&str, &[&str]); 14] = [
     ("sea-orm", &["callboard-statestore-sql", "callboard-migrations"]),
     ("sea-orm-migration", &["callboard-statestore-sql", "callboard-migrations"]),
     ("sqlx", &["callboard-statestore-sql", "callboard-migrations"]),
+    ("rusqlite", &["callboard-statestore-sql"]),
     ("openraft", &["callboard-control-plane"]),
     ("redb", &["callboard-control-plane"]),
     ("axum", &["callboard-server"]),
