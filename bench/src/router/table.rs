@@ -158,7 +158,9 @@ impl Table {
             let _ = host.send(Ok(ConnectResponse { frames })).await;
         }
         for (_, (replies, batch)) in self.to_callers.drain() {
-            let _ = replies.send(Ok(InvokeStreamResponse { replies: batch })).await;
+            let _ = replies
+                .send(Ok(InvokeStreamResponse { replies: batch, ..Default::default() }))
+                .await;
         }
     }
 }

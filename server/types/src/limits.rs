@@ -122,6 +122,9 @@ pub const MEMORY_RETRY_MS: u32 = 1_000;
 
 /// Maximum number of calls in flight on one `InvokeStream`. Further calls are rejected with MAILBOX_FULL.
 pub const STREAM_IN_FLIGHT_MAX: usize = 16 * 1024;
+/// Maximum number of shards, over all types, whose owners a node reports on one `InvokeStream`. Calls to further types are
+/// forwarded.
+pub const STREAM_ROUTED_SHARDS_MAX: usize = 128 * 1024;
 /// Maximum number of calls in flight in one shard worker. Further calls are rejected with MAILBOX_FULL. At 200 bytes
 /// each, 262,144 calls take about 50 MiB.
 pub const WORKER_IN_FLIGHT_MAX: usize = 262_144;

@@ -160,7 +160,7 @@ impl IncomingCall {
                 });
                 let replies = vec![StreamReply { stream_id, outcome }];
                 // Ignore the error, because the caller may have stopped waiting.
-                let _ = send.send(Ok(InvokeStreamResponse { replies })).await;
+                let _ = send.send(Ok(InvokeStreamResponse { replies, ..Default::default() })).await;
             }
             Responder::Unary(send) => {
                 let _ = send.send(outcome.map_err(|error| status(&error)));

@@ -189,13 +189,13 @@ impl CallStream {
     pub async fn send(&self, calls: Vec<(u64, InvokeRequest)>) {
         let calls =
             calls.into_iter().map(|(stream_id, call)| StreamCall { stream_id, call: Some(call) });
-        let message = InvokeStreamRequest { calls: calls.collect(), cancels: vec![] };
+        let message = InvokeStreamRequest { calls: calls.collect(), ..Default::default() };
         self.calls.send(message).await.expect("the stream is open");
     }
 
     /// Cancels the calls with these stream ids.
     pub async fn cancel(&self, cancels: Vec<u64>) {
-        let message = InvokeStreamRequest { calls: vec![], cancels };
+        let message = InvokeStreamRequest { cancels, ..Default::default() };
         self.calls.send(message).await.expect("the stream is open");
     }
 

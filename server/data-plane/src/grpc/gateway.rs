@@ -1,5 +1,6 @@
 //! `callboard.gateway.v1`: the [`Gateway`] for gRPC clients that identify actors and actions by strings.
 
+mod routes;
 mod stream;
 
 use std::{sync::atomic::Ordering, time::Duration};

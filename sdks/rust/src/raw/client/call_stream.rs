@@ -111,7 +111,11 @@ impl Reader {
     async fn read(&self, channel: Channel) -> Result<()> {
         let requests = self.outgoing.clone().messages(|mut calls| {
             let cancels = calls.extract_if(.., |entry| entry.call.is_none());
-            InvokeStreamRequest { cancels: cancels.map(|entry| entry.stream_id).collect(), calls }
+            InvokeStreamRequest {
+                cancels: cancels.map(|entry| entry.stream_id).collect(),
+                calls,
+                ..Default::default()
+            }
         });
         let mut responses = gateway(channel).invoke_stream(requests).await?.into_inner();
         while let Some(response) = responses.message().await? {

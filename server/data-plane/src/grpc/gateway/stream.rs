@@ -25,6 +25,7 @@ use tokio::{sync::mpsc, task::AbortHandle};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::{Status, Streaming};
 
+use super::routes::RouteFeed;
 use crate::{
     call::{ErrorRedaction, ReplyTo, StreamExtras, StreamOutcome, StreamSink},
     gateway::{CheckedCall, Gateway, delayed::Due, respond},
@@ -53,6 +54,8 @@ struct Shared {
 #[derive(Debug)]
 pub struct Replies {
     batches: mpsc::Receiver<Vec<StreamOutcome>>,
+    /// Messages with routes or with the node's identity.
+    updates: mpsc::Receiver<InvokeStreamResponse>,
     shared: Arc<Shared>,
     taken: Vec<Vec<StreamOutcome>>,
     /// Replies that did not fit into the last message.
@@ -85,11 +88,14 @@ pub(super) fn open(
     let sink = Arc::new(StreamSink { id, peer: false, memory, batches: sender });
     let router = gateway.router.clone();
     let closing = gateway.closing.clone();
-    let reader = Reader { gateway, auth, sink, shared: Arc::clone(&shared) };
+    // While a client does not read, its changes accumulate in the `RouteFeed`, so one slot is enough.
+    let (update_sender, updates) = mpsc::channel(1);
+    let reader =
+        Reader { gateway, auth, sink, updates: update_sender, shared: Arc::clone(&shared) };
     let reader = tokio::spawn(reader.run(calls));
     let end = tokio::spawn(close_on_shutdown(closing, Arc::clone(&shared), reader.abort_handle()));
     let tasks = [reader, end].map(AbortOnDropHandle::new);
-    Replies { batches, shared, taken: Vec::new(), rest: Vec::new(), router, _tasks: tasks }
+    Replies { batches, updates, shared, taken: Vec::new(), rest: Vec::new(), router, _tasks: tasks }
 }
 
 /// Stops reading a stream once the node is shutting down and every call has a reply, which also ends the response
@@ -108,6 +114,7 @@ struct Reader {
     gateway: Gateway,
     auth: AuthContext,
     sink: Arc<StreamSink>,
+    updates: mpsc::Sender<InvokeStreamResponse>,
     shared: Arc<Shared>,
 }
 
@@ -119,6 +126,8 @@ impl Reader {
         // Delayed calls that are being scheduled. They count as calls in flight, which limits their number.
         let mut later = FuturesUnordered::new();
         let mut permits = StreamPermits::default();
+        let mut routes = RouteFeed::default();
+        let mut catalog = router.catalog_reader();
         loop {
             let request = tokio::select! {
                 biased;
@@ -126,14 +135,28 @@ impl Reader {
                     self.sink.send(vec![answer]);
                     continue;
                 }
+                Ok(slot) = self.updates.reserve(), if routes.is_due() => {
+                    if let Some(update) = routes.update(&router.catalog().view) {
+                        slot.send(update);
+                    }
+                    continue;
+                }
+                () = catalog.changed(), if routes.is_following() => {
+                    routes.view_changed();
+                    continue;
+                }
                 request = calls.message() => request,
             };
             let Ok(Some(request)) = request else { break };
+            routes.requested(&request);
             if !request.cancels.is_empty() {
                 router.cancel(request.cancels.iter().map(|id| (self.sink.id, *id)).collect()).await;
             }
             if !self.take(request, &mut queues, &mut later, &mut permits) {
                 return;
+            }
+            for forwarded in &queues[router.workers().count()] {
+                routes.forwarded(&forwarded.actor_type.view);
             }
             for (queue, calls) in queues.iter_mut().enumerate() {
                 if !calls.is_empty() {
@@ -276,7 +299,7 @@ impl Replies {
         }
         self.rest = waiting.collect();
         self.shared.in_flight.fetch_sub(replies.len(), Ordering::AcqRel);
-        InvokeStreamResponse { replies }
+        InvokeStreamResponse { replies, ..Default::default() }
     }
 }
 
@@ -285,6 +308,9 @@ impl Stream for Replies {
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;
+        if let Poll::Ready(Some(update)) = this.updates.poll_recv(cx) {
+            return Poll::Ready(Some(Ok(update)));
+        }
         if this.rest.is_empty() {
             let count = ready!(this.batches.poll_recv_many(cx, &mut this.taken, MESSAGE_BATCHES));
             if count == 0 {
