@@ -47,6 +47,7 @@ mod health;
 mod metric_names;
 mod mysql;
 mod own_thread;
+mod plan;
 mod postgres;
 mod requests;
 mod ring;
