@@ -69,6 +69,10 @@ impl StateStore for Encrypted {
         self.store.write_partitions()
     }
 
+    fn stall_cause(&self) -> Option<String> {
+        self.store.stall_cause()
+    }
+
     fn write_partition(&self, shard: &ShardId) -> usize {
         self.store.write_partition(shard)
     }

@@ -99,14 +99,21 @@ pub trait StateStore: Send + Sync + 'static {
         1
     }
 
-    /// Returns a shard's write partition, which is less than [`write_partitions`](Self::write_partitions). Batches that
-    /// share no partition are committed concurrently. A batch that spans several partitions waits for all of them.
+    /// Returns a shard's write partition, which is less than [`write_partitions`](Self::write_partitions). A caller can
+    /// use it to split its work evenly into batches that share no shard, which the store commits concurrently. A batch
+    /// may span any partitions, and is always one transaction.
     fn write_partition(&self, _shard: &ShardId) -> usize {
         0
     }
 
+    /// Returns why a pending commit cannot finish, in the same form as the text of [`Error::Unavailable`]. A commit whose
+    /// response was lost stays pending until the database is available again, so its result cannot report the outage.
+    fn stall_cause(&self) -> Option<String> {
+        None
+    }
+
     /// Raises the fence rows of shards to the given epochs. Returns one result per claim, in order. Repeating a
-    /// successful claim succeeds.
+    /// successful claim succeeds. After a claim, no earlier commit to its shards can still take effect.
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error>;
 
     /// Commits a batch. Returns one result per item, in this order: `batch.actors`, `batch.inbox`, `batch.outbox_done`,
