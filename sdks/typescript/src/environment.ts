@@ -28,3 +28,20 @@ export function wholeNumber(name: string, min: number, max: number): number | un
   }
   return value;
 }
+
+/**
+ * Returns the value of a variable that turns a feature on or off, or undefined if it is unset or blank.
+ *
+ * @throws TypeError if the value is invalid.
+ */
+export function onOrOff(name: string): boolean | undefined {
+  const text = variable(name);
+  if (text === undefined) {
+    return undefined;
+  }
+  const isOn = /^(?:on|true|1|yes)$/i.test(text);
+  if (!isOn && !/^(?:off|false|0|no)$/i.test(text)) {
+    throw new TypeError(`${name} must be on or off (or true, false, 1, 0, yes or no), not ${JSON.stringify(text)}.`);
+  }
+  return isOn;
+}

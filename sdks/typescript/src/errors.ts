@@ -168,7 +168,7 @@ export function errorToWire(thrown: unknown, fromActor = true): CallError {
       code: isOwnMistake ? Code.INTERNAL : thrown.code,
       reason: thrown.reason,
       message: thrown.message,
-      retry: thrown.fromActor && thrown.retry === "safe" ? Retry.SAFE : Retry.NEVER,
+      retry: thrown.fromActor && thrown.retry !== "never" ? Retry.SAFE : Retry.NEVER,
       retryAfterMs: thrown.fromActor ? thrown.retryAfterMs : 0,
       fromActor,
       crashed: fromActor && isCrash(thrown),

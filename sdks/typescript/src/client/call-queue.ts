@@ -5,7 +5,10 @@
  * Calls are sent immediately until the node rejects one. The queue then waits for the backoff of the oldest rejected
  * call, and resumes sending in order. From then on, a window limits the number of calls in flight. The window starts at
  * one call and grows with each reply.
+ *
+ * The queue also waits while its calls in flight are on a stream that takes no new calls.
  */
+import { Pin } from "./routing/pin.js";
 
 /** The maximum number of unanswered calls to one actor. Equal to the largest possible mailbox. */
 export const QUEUED_CALLS_MAX = 100_000;
@@ -34,7 +37,7 @@ export interface QueueClock {
 /** A call in a queue. Only the queue reads or changes its fields. */
 export interface QueuedCall {
   readonly requestId: string;
-  readonly send: (afterRequestId: string) => void;
+  readonly send: (afterRequestId: string, pin: Pin) => void;
   readonly number: number;
   previous: QueuedCall | undefined;
   next: QueuedCall | undefined;
@@ -55,6 +58,7 @@ export interface QueuedCall {
 export class CallQueue {
   size = 0;
   readonly #clock: QueueClock;
+  readonly #pin = new Pin();
   /** The oldest call of each request id. */
   readonly #byId = new Map<string, QueuedCall>();
   #last: QueuedCall | undefined;
@@ -183,7 +187,8 @@ export class CallQueue {
   }
 
   #sendReady(): void {
-    for (let call = this.#waiting; call !== undefined; call = this.#waiting) {
+    // A blocked pin needs no timer, because the end of each call in flight leads here again.
+    for (let call = this.#waiting; call !== undefined && !this.#pin.isBlocked; call = this.#waiting) {
       const after = this.#predecessorOf(call);
       const isUnblocked = call.probeMs > 0 && (after !== call.after || (after?.sends ?? 0) !== call.afterSends);
       const waitMs = isUnblocked || call.sends === 0 ? 0 : call.notBeforeMs - this.#clock.now();
@@ -200,7 +205,7 @@ export class CallQueue {
       call.afterSends = after?.sends ?? 0;
       this.#inFlight += 1;
       this.#waiting = firstWaiting(call.next);
-      call.send(after?.requestId ?? "");
+      call.send(after?.requestId ?? "", this.#pin);
     }
     this.#setTimer(undefined, 0);
   }

@@ -6,7 +6,8 @@ import { onAbort } from "../abort.js";
 import { cancelledByCaller, CallboardError, Code } from "../errors.js";
 import { Backoff, RECONNECT_MAX_MS, REFUSED_MAX_MS } from "../wire/backoff.js";
 import type { QueueHandle } from "./call-order.js";
-import { CONNECTION_LOST } from "./status.js";
+import type { Pin } from "./routing/pin.js";
+import { afterPossibleRun, CONNECTION_LOST } from "./status.js";
 import type { AttemptResult } from "./transport.js";
 
 /** The first delay between attempts, in milliseconds. */
@@ -37,9 +38,9 @@ export interface Attempts<R> {
    * Sends one attempt and returns a function that cancels it. `done` is called once, unless the attempt is cancelled
    * first.
    */
-  attempt(timeoutMs: number, done: (end: AttemptResult<R>) => void, afterRequestId: string): () => void;
+  attempt(timeoutMs: number, done: (end: AttemptResult<R>) => void, afterRequestId: string, pin?: Pin): () => void;
   /** Puts the call into a queue, which then calls `send` for each attempt. Unset for unordered calls. */
-  readonly enqueue?: ((send: (afterRequestId: string) => void) => QueueHandle) | undefined;
+  readonly enqueue?: ((send: (afterRequestId: string, pin: Pin) => void) => QueueHandle) | undefined;
 }
 
 /** Makes a call, with retries, and returns its result. */
@@ -64,6 +65,7 @@ class LogicalCall<R> {
   #lastError: CallboardError | undefined;
   #place: QueueHandle | undefined;
   #wasSent = false;
+  #mayHaveRun = false;
   #isOver = false;
 
   constructor(
@@ -99,7 +101,7 @@ class LogicalCall<R> {
       }
     }, timeoutMs);
     try {
-      this.#place = this.#attempts.enqueue?.((after) => this.#attempt(after));
+      this.#place = this.#attempts.enqueue?.((after, pin) => this.#attempt(after, pin));
     } catch (error) {
       this.#finish();
       this.#reject(error);
@@ -110,11 +112,11 @@ class LogicalCall<R> {
     }
   }
 
-  #attempt(afterRequestId = ""): void {
+  #attempt(afterRequestId = "", pin?: Pin): void {
     this.#wasSent = true;
     const leftMs = Math.max(1, this.#deadline - Date.now());
     try {
-      this.#cancel = this.#attempts.attempt(leftMs, (end) => this.#onEnd(end), afterRequestId);
+      this.#cancel = this.#attempts.attempt(leftMs, (end) => this.#onEnd(end), afterRequestId, pin);
     } catch (error) {
       // The request cannot be encoded. Fail in a microtask, because the queue is sending this call and is not
       // reentrant.
@@ -160,9 +162,10 @@ class LogicalCall<R> {
     }
     if (!retryable || !inTime) {
       this.#finish();
-      this.#reject(error);
+      this.#reject(this.#mayHaveRun ? afterPossibleRun(error) : error);
       return;
     }
+    this.#mayHaveRun ||= error.retry === "same-id";
     this.#lastError = error;
     if (this.#place === undefined) {
       this.#retryTimer = setTimeout(() => this.#attempt(), delay);
@@ -178,7 +181,7 @@ class LogicalCall<R> {
     const { requestId } = this.#attempts;
     const outcome = this.#wasSent
       ? "The action may have run; retry only with the same idempotency key."
-      : "The call was not sent: earlier calls to the same actor were still being retried.";
+      : "The call was not sent: earlier calls to the same actor were still being retried or awaited.";
     this.#reject(
       new CallboardError(
         Code.DEADLINE_EXCEEDED,

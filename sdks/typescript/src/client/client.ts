@@ -1,6 +1,6 @@
 /**
- * The client, which calls actors from application code. All calls of a client share one stream to one node. If that
- * node becomes unavailable, the client fails over to the next configured node.
+ * The client, which calls actors from application code. It connects to one configured node, and fails over to the
+ * next if that node becomes unavailable. In a cluster, it also sends calls directly to the nodes that own the actors.
  */
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -10,6 +10,7 @@ import { addressToId, idToAddress, keyOf, typeName } from "../address.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
+import { onOrOff } from "../environment.js";
 import { CallboardError, Code, errorFromWire } from "../errors.js";
 import type { InvokeRequest, InvokeResponse } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import {
@@ -55,8 +56,13 @@ import { UnaryTransport } from "./unary.js";
 export interface ClientOptions extends ServerOptions {
   /** The system that contains the actors to call. Default: "default". */
   readonly system?: string;
-  /** Whether calls share one stream (the default) or are unary gRPC calls. */
+  /** Whether calls share streams (the default) or are unary gRPC calls. */
   readonly transport?: "stream" | "unary";
+  /**
+   * Whether the stream transport sends calls directly to the nodes that own the actors. If false, the client connects
+   * only to `server`. Default: the environment variable CALLBOARD_ROUTING, or else true.
+   */
+  readonly routing?: boolean;
   /** The default timeout of a call, including retries. Default: 30 s. */
   readonly timeout?: Duration;
   /** Metadata that is sent with every call. */
@@ -145,8 +151,9 @@ export class Client implements Invoker {
   constructor(options: ClientOptions = {}) {
     this.system = options.system ?? "default";
     const access = new ChannelFactory(options);
+    const routing = options.routing ?? onOrOff("CALLBOARD_ROUTING") ?? true;
     this.#unary = new UnaryTransport(access);
-    this.#transport = options.transport === "unary" ? this.#unary : new StreamTransport(access);
+    this.#transport = options.transport === "unary" ? this.#unary : new StreamTransport(access, routing);
     this.#timeoutMs = toMillis(options.timeout ?? DEFAULT_TIMEOUT);
     this.#metadata = options.metadata ?? {};
     const control = new Control(this.system, this.#unary, this.#timeoutMs);
@@ -353,12 +360,12 @@ export class Client implements Invoker {
       createdAtMs: now,
       requestId: request.requestId,
       enqueue: isOrdered ? (send) => this.#order.join(addressToId(target), request.requestId, send) : undefined,
-      attempt: (leftMs, done, afterRequestId) => {
+      attempt: (leftMs, done, afterRequestId, pin) => {
         request.afterRequestId = afterRequestId;
         request.timeoutMs = leftMs;
         // Send the call's age, which is correct even if the local clock is offset from the server's.
         request.ageMs = BigInt(Math.max(0, Date.now() - now));
-        return this.#transport.attempt(request, done);
+        return this.#transport.attempt(request, done, pin);
       },
     };
     const response = await runCall(attempts, this.#limits(options));

@@ -1,5 +1,5 @@
 /**
- * Selects the node that a client sends to. Any node accepts any call, so a client uses one node until it becomes
+ * Selects the configured node to use. Any node accepts any call, so a client uses one node until it becomes
  * unavailable, and then fails over to the next. Each client starts at a random node, which spreads the load.
  */
 import type { CallboardError } from "../errors.js";
@@ -13,6 +13,11 @@ const FAILOVER_REASONS: ReadonlySet<string> = new Set([
   "NOT_OWNER",
   "STORE_UNAVAILABLE",
 ]);
+
+/** Returns true if the error indicates a problem with the node that returned it. */
+export function isNodeFailure(error: CallboardError): boolean {
+  return !error.fromActor && FAILOVER_REASONS.has(error.reason);
+}
 
 /** The configured nodes of a client, with their connections and the node currently in use. */
 export class Nodes<T> {
@@ -31,6 +36,11 @@ export class Nodes<T> {
   /** The address of the node in use. */
   get address(): string {
     return this.#addresses[this.#current] as string;
+  }
+
+  /** The connection to the node in use, if one was opened. */
+  get current(): T | undefined {
+    return this.#opened.get(this.address);
   }
 
   /**
@@ -56,7 +66,7 @@ export class Nodes<T> {
   /** Fails over to the next node if `error` indicates a problem with the node at `address`. */
   failed(address: string, error: CallboardError): void {
     // Many calls fail together when a node goes down. Only the first failure advances to the next node.
-    if (address === this.address && !error.fromActor && FAILOVER_REASONS.has(error.reason)) {
+    if (address === this.address && isNodeFailure(error)) {
       this.#current = (this.#current + 1) % this.#addresses.length;
     }
   }

@@ -34,6 +34,9 @@ const ADVICE: readonly (readonly [sign: RegExp, advice: string])[] = [
   [/certificate required/, "set cert and certKey, or CALLBOARD_CERT and CALLBOARD_CERT_KEY"],
 ];
 
+/** Matches the claim of an error message that a call had no effect. */
+const NOT_RUN = /\b(t)h(?:e|is) (?:call|action) (?:was|did) not (?:run|sent)/gi;
+
 const DETAILS_KEY = "grpc-status-details-bin";
 const DOMAIN = "callboard.io";
 
@@ -82,6 +85,21 @@ export function connectionLost(server: string, cause?: Error): CallboardError {
     `There is no connection to ${server}${why}. The call may have run; retry only with the same idempotency key.`,
     { retry: "same-id", cause },
   );
+}
+
+/** Corrects the final error of a call of which an earlier attempt may have run. The node knows only of the last attempt. */
+export function afterPossibleRun(error: CallboardError): CallboardError {
+  const retry: RetryAdvice = error.retry === "safe" ? "same-id" : error.retry;
+  const facts = { ...error, retry, cause: error };
+  if (error.fromActor) {
+    return retry === error.retry ? error : new ActorError(error.code as Code, error.reason, error.message, facts);
+  }
+  const text = error.message.replace(NOT_RUN, "$1he last attempt was refused");
+  if (retry === error.retry && text === error.message) {
+    return error;
+  }
+  const message = `${text.replace(/\.$/, "")}. An earlier attempt may have run; retry only with the same idempotency key.`;
+  return new CallboardError(error.code, error.reason, message, facts);
 }
 
 /** Returns a PAYLOAD_TOO_LARGE error if a call exceeds the message size limit, otherwise undefined. */

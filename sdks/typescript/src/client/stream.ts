@@ -1,60 +1,102 @@
 /**
- * The stream transport: all attempts share one `InvokeStream`. Calls made in the same event loop iteration are sent in
- * one message, which makes many small calls cheap.
+ * The stream transport, which chooses the `InvokeStream` for each attempt. The *primary stream* goes to a configured
+ * address, takes any call, and receives routes. *Direct streams* go to the nodes that own the called actors.
  *
- * When the stream breaks, its attempts fail, and the next attempt opens a new stream, to another node if there is one.
- * If the client fails over because a node rejects new calls, the old stream stays open for the calls that the node has
- * already accepted.
+ * When the primary stream breaks, its attempts fail, and the next attempt opens a new stream, to another node if there
+ * is one. If the client fails over because a node rejects new calls, the old stream stays open for the calls that the
+ * node has already accepted.
  */
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { Client as Channel, ClientDuplexStream, ServiceError } from "@grpc/grpc-js";
-
-import { CallboardError, Code, errorFromWire } from "../errors.js";
+import { CallboardError, Code } from "../errors.js";
 import type { InvokeRequest } from "../gen/callboard/gateway/v1/gateway_pb.js";
-import {
-  GatewayService,
-  InvokeStreamRequestSchema,
-  InvokeStreamResponseSchema,
-} from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { ChannelFactory } from "../wire/channel-factory.js";
-import { BatchWriter } from "../wire/batch.js";
-import { CONNECT_TIMEOUT_MS } from "../wire/channel.js";
+import { Connection } from "./connection.js";
 import { Nodes } from "./nodes.js";
-import { connectionLost, errorFromStatus, tooLarge, GRPC_ERROR, UNAUTHENTICATED } from "./status.js";
+import { DirectStreams } from "./routing/direct-streams.js";
+import type { Pin, PinTarget } from "./routing/pin.js";
+import { RouteTable } from "./routing/table.js";
+import { connectionLost } from "./status.js";
 import type { AttemptResult, Transport } from "./transport.js";
 
-const STREAM_PATH = `/${GatewayService.typeName}/${GatewayService.method.invokeStream.name}`;
-
-/** The maximum number of calls in flight on one stream. */
-const IN_FLIGHT_MAX = 65_536;
-
-/** Status codes that proxies and runtimes use to end streams. They are treated as a lost connection. */
-const LOST_CODES: ReadonlySet<number> = new Set([
-  Code.CANCELLED,
-  Code.UNKNOWN,
-  Code.RESOURCE_EXHAUSTED,
-  Code.ABORTED,
-  Code.OUT_OF_RANGE,
-  Code.INTERNAL,
-]);
+/**
+ * How long direct streams stay open without a primary stream. In grpc-js, every open stream keeps the process alive, so
+ * they must not stay for ever.
+ */
+const WITHOUT_PRIMARY_MS_MAX = 2_000;
 
 type Done = (end: AttemptResult) => void;
 
-/** Sends all attempts over one stream. */
+/** A stream to a configured address. */
+interface Primary {
+  readonly connection: Connection;
+  /** Each stream has its own table, because a node sends only changes, and a client may fail back to an open stream. */
+  table: RouteTable | undefined;
+}
+
+/** Sends attempts over streams. */
 export class StreamTransport implements Transport {
-  readonly #nodes: Nodes<Connection>;
+  readonly #access: ChannelFactory;
+  readonly #routing: boolean;
+  readonly #nodes: Nodes<Primary>;
+  readonly #direct: DirectStreams;
+  /** The table against which the direct streams were last checked. */
+  #checked: RouteTable | undefined;
+  #withoutPrimaryTimer: NodeJS.Timeout | undefined;
+  #hadRoutes = false;
   #closed = false;
 
-  constructor(access: ChannelFactory) {
-    this.#nodes = new Nodes(access.addresses, (address, failover) => new Connection(address, access, failover));
+  constructor(access: ChannelFactory, routing: boolean) {
+    this.#access = access;
+    this.#routing = routing;
+    this.#nodes = new Nodes(access.addresses, (address, failover) => this.#open(address, failover));
+    this.#direct = new DirectStreams(access);
   }
 
-  attempt(request: InvokeRequest, done: Done): () => void {
+  attempt(request: InvokeRequest, done: Done, pin?: Pin): () => void {
     if (this.#closed) {
       const error = new CallboardError(Code.CANCELLED, "CLIENT_CLOSED", "The client was closed.");
       setImmediate(() => done({ case: "error", value: error }));
       return () => undefined;
     }
+    if (pin === undefined || !this.#routing) {
+      return this.#attemptOnPrimary(request, done);
+    }
+    return pin.attempt(pin.target ?? this.#choose(request, pin), request, done);
+  }
+
+  close(): void {
+    this.#closed = true;
+    for (const { connection } of this.#nodes.opened) {
+      connection.close();
+    }
+    this.#direct.close();
+    clearTimeout(this.#withoutPrimaryTimer);
+  }
+
+  /** Chooses the stream for an actor that has no calls in flight. */
+  #choose({ actor }: InvokeRequest, pin: Pin): PinTarget {
+    const owner = actor === undefined || pin.needsPrimary ? undefined : this.#currentTable()?.ownerOf(actor);
+    const direct = owner && this.#direct.ready(owner);
+    if (direct !== undefined) {
+      return direct;
+    }
+    const { address } = this.#nodes;
+    // After a failover, calls move on at once if the client has never had routes. So do calls without a key: they may be
+    // for a pool, where one long job must not hold up the others.
+    const takesCalls = (): boolean => address === this.#nodes.address || !this.#hadRoutes || actor?.key === "";
+    return { isDirect: false, takesCalls, attempt: this.#attemptOnPrimary };
+  }
+
+  /** Returns the routes of the current primary stream, after retiring the direct streams that they do not list. */
+  #currentTable(): RouteTable | undefined {
+    const table = this.#nodes.current?.table;
+    if (table !== undefined && table !== this.#checked) {
+      this.#checked = table;
+      this.#direct.retain((owner) => table.lists(owner));
+    }
+    return table;
+  }
+
+  readonly #attemptOnPrimary = (request: InvokeRequest, done: Done): (() => void) => {
     const { address } = this.#nodes;
     const ended: Done = (end) => {
       if (end.case === "error") {
@@ -64,141 +106,38 @@ export class StreamTransport implements Transport {
     };
     let connection: Connection;
     try {
-      connection = this.#nodes.connection(({ broken }) => !broken);
+      connection = this.#nodes.connection((primary) => !primary.connection.broken).connection;
     } catch (error) {
       // gRPC cannot parse this address. Report a lost connection, so that the next address is tried.
       setImmediate(() => ended({ case: "error", value: connectionLost(address, error as Error) }));
       return () => undefined;
     }
     return connection.attempt(request, ended);
-  }
+  };
 
-  close(): void {
-    this.#closed = true;
-    for (const connection of this.#nodes.opened) {
-      connection.close();
-    }
-  }
-}
-
-/** One `InvokeStream` and the attempts in flight on it. */
-class Connection {
-  broken = false;
-  readonly #server: string;
-  readonly #channel: Channel;
-  readonly #stream: ClientDuplexStream<Buffer, Buffer>;
-  readonly #writer: BatchWriter;
-  readonly #waiting = new Map<bigint, Done>();
-  #next = 0n;
-  /** True once the node has accepted the stream. */
-  #accepted = false;
-
-  constructor(address: string, access: ChannelFactory, failover: boolean) {
-    this.#server = address;
-    this.#channel = access.open(address, failover);
-    this.#channel.waitForReady(Date.now() + CONNECT_TIMEOUT_MS, (error) => {
-      if (error !== undefined) {
-        this.#break(connectionLost(this.#server, error));
-        this.#stream.cancel();
-      }
-    });
-    this.#stream = this.#channel.makeBidiStreamRequest(
-      STREAM_PATH,
-      (message: Buffer) => message,
-      (message: Buffer) => message,
-    );
-    this.#writer = new BatchWriter(this.#stream);
-    this.#stream.once("metadata", () => {
-      this.#accepted = true;
-    });
-    this.#stream.on("data", (message: Buffer) => this.#receive(message));
-    this.#stream.on("error", (error: ServiceError) => this.#break(this.#explain(error)));
-    this.#stream.on("end", () => this.#break(connectionLost(this.#server)));
-  }
-
-  attempt(call: InvokeRequest, done: Done): () => void {
-    this.#next += 1n;
-    const streamId = this.#next;
-    const message = toBinary(InvokeStreamRequestSchema, {
-      $typeName: "callboard.gateway.v1.InvokeStreamRequest",
-      calls: [{ $typeName: "callboard.gateway.v1.StreamCall", streamId, call }],
-      cancels: [],
-    });
-    const refusal = this.#refusal(message.length);
-    if (refusal !== undefined) {
-      setImmediate(() => done({ case: "error", value: refusal }));
-      return () => undefined;
-    }
-    this.#waiting.set(streamId, done);
-    this.#writer.push(message);
-    return () => this.#cancel(streamId);
-  }
-
-  /** Returns an error if the call exceeds a limit. Sending such a call would break the stream for all other calls. */
-  #refusal(bytes: number): CallboardError | undefined {
-    const large = tooLarge(bytes, this.#writer.maxBytes);
-    if (large !== undefined) {
-      return large;
-    }
-    if (this.#waiting.size >= IN_FLIGHT_MAX) {
-      return new CallboardError(
-        Code.RESOURCE_EXHAUSTED,
-        "TOO_MANY_CALLS",
-        `This client has ${IN_FLIGHT_MAX} calls in flight. The call was not sent; wait for some of them to complete.`,
-        { retry: "safe", metadata: { limit: String(IN_FLIGHT_MAX) } },
-      );
-    }
-    return undefined;
-  }
-
-  #explain(error: ServiceError): CallboardError {
-    const explained = errorFromStatus(error, this.#server);
-    const hasReason = explained.reason !== GRPC_ERROR && explained.reason !== "CANCELLED";
-    const isLost = (!hasReason && LOST_CODES.has(error.code)) || (this.#accepted && explained.reason === UNAUTHENTICATED);
-    return isLost ? connectionLost(this.#server, error) : explained;
-  }
-
-  close(): void {
-    this.#break(new CallboardError(Code.CANCELLED, "CLIENT_CLOSED", "The client was closed."));
-    this.#stream.cancel();
-  }
-
-  #cancel(streamId: bigint): void {
-    if (this.#waiting.delete(streamId)) {
-      this.#writer.push(
-        toBinary(InvokeStreamRequestSchema, {
-          $typeName: "callboard.gateway.v1.InvokeStreamRequest",
-          calls: [],
-          cancels: [streamId],
-        }),
-      );
-    }
-  }
-
-  #receive(message: Buffer): void {
-    try {
-      for (const { streamId, outcome } of fromBinary(InvokeStreamResponseSchema, message).replies) {
-        const done = this.#waiting.get(streamId);
-        if (done !== undefined && outcome.case !== undefined) {
-          this.#waiting.delete(streamId);
-          done(outcome.case === "response" ? outcome : { case: "error", value: errorFromWire(outcome.value) });
+  #open(address: string, failover: boolean): Primary {
+    const connection = new Connection(address, this.#access, {
+      failover,
+      isDirect: false,
+      received: ({ routes, identity }) => {
+        if (routes !== undefined && identity !== undefined) {
+          (primary.table ??= new RouteTable()).update(routes, identity);
+          this.#hadRoutes = true;
+          this.#checked = undefined;
+          this.#currentTable();
         }
-      }
-    } catch (error) {
-      this.#break(connectionLost(this.#server, error as Error));
-      this.#stream.cancel();
+      },
+      ended: () => {
+        primary.table = undefined;
+        clearTimeout(this.#withoutPrimaryTimer);
+        const retire = (): void => this.#direct.retain(() => this.#nodes.current?.connection.broken === false);
+        this.#withoutPrimaryTimer = setTimeout(retire, WITHOUT_PRIMARY_MS_MAX).unref();
+      },
+    });
+    const primary: Primary = { connection, table: undefined };
+    if (this.#routing) {
+      connection.request({ wantRoutes: true });
     }
-  }
-
-  #break(error: CallboardError): void {
-    if (this.broken) {
-      return;
-    }
-    this.broken = true;
-    this.#writer.close();
-    this.#channel.close();
-    const waiting = [...this.#waiting.values()];
-    this.#waiting.clear();
-    waiting.forEach((done) => done({ case: "error", value: error }));
+    return primary;
   }
 }

@@ -12,7 +12,7 @@ import { file_google_protobuf_struct } from "@bufbuild/protobuf/wkt";
 
 /** Describes the file callboard/gateway/v1/gateway.proto. */
 export const file_callboard_gateway_v1_gateway: GenFile = /*@__PURE__*/ fileDesc(
-  "CiJjYWxsYm9hcmQvZ2F0ZXdheS92MS9nYXRld2F5LnByb3RvEhRjYWxsYm9hcmQuZ2F0ZXdheS52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxocZ29vZ2xlL3Byb3RvYnVmL3N0cnVjdC5wcm90byKGBAoNSW52b2tlUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEi0KB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASJgoEanNvbhgEIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZUgAEhMKCWpzb25fdGV4dBgMIAEoCUgAEhIKCnJlcXVlc3RfaWQYBSABKAkSFQoNY3JlYXRlZF9hdF9tcxgGIAEoAxISCgp0aW1lb3V0X21zGAcgASgNEkMKCG1ldGFkYXRhGAggAygLMjEuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdC5NZXRhZGF0YUVudHJ5Ei4KBG1vZGUYCSABKA4yIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VNb2RlEhAKCGRlbGF5X21zGAogASgEEhEKCWR1ZV9hdF9tcxgLIAEoAxITCgZhZ2VfbXMYDSABKARIAYgBARIYChBhZnRlcl9yZXF1ZXN0X2lkGA4gASgJGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIKCghhcmd1bWVudEIJCgdfYWdlX21zIsUCCg5JbnZva2VSZXNwb25zZRItCgdwYXlsb2FkGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEiYKBGpzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWVIABITCglqc29uX3RleHQYByABKAlIABISCgpyZXF1ZXN0X2lkGAMgASgJEhAKCHJldmlzaW9uGAQgASgEEg8KB2R1cmFibGUYBSABKAgSEAoIc2NoZWR1bGUYBiABKAkSRAoIbWV0YWRhdGEYCCADKAsyMi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXNwb25zZS5NZXRhZGF0YUVudHJ5Gi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIHCgVyZXBseSJIChNTdHJlYW1BY3Rpb25SZXF1ZXN0EjEKBGNhbGwYASABKAsyIy5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXF1ZXN0IowBChRTdHJlYW1BY3Rpb25SZXNwb25zZRI3CgdtZXNzYWdlGAEgASgLMiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVzcG9uc2VIABIzCgNlbmQYAiABKAsyJC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXNwb25zZUgAQgYKBGl0ZW0iVwoTSW52b2tlU3RyZWFtUmVxdWVzdBIvCgVjYWxscxgBIAMoCzIgLmNhbGxib2FyZC5nYXRld2F5LnYxLlN0cmVhbUNhbGwSDwoHY2FuY2VscxgCIAMoBCJSCgpTdHJlYW1DYWxsEhEKCXN0cmVhbV9pZBgBIAEoBBIxCgRjYWxsGAIgASgLMiMuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdCJKChRJbnZva2VTdHJlYW1SZXNwb25zZRIyCgdyZXBsaWVzGAEgAygLMiEuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3RyZWFtUmVwbHkilAEKC1N0cmVhbVJlcGx5EhEKCXN0cmVhbV9pZBgBIAEoBBI4CghyZXNwb25zZRgCIAEoCzIkLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVJlc3BvbnNlSAASLQoFZXJyb3IYAyABKAsyHC5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3JIAEIJCgdvdXRjb21lIjoKDFNwYXduUmVxdWVzdBIqCgZhY3RvcnMYASADKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIkMKDVNwYXduUmVzcG9uc2USMgoHcmVzdWx0cxgBIAMoCzIhLmNhbGxib2FyZC5nYXRld2F5LnYxLlNwYXduUmVzdWx0IncKC1NwYXduUmVzdWx0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIrCgVlcnJvchgCIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvchIQCghyZXZpc2lvbhgDIAEoBCJjCg9HZXRTdGF0ZVJlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg8KB2FzX2pzb24YAiABKAgSFAoMYXNfanNvbl90ZXh0GAMgASgIIoUCChBHZXRTdGF0ZVJlc3BvbnNlEg4KBmV4aXN0cxgBIAEoCBIpCgVzdGF0ZRgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSJAoEanNvbhgDIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZRIQCghyZXZpc2lvbhgEIAEoBBI+CgR0YWdzGAUgAygLMjAuY2FsbGJvYXJkLmdhdGV3YXkudjEuR2V0U3RhdGVSZXNwb25zZS5UYWdzRW50cnkSEQoJanNvbl90ZXh0GAYgASgJGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIv4CCg5QdWJsaXNoUmVxdWVzdBIOCgZzeXN0ZW0YASABKAkSDwoHY2hhbm5lbBgCIAEoCRItCgdwYXlsb2FkGAMgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEiYKBGpzb24YBCABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWVIABITCglqc29uX3RleHQYCSABKAlIABISCgpyZXF1ZXN0X2lkGAUgASgJEhUKDWNyZWF0ZWRfYXRfbXMYBiABKAMSRAoIbWV0YWRhdGEYByADKAsyMi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5QdWJsaXNoUmVxdWVzdC5NZXRhZGF0YUVudHJ5EhIKCnRpbWVvdXRfbXMYCCABKA0SEwoGYWdlX21zGAogASgESAGIAQEaLwoNTWV0YWRhdGFFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBQgkKB21lc3NhZ2VCCQoHX2FnZV9tcyI0Cg9QdWJsaXNoUmVzcG9uc2USEgoKcmVxdWVzdF9pZBgBIAEoCRINCgV0eXBlcxgCIAEoDSJgChBTdWJzY3JpYmVSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIQCghjaGFubmVscxgCIAMoCRIUCgxyZXN1bWVfdG9rZW4YAyABKAkSFAoMYXNfanNvbl90ZXh0GAQgASgIIrwBChFTdWJzY3JpYmVSZXNwb25zZRI2CgpzdWJzY3JpYmVkGAEgASgLMiAuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3Vic2NyaWJlZEgAEjcKB21lc3NhZ2UYAiABKAsyJC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5DaGFubmVsTWVzc2FnZUgAEi4KBm1pc3NlZBgDIAEoCzIcLmNhbGxib2FyZC5nYXRld2F5LnYxLk1pc3NlZEgAQgYKBGl0ZW0iIgoKU3Vic2NyaWJlZBIUCgxyZXN1bWVfdG9rZW4YASABKAki8wIKDkNoYW5uZWxNZXNzYWdlEg8KB2NoYW5uZWwYASABKAkSCgoCaWQYAiABKAkSLQoHcGF5bG9hZBgDIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWRIABImCgRqc29uGAQgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlSAASEwoJanNvbl90ZXh0GAkgASgJSAASRAoIbWV0YWRhdGEYBSADKAsyMi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5DaGFubmVsTWVzc2FnZS5NZXRhZGF0YUVudHJ5EioKBnNvdXJjZRgGIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSFwoPcHVibGlzaGVkX2F0X21zGAcgASgDEhQKDHJlc3VtZV90b2tlbhgIIAEoCRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCBgoEYm9keSIaCgZNaXNzZWQSEAoIbWVzc2FnZXMYASABKAQqVgoKSW52b2tlTW9kZRIbChdJTlZPS0VfTU9ERV9VTlNQRUNJRklFRBAAEhQKEElOVk9LRV9NT0RFX1NZTkMQARIVChFJTlZPS0VfTU9ERV9BU1lOQxACMsgFCg5HYXRld2F5U2VydmljZRJZCgZJbnZva2USIy5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXF1ZXN0GiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVzcG9uc2UiBKDnGAISbwoMSW52b2tlU3RyZWFtEikuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlU3RyZWFtUmVxdWVzdBoqLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVN0cmVhbVJlc3BvbnNlIgSg5xgCKAEwARJtCgxTdHJlYW1BY3Rpb24SKS5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdHJlYW1BY3Rpb25SZXF1ZXN0GiouY2FsbGJvYXJkLmdhdGV3YXkudjEuU3RyZWFtQWN0aW9uUmVzcG9uc2UiBKDnGAIwARJWCgVTcGF3bhIiLmNhbGxib2FyZC5nYXRld2F5LnYxLlNwYXduUmVxdWVzdBojLmNhbGxib2FyZC5nYXRld2F5LnYxLlNwYXduUmVzcG9uc2UiBKDnGAISXwoIR2V0U3RhdGUSJS5jYWxsYm9hcmQuZ2F0ZXdheS52MS5HZXRTdGF0ZVJlcXVlc3QaJi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5HZXRTdGF0ZVJlc3BvbnNlIgSg5xgEElwKB1B1Ymxpc2gSJC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5QdWJsaXNoUmVxdWVzdBolLmNhbGxib2FyZC5nYXRld2F5LnYxLlB1Ymxpc2hSZXNwb25zZSIEoOcYAhJkCglTdWJzY3JpYmUSJi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdWJzY3JpYmVSZXF1ZXN0GicuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3Vic2NyaWJlUmVzcG9uc2UiBKDnGAIwAUIbChdpby5jYWxsYm9hcmQuZ2F0ZXdheS52MVABYgZwcm90bzM",
+  "CiJjYWxsYm9hcmQvZ2F0ZXdheS92MS9nYXRld2F5LnByb3RvEhRjYWxsYm9hcmQuZ2F0ZXdheS52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90bxocZ29vZ2xlL3Byb3RvYnVmL3N0cnVjdC5wcm90byKGBAoNSW52b2tlUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDgoGYWN0aW9uGAIgASgJEi0KB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASJgoEanNvbhgEIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZUgAEhMKCWpzb25fdGV4dBgMIAEoCUgAEhIKCnJlcXVlc3RfaWQYBSABKAkSFQoNY3JlYXRlZF9hdF9tcxgGIAEoAxISCgp0aW1lb3V0X21zGAcgASgNEkMKCG1ldGFkYXRhGAggAygLMjEuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdC5NZXRhZGF0YUVudHJ5Ei4KBG1vZGUYCSABKA4yIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VNb2RlEhAKCGRlbGF5X21zGAogASgEEhEKCWR1ZV9hdF9tcxgLIAEoAxITCgZhZ2VfbXMYDSABKARIAYgBARIYChBhZnRlcl9yZXF1ZXN0X2lkGA4gASgJGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIKCghhcmd1bWVudEIJCgdfYWdlX21zIsUCCg5JbnZva2VSZXNwb25zZRItCgdwYXlsb2FkGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEiYKBGpzb24YAiABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWVIABITCglqc29uX3RleHQYByABKAlIABISCgpyZXF1ZXN0X2lkGAMgASgJEhAKCHJldmlzaW9uGAQgASgEEg8KB2R1cmFibGUYBSABKAgSEAoIc2NoZWR1bGUYBiABKAkSRAoIbWV0YWRhdGEYCCADKAsyMi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXNwb25zZS5NZXRhZGF0YUVudHJ5Gi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIHCgVyZXBseSJIChNTdHJlYW1BY3Rpb25SZXF1ZXN0EjEKBGNhbGwYASABKAsyIy5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXF1ZXN0IowBChRTdHJlYW1BY3Rpb25SZXNwb25zZRI3CgdtZXNzYWdlGAEgASgLMiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVzcG9uc2VIABIzCgNlbmQYAiABKAsyJC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXNwb25zZUgAQgYKBGl0ZW0igwEKE0ludm9rZVN0cmVhbVJlcXVlc3QSLwoFY2FsbHMYASADKAsyIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdHJlYW1DYWxsEg8KB2NhbmNlbHMYAiADKAQSEwoLd2FudF9yb3V0ZXMYAyABKAgSFQoNd2FudF9pZGVudGl0eRgEIAEoCCJSCgpTdHJlYW1DYWxsEhEKCXN0cmVhbV9pZBgBIAEoBBIxCgRjYWxsGAIgASgLMiMuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVxdWVzdCKuAQoUSW52b2tlU3RyZWFtUmVzcG9uc2USMgoHcmVwbGllcxgBIAMoCzIhLmNhbGxib2FyZC5nYXRld2F5LnYxLlN0cmVhbVJlcGx5EiwKBnJvdXRlcxgCIAEoCzIcLmNhbGxib2FyZC5nYXRld2F5LnYxLlJvdXRlcxI0CghpZGVudGl0eRgDIAEoCzIiLmNhbGxib2FyZC5nYXRld2F5LnYxLk5vZGVJZGVudGl0eSIzCgxOb2RlSWRlbnRpdHkSEgoKY2x1c3Rlcl9pZBgBIAEoCRIPCgdub2RlX2lkGAIgASgEImkKBlJvdXRlcxIuCgVub2RlcxgBIAMoCzIfLmNhbGxib2FyZC5nYXRld2F5LnYxLlJvdXRlTm9kZRIvCgV0eXBlcxgCIAMoCzIgLmNhbGxib2FyZC5nYXRld2F5LnYxLlR5cGVSb3V0ZXMiLQoJUm91dGVOb2RlEg8KB25vZGVfaWQYASABKAQSDwoHYWRkcmVzcxgCIAEoCSI6CgpUeXBlUm91dGVzEg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEg4KBm93bmVycxgDIAMoBCKUAQoLU3RyZWFtUmVwbHkSEQoJc3RyZWFtX2lkGAEgASgEEjgKCHJlc3BvbnNlGAIgASgLMiQuY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlUmVzcG9uc2VIABItCgVlcnJvchgDIAEoCzIcLmNhbGxib2FyZC50eXBlLnYxLkNhbGxFcnJvckgAQgkKB291dGNvbWUiOgoMU3Bhd25SZXF1ZXN0EioKBmFjdG9ycxgBIAMoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQiQwoNU3Bhd25SZXNwb25zZRIyCgdyZXN1bHRzGAEgAygLMiEuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3Bhd25SZXN1bHQidwoLU3Bhd25SZXN1bHQSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEisKBWVycm9yGAIgASgLMhwuY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yEhAKCHJldmlzaW9uGAMgASgEImMKD0dldFN0YXRlUmVxdWVzdBIpCgVhY3RvchgBIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLkFjdG9ySWQSDwoHYXNfanNvbhgCIAEoCBIUCgxhc19qc29uX3RleHQYAyABKAgihQIKEEdldFN0YXRlUmVzcG9uc2USDgoGZXhpc3RzGAEgASgIEikKBXN0YXRlGAIgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZBIkCgRqc29uGAMgASgLMhYuZ29vZ2xlLnByb3RvYnVmLlZhbHVlEhAKCHJldmlzaW9uGAQgASgEEj4KBHRhZ3MYBSADKAsyMC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5HZXRTdGF0ZVJlc3BvbnNlLlRhZ3NFbnRyeRIRCglqc29uX3RleHQYBiABKAkaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi/gIKDlB1Ymxpc2hSZXF1ZXN0Eg4KBnN5c3RlbRgBIAEoCRIPCgdjaGFubmVsGAIgASgJEi0KB3BheWxvYWQYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkSAASJgoEanNvbhgEIAEoCzIWLmdvb2dsZS5wcm90b2J1Zi5WYWx1ZUgAEhMKCWpzb25fdGV4dBgJIAEoCUgAEhIKCnJlcXVlc3RfaWQYBSABKAkSFQoNY3JlYXRlZF9hdF9tcxgGIAEoAxJECghtZXRhZGF0YRgHIAMoCzIyLmNhbGxib2FyZC5nYXRld2F5LnYxLlB1Ymxpc2hSZXF1ZXN0Lk1ldGFkYXRhRW50cnkSEgoKdGltZW91dF9tcxgIIAEoDRITCgZhZ2VfbXMYCiABKARIAYgBARovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAFCCQoHbWVzc2FnZUIJCgdfYWdlX21zIjQKD1B1Ymxpc2hSZXNwb25zZRISCgpyZXF1ZXN0X2lkGAEgASgJEg0KBXR5cGVzGAIgASgNImAKEFN1YnNjcmliZVJlcXVlc3QSDgoGc3lzdGVtGAEgASgJEhAKCGNoYW5uZWxzGAIgAygJEhQKDHJlc3VtZV90b2tlbhgDIAEoCRIUCgxhc19qc29uX3RleHQYBCABKAgivAEKEVN1YnNjcmliZVJlc3BvbnNlEjYKCnN1YnNjcmliZWQYASABKAsyIC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdWJzY3JpYmVkSAASNwoHbWVzc2FnZRgCIAEoCzIkLmNhbGxib2FyZC5nYXRld2F5LnYxLkNoYW5uZWxNZXNzYWdlSAASLgoGbWlzc2VkGAMgASgLMhwuY2FsbGJvYXJkLmdhdGV3YXkudjEuTWlzc2VkSABCBgoEaXRlbSIiCgpTdWJzY3JpYmVkEhQKDHJlc3VtZV90b2tlbhgBIAEoCSLzAgoOQ2hhbm5lbE1lc3NhZ2USDwoHY2hhbm5lbBgBIAEoCRIKCgJpZBgCIAEoCRItCgdwYXlsb2FkGAMgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuUGF5bG9hZEgAEiYKBGpzb24YBCABKAsyFi5nb29nbGUucHJvdG9idWYuVmFsdWVIABITCglqc29uX3RleHQYCSABKAlIABJECghtZXRhZGF0YRgFIAMoCzIyLmNhbGxib2FyZC5nYXRld2F5LnYxLkNoYW5uZWxNZXNzYWdlLk1ldGFkYXRhRW50cnkSKgoGc291cmNlGAYgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIXCg9wdWJsaXNoZWRfYXRfbXMYByABKAMSFAoMcmVzdW1lX3Rva2VuGAggASgJGi8KDU1ldGFkYXRhRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIGCgRib2R5IhoKBk1pc3NlZBIQCghtZXNzYWdlcxgBIAEoBCpWCgpJbnZva2VNb2RlEhsKF0lOVk9LRV9NT0RFX1VOU1BFQ0lGSUVEEAASFAoQSU5WT0tFX01PREVfU1lOQxABEhUKEUlOVk9LRV9NT0RFX0FTWU5DEAIyyAUKDkdhdGV3YXlTZXJ2aWNlElkKBkludm9rZRIjLmNhbGxib2FyZC5nYXRld2F5LnYxLkludm9rZVJlcXVlc3QaJC5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VSZXNwb25zZSIEoOcYAhJvCgxJbnZva2VTdHJlYW0SKS5jYWxsYm9hcmQuZ2F0ZXdheS52MS5JbnZva2VTdHJlYW1SZXF1ZXN0GiouY2FsbGJvYXJkLmdhdGV3YXkudjEuSW52b2tlU3RyZWFtUmVzcG9uc2UiBKDnGAIoATABEm0KDFN0cmVhbUFjdGlvbhIpLmNhbGxib2FyZC5nYXRld2F5LnYxLlN0cmVhbUFjdGlvblJlcXVlc3QaKi5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdHJlYW1BY3Rpb25SZXNwb25zZSIEoOcYAjABElYKBVNwYXduEiIuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3Bhd25SZXF1ZXN0GiMuY2FsbGJvYXJkLmdhdGV3YXkudjEuU3Bhd25SZXNwb25zZSIEoOcYAhJfCghHZXRTdGF0ZRIlLmNhbGxib2FyZC5nYXRld2F5LnYxLkdldFN0YXRlUmVxdWVzdBomLmNhbGxib2FyZC5nYXRld2F5LnYxLkdldFN0YXRlUmVzcG9uc2UiBKDnGAQSXAoHUHVibGlzaBIkLmNhbGxib2FyZC5nYXRld2F5LnYxLlB1Ymxpc2hSZXF1ZXN0GiUuY2FsbGJvYXJkLmdhdGV3YXkudjEuUHVibGlzaFJlc3BvbnNlIgSg5xgCEmQKCVN1YnNjcmliZRImLmNhbGxib2FyZC5nYXRld2F5LnYxLlN1YnNjcmliZVJlcXVlc3QaJy5jYWxsYm9hcmQuZ2F0ZXdheS52MS5TdWJzY3JpYmVSZXNwb25zZSIEoOcYAjABQhsKF2lvLmNhbGxib2FyZC5nYXRld2F5LnYxUAFiBnByb3RvMw",
   [file_callboard_options_v1_permission, file_callboard_type_v1_type, file_google_protobuf_struct],
 );
 
@@ -194,6 +194,15 @@ export type InvokeStreamRequest = Message<"callboard.gateway.v1.InvokeStreamRequ
 
   /** The calls to cancel, identified by StreamCall.stream_id. */
   cancels: bigint[];
+
+  /** True to receive InvokeStreamResponse.routes for the rest of the stream. Older nodes ignore this field. */
+  wantRoutes: boolean;
+
+  /**
+   * True to receive InvokeStreamResponse.identity once. A client uses it to check that an address leads to the expected
+   * node, and later that the node still responds. Older nodes ignore this field.
+   */
+  wantIdentity: boolean;
 };
 
 /** Describes the message callboard.gateway.v1.InvokeStreamRequest. Use `create(InvokeStreamRequestSchema)` to create one. */
@@ -220,11 +229,80 @@ export const StreamCallSchema: GenMessage<StreamCall> = /*@__PURE__*/
 export type InvokeStreamResponse = Message<"callboard.gateway.v1.InvokeStreamResponse"> & {
   /** Replies, in no particular order. */
   replies: StreamReply[];
+
+  /** Changes to the client's routing table; see InvokeStreamRequest.want_routes. */
+  routes?: Routes | undefined;
+
+  /** The node that serves this stream. Set in response to InvokeStreamRequest.want_identity, and whenever routes is set. */
+  identity?: NodeIdentity | undefined;
 };
 
 /** Describes the message callboard.gateway.v1.InvokeStreamResponse. Use `create(InvokeStreamResponseSchema)` to create one. */
 export const InvokeStreamResponseSchema: GenMessage<InvokeStreamResponse> = /*@__PURE__*/
   messageDesc(file_callboard_gateway_v1_gateway, 6);
+
+/** Identifies a node. */
+export type NodeIdentity = Message<"callboard.gateway.v1.NodeIdentity"> & {
+  /** The id of the node's cluster. */
+  clusterId: string;
+
+  /** The id of the node within its cluster. */
+  nodeId: bigint;
+};
+
+/** Describes the message callboard.gateway.v1.NodeIdentity. Use `create(NodeIdentitySchema)` to create one. */
+export const NodeIdentitySchema: GenMessage<NodeIdentity> = /*@__PURE__*/
+  messageDesc(file_callboard_gateway_v1_gateway, 7);
+
+/**
+ * The nodes that own actors. Routes are only hints: every node accepts every call, and forwards it if necessary.
+ *
+ * A node sends the routes of a type after it has forwarded a call of that type from this stream, and again whenever
+ * they change. Pooled types have no routes.
+ */
+export type Routes = Message<"callboard.gateway.v1.Routes"> & {
+  /** The nodes that clients may connect to. This list replaces the previous one. */
+  nodes: RouteNode[];
+
+  /** The types whose routes are new or have changed. The routes of other types stay valid. */
+  types: TypeRoutes[];
+};
+
+/** Describes the message callboard.gateway.v1.Routes. Use `create(RoutesSchema)` to create one. */
+export const RoutesSchema: GenMessage<Routes> = /*@__PURE__*/
+  messageDesc(file_callboard_gateway_v1_gateway, 8);
+
+/** A node that clients may connect to. */
+export type RouteNode = Message<"callboard.gateway.v1.RouteNode"> & {
+  /** The node's id. */
+  nodeId: bigint;
+
+  /** The address that the node advertises, as host:port. It may be unreachable from the client. */
+  address: string;
+};
+
+/** Describes the message callboard.gateway.v1.RouteNode. Use `create(RouteNodeSchema)` to create one. */
+export const RouteNodeSchema: GenMessage<RouteNode> = /*@__PURE__*/
+  messageDesc(file_callboard_gateway_v1_gateway, 9);
+
+/** The owners of one type's shards. */
+export type TypeRoutes = Message<"callboard.gateway.v1.TypeRoutes"> & {
+  /** The system. Never empty: the default system is named `default`. */
+  system: string;
+
+  /** The type. */
+  type: string;
+
+  /**
+   * The id of the node that owns each shard, or 0. An actor's shard is the XXH3-64 hash (seed 0) of its key in UTF-8,
+   * modulo the length of this list. The list is empty if the type was removed.
+   */
+  owners: bigint[];
+};
+
+/** Describes the message callboard.gateway.v1.TypeRoutes. Use `create(TypeRoutesSchema)` to create one. */
+export const TypeRoutesSchema: GenMessage<TypeRoutes> = /*@__PURE__*/
+  messageDesc(file_callboard_gateway_v1_gateway, 10);
 
 /** The result of one call on a stream. */
 export type StreamReply = Message<"callboard.gateway.v1.StreamReply"> & {
@@ -248,7 +326,7 @@ export type StreamReply = Message<"callboard.gateway.v1.StreamReply"> & {
 
 /** Describes the message callboard.gateway.v1.StreamReply. Use `create(StreamReplySchema)` to create one. */
 export const StreamReplySchema: GenMessage<StreamReply> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 7);
+  messageDesc(file_callboard_gateway_v1_gateway, 11);
 
 /** Which actors to activate. */
 export type SpawnRequest = Message<"callboard.gateway.v1.SpawnRequest"> & {
@@ -258,7 +336,7 @@ export type SpawnRequest = Message<"callboard.gateway.v1.SpawnRequest"> & {
 
 /** Describes the message callboard.gateway.v1.SpawnRequest. Use `create(SpawnRequestSchema)` to create one. */
 export const SpawnRequestSchema: GenMessage<SpawnRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 8);
+  messageDesc(file_callboard_gateway_v1_gateway, 12);
 
 /** The results of Spawn. */
 export type SpawnResponse = Message<"callboard.gateway.v1.SpawnResponse"> & {
@@ -268,7 +346,7 @@ export type SpawnResponse = Message<"callboard.gateway.v1.SpawnResponse"> & {
 
 /** Describes the message callboard.gateway.v1.SpawnResponse. Use `create(SpawnResponseSchema)` to create one. */
 export const SpawnResponseSchema: GenMessage<SpawnResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 9);
+  messageDesc(file_callboard_gateway_v1_gateway, 13);
 
 /** The result of activating one actor. */
 export type SpawnResult = Message<"callboard.gateway.v1.SpawnResult"> & {
@@ -284,7 +362,7 @@ export type SpawnResult = Message<"callboard.gateway.v1.SpawnResult"> & {
 
 /** Describes the message callboard.gateway.v1.SpawnResult. Use `create(SpawnResultSchema)` to create one. */
 export const SpawnResultSchema: GenMessage<SpawnResult> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 10);
+  messageDesc(file_callboard_gateway_v1_gateway, 14);
 
 /** The request for GetState. */
 export type GetStateRequest = Message<"callboard.gateway.v1.GetStateRequest"> & {
@@ -300,7 +378,7 @@ export type GetStateRequest = Message<"callboard.gateway.v1.GetStateRequest"> & 
 
 /** Describes the message callboard.gateway.v1.GetStateRequest. Use `create(GetStateRequestSchema)` to create one. */
 export const GetStateRequestSchema: GenMessage<GetStateRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 11);
+  messageDesc(file_callboard_gateway_v1_gateway, 15);
 
 /** The state of an actor. */
 export type GetStateResponse = Message<"callboard.gateway.v1.GetStateResponse"> & {
@@ -325,7 +403,7 @@ export type GetStateResponse = Message<"callboard.gateway.v1.GetStateResponse"> 
 
 /** Describes the message callboard.gateway.v1.GetStateResponse. Use `create(GetStateResponseSchema)` to create one. */
 export const GetStateResponseSchema: GenMessage<GetStateResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 12);
+  messageDesc(file_callboard_gateway_v1_gateway, 16);
 
 /** A message to publish to a channel. */
 export type PublishRequest = Message<"callboard.gateway.v1.PublishRequest"> & {
@@ -372,7 +450,7 @@ export type PublishRequest = Message<"callboard.gateway.v1.PublishRequest"> & {
 
 /** Describes the message callboard.gateway.v1.PublishRequest. Use `create(PublishRequestSchema)` to create one. */
 export const PublishRequestSchema: GenMessage<PublishRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 13);
+  messageDesc(file_callboard_gateway_v1_gateway, 17);
 
 /** Confirms that the message was published. */
 export type PublishResponse = Message<"callboard.gateway.v1.PublishResponse"> & {
@@ -385,7 +463,7 @@ export type PublishResponse = Message<"callboard.gateway.v1.PublishResponse"> & 
 
 /** Describes the message callboard.gateway.v1.PublishResponse. Use `create(PublishResponseSchema)` to create one. */
 export const PublishResponseSchema: GenMessage<PublishResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 14);
+  messageDesc(file_callboard_gateway_v1_gateway, 18);
 
 /** The request for Subscribe. */
 export type SubscribeRequest = Message<"callboard.gateway.v1.SubscribeRequest"> & {
@@ -404,7 +482,7 @@ export type SubscribeRequest = Message<"callboard.gateway.v1.SubscribeRequest"> 
 
 /** Describes the message callboard.gateway.v1.SubscribeRequest. Use `create(SubscribeRequestSchema)` to create one. */
 export const SubscribeRequestSchema: GenMessage<SubscribeRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 15);
+  messageDesc(file_callboard_gateway_v1_gateway, 19);
 
 /** One item in a subscription stream. */
 export type SubscribeResponse = Message<"callboard.gateway.v1.SubscribeResponse"> & {
@@ -430,7 +508,7 @@ export type SubscribeResponse = Message<"callboard.gateway.v1.SubscribeResponse"
 
 /** Describes the message callboard.gateway.v1.SubscribeResponse. Use `create(SubscribeResponseSchema)` to create one. */
 export const SubscribeResponseSchema: GenMessage<SubscribeResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 16);
+  messageDesc(file_callboard_gateway_v1_gateway, 20);
 
 /** Confirms that the subscription is active. */
 export type Subscribed = Message<"callboard.gateway.v1.Subscribed"> & {
@@ -440,7 +518,7 @@ export type Subscribed = Message<"callboard.gateway.v1.Subscribed"> & {
 
 /** Describes the message callboard.gateway.v1.Subscribed. Use `create(SubscribedSchema)` to create one. */
 export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 17);
+  messageDesc(file_callboard_gateway_v1_gateway, 21);
 
 /** A message published to a channel. */
 export type ChannelMessage = Message<"callboard.gateway.v1.ChannelMessage"> & {
@@ -484,7 +562,7 @@ export type ChannelMessage = Message<"callboard.gateway.v1.ChannelMessage"> & {
 
 /** Describes the message callboard.gateway.v1.ChannelMessage. Use `create(ChannelMessageSchema)` to create one. */
 export const ChannelMessageSchema: GenMessage<ChannelMessage> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 18);
+  messageDesc(file_callboard_gateway_v1_gateway, 22);
 
 /** A notice that the subscriber missed messages, because it read too slowly or resumed too late. */
 export type Missed = Message<"callboard.gateway.v1.Missed"> & {
@@ -494,7 +572,7 @@ export type Missed = Message<"callboard.gateway.v1.Missed"> & {
 
 /** Describes the message callboard.gateway.v1.Missed. Use `create(MissedSchema)` to create one. */
 export const MissedSchema: GenMessage<Missed> = /*@__PURE__*/
-  messageDesc(file_callboard_gateway_v1_gateway, 19);
+  messageDesc(file_callboard_gateway_v1_gateway, 23);
 
 /** Whether the caller waits for the action to end. */
 export const InvokeMode = {
