@@ -40,7 +40,7 @@ image_shop() {
   mkdir -p "$tree/usr/local/lib" "$tree/app"
   tar -C "${library%/*}" --exclude={site-packages,test,idlelib,'config-*','_tkinter*','*.opt-?.pyc'} -c "${library##*/}" |
     tar -C "$tree/usr/local/lib" -x
-  cp -a "$venv"/lib/*/site-packages/{google,grpc,typing_extensions.py} "$root/sdks/python/src/callboard" "$tree/app/"
+  cp -a "$venv"/lib/*/site-packages/{google,grpc,xxhash,typing_extensions.py} "$root/sdks/python/src/callboard" "$tree/app/"
   cp "$here"/app/main.py "$tree/app/"
   install -D -t "$tree/app/tests/proxy" "$here/app/spawn_main.py" "$root"/tests/proxy/{spawn,endpoint,processes}.py
   awk '/^```/ && found { exit } found; /^```python/ { found = 1 }' "$root/docs/http-hosts.md" >"$tree/app/counter.py"

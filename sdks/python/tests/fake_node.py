@@ -162,6 +162,7 @@ class FakeNode:
         self.answer: Answer | None = None
         self.stream_messages: list[int] = []
         self.cancels: list[int] = []
+        self.routes_wanted = False
         #: The responses for each subscription, and whether it stays open afterwards.
         self.said: list[SubscribeResponse] = []
         self.holds = False
@@ -316,6 +317,7 @@ class FakeNode:
             while message is not None:
                 self.stream_messages.append(len(message.calls))
                 self.cancels += message.cancels
+                self.routes_wanted |= message.want_routes
                 for stream_id in message.cancels:
                     if stream_id in tasks:
                         tasks[stream_id].cancel()

@@ -16,9 +16,9 @@ from callboard import (
     Context,
     JsonActor,
     action,
+    callstream,
     run,
     serve,
-    transport,
 )
 
 
@@ -105,7 +105,7 @@ def loops() -> None:
 if __name__ == "__main__":
     # Give the node ample time to end the stream. Otherwise the client would abort the stream, and
     # gRPC might log an error about that later.
-    transport.CLOSE_SECONDS = 120
+    callstream.CLOSE_SECONDS = 120
     {
         "pool": lambda: asyncio.run(pool()),
         "preloaded": preloaded,

@@ -24,7 +24,8 @@ from callboard import (
 from callboard.callqueue import CallQueue, QueuedCall
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest
 from callboard.protocol.callboard.type.v1 import type_pb2
-from callboard.transport import StreamTransport, UnaryTransport
+from callboard.streamtransport import StreamTransport
+from callboard.transport import UnaryTransport
 from fake_node import FakeNode
 from real_node import TIMEOUT, served, until
 

@@ -161,7 +161,7 @@ def all_generated_code_runs_on_protobuf(version: str, generated: Path, tmp_path:
             shutil.copy(SDK / name, copy)
         subprocess.run([*pip, str(copy), f"protobuf{version}"], check=True)
     else:
-        subprocess.run([*pip, "grpcio", f"protobuf{version}"], check=True)
+        subprocess.run([*pip, "grpcio", "xxhash", f"protobuf{version}"], check=True)
         variables["PYTHONPATH"] = str(SDK / "src")
     done = subprocess.run(
         [python, "-W", "error", "-c", _USE],

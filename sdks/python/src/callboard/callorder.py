@@ -6,6 +6,7 @@ import asyncio
 
 from .callqueue import QUEUED_CALLS_MAX, CallQueue
 from .errors import CallError, Code, Retry
+from .pin import Pin
 from .protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest
 from .transport import client_closed
 
@@ -30,7 +31,7 @@ class CallOrder:
 class QueueSlot:
     """A call's position in the queue of calls to its actor."""
 
-    __slots__ = ("_call", "_may_send", "_name", "_order", "_queue", "_request", "_waiter")
+    __slots__ = ("_call", "_may_send", "_name", "_order", "_queue", "_request", "_waiter", "pin")
 
     def __init__(self, order: CallOrder, request: InvokeRequest) -> None:
         """Raises `CallError` if the actor's queue is full."""
@@ -52,6 +53,8 @@ class QueueSlot:
         self._order, self._name, self._queue, self._request = order, name, queue, request
         self._may_send = False
         self._waiter: asyncio.Future[None] | None = None
+        #: The actor's pin, or None once the call has left the queue.
+        self.pin: Pin | None = queue.pin
         self._call = queue.add(request.request_id, self._release)
 
     async def wait(self, deadline: float) -> bool:
@@ -59,7 +62,7 @@ class QueueSlot:
         `CallError` if the client is closed.
         """
         order = self._order
-        if not self._may_send and not order.closed:
+        while not self._may_send and not order.closed:
             waiter = self._waiter = order.loop.create_future()
             timer = order.loop.call_at(deadline, _wake, waiter)
             order.waiters.add(waiter)
@@ -68,6 +71,11 @@ class QueueSlot:
             finally:
                 order.waiters.discard(waiter)
                 timer.cancel()
+            if not self._may_send:
+                break
+            if self._queue.pin.blocked():  # the stream was retired before this task resumed
+                self._may_send = False
+                self.refused(0.0)
         if order.closed:
             raise client_closed()
         may_send, self._may_send = self._may_send, False
@@ -85,6 +93,7 @@ class QueueSlot:
         """Removes the call from the queue so that later calls can proceed. Idempotent."""
         queue, queues = self._queue, self._order.queues
         (queue.answered if answered else queue.abandoned)(self._call)
+        self.pin = None
         self._request.ClearField("after_request_id")
         if not queue.size and queues.get(self._name) is queue:
             del queues[self._name]

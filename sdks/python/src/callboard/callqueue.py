@@ -6,6 +6,8 @@ earlier call that the node must have accepted first.
 Calls are sent immediately until the node rejects one. The queue then waits for the backoff of the
 oldest rejected call, and resumes sending in order. From then on, a window limits the number of
 calls in flight. The window starts at one call and grows with each reply.
+
+The queue also waits while its calls in flight are on a stream that takes no new calls.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
+
+from .pin import Pin
 
 #: The maximum number of unanswered calls to one actor. Equal to the largest mailbox limit.
 QUEUED_CALLS_MAX = 100_000
@@ -72,6 +76,7 @@ class CallQueue:
 
     def __init__(self, clock: Clock) -> None:
         self.size = 0
+        self.pin = Pin()
         self._clock = clock
         #: The oldest call of each request id.
         self._by_id: dict[str, QueuedCall] = {}
@@ -165,7 +170,8 @@ class CallQueue:
         return True
 
     def _send_ready(self) -> None:
-        while (call := self._waiting) is not None:
+        # A blocked pin needs no timer, because the end of each call in flight leads here again.
+        while (call := self._waiting) is not None and not self.pin.blocked():
             before = self._predecessor(call)
             after = None if before is None else (before.number, before.sends)
             ready = not call.sends or (call.probe and after != call.after)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
 import grpc
 from google.protobuf import json_format
 
-from . import jsontext
+from . import environment, jsontext
 from .actionstream import read_action
 from .actortools import ActorTools
 from .callorder import CallOrder, QueueSlot
@@ -58,15 +58,10 @@ from .retries import AGAIN, GRACE_SECONDS, SAFE, age, retried
 from .runningturn import timeout_millis
 from .schedules import Schedules
 from .sideeffects import check_size, fill_target, later
+from .streamtransport import StreamTransport
 from .subscription import Published, Subscription
 from .telemetry import with_active_trace
-from .transport import (
-    Nodes,
-    ServerStream,
-    StreamTransport,
-    Transport,
-    UnaryTransport,
-)
+from .transport import Nodes, ServerStream, Transport, UnaryTransport
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -91,10 +86,13 @@ class Stored(Generic[S]):
 class Client(Insight):
     """Calls the actors of one system. Use it as `async with Client() as client`, on one event loop.
 
-    All calls share one stream unless `transport` is "unary". If the connection breaks or the node
+    Calls share their streams unless `transport` is "unary". If the connection breaks or the node
     reports that a retry is safe, the client retries with the same request id until the call's
     timeout. `server` is one address or several; with several, the client fails over to the next
     node.
+
+    In a cluster, the client sends calls directly to the nodes that own the actors. With
+    `routing=False` or CALLBOARD_ROUTING=off, it connects only to `server`.
 
     `ca`, `cert` and `cert_key` are PEM files for TLS. `token` is an API key, a JWT, or a function
     that returns a token.
@@ -106,6 +104,7 @@ class Client(Insight):
         *,
         system: str = "default",
         transport: Literal["stream", "unary"] = "stream",
+        routing: bool | None = None,
         timeout: float = DEFAULT_TIMEOUT,
         credentials: grpc.ChannelCredentials | None = None,
         ca: FilePath | None = None,
@@ -120,6 +119,9 @@ class Client(Insight):
         self._system = system
         self._timeout = timeout
         self._kind = transport
+        if routing is None:
+            routing = environment.on_or_off("CALLBOARD_ROUTING", default=True)
+        self._routing = routing
         self._transport: Transport | None = None
         self._queries: UnaryTransport | None = None
         self._order: CallOrder | None = None
@@ -366,7 +368,7 @@ class Client(Insight):
         def attempt(deadline: float, remaining: float) -> Awaitable[InvokeResponse]:
             request.timeout_ms = max(1, round(remaining * 1000))
             request.age_ms = age(request)
-            return transport.invoke(request, deadline)
+            return transport.invoke(request, deadline, None if slot is None else slot.pin)
 
         self._order = self._order or CallOrder()
         slot = None if request.delay_ms or request.due_at_ms else QueueSlot(self._order, request)
@@ -411,8 +413,10 @@ class Client(Insight):
             raise RuntimeError("the client is closed")
         check_fork()
         if self._transport is None:
-            kind = StreamTransport if self._kind == "stream" else UnaryTransport
-            self._transport = kind(self._nodes, self._access)
+            if self._kind == "stream":
+                self._transport = StreamTransport(self._nodes, self._access, routing=self._routing)
+            else:
+                self._transport = UnaryTransport(self._nodes, self._access)
         return self._transport
 
 

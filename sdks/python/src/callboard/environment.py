@@ -29,3 +29,15 @@ def whole_number(name: str, least: int, most: int, *, default: int) -> int:
     if not re.fullmatch(r"\+?[0-9]{1,9}", text) or not least <= int(text) <= most:
         raise ValueError(f"{name} must be a whole number from {least} to {most}, not {text!r}")
     return int(text)
+
+
+def on_or_off(name: str, *, default: bool) -> bool:
+    """Returns whether a variable turns a feature on. Raises `ValueError` if it is invalid."""
+    text = variable(name)
+    if text is None:
+        return default
+    if text.lower() in ("on", "true", "1", "yes"):
+        return True
+    if text.lower() in ("off", "false", "0", "no"):
+        return False
+    raise ValueError(f"{name} must be on or off (or true, false, 1, 0, yes or no), not {text!r}")

@@ -11,7 +11,7 @@ from .backoff import RECONNECT_SECONDS_MAX, Backoff
 from .callorder import QueueSlot
 from .errors import CallError, Code, Retry
 from .protocol.callboard.gateway.v1.gateway_pb2 import InvokeRequest, PublishRequest
-from .transport import NO_ANSWER, deadline_exceeded
+from .transport import NO_ANSWER, deadline_exceeded, note_possible_run
 
 T = TypeVar("T")
 
@@ -53,7 +53,7 @@ async def retried(
     deadline = started + timeout
     reconnecting, refused = Backoff(most=RECONNECT_SECONDS_MAX), Backoff()
     last: CallError | None = None
-    was_sent = False
+    was_sent = may_have_run = False
     while True:
         may_send = slot is None or await slot.wait(deadline)
         remaining = deadline - loop.time()
@@ -65,6 +65,9 @@ async def retried(
         try:
             result = await attempt(deadline + GRACE_SECONDS, remaining)
         except CallError as error:
+            if may_have_run:
+                note_possible_run(error)
+            may_have_run |= error.retry == Retry.SAME_ID
             if slot is not None and error.reason == "OUT_OF_ORDER" and not error.from_actor:
                 slot.out_of_order()
                 continue
@@ -99,5 +102,7 @@ async def retried(
 
 
 def _never_sent() -> CallError:
-    text = "the call was not sent: earlier calls to the same actor were still being retried"
+    text = (
+        "the call was not sent: earlier calls to the same actor were still being retried or awaited"
+    )
     return CallError(Code.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", text, retry=Retry.SAME_ID)

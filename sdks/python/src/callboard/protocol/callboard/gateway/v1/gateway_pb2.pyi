@@ -241,6 +241,8 @@ class InvokeStreamRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
     CALLS_FIELD_NUMBER: _typing.Literal[1]
     CANCELS_FIELD_NUMBER: _typing.Literal[2]
+    WANT_ROUTES_FIELD_NUMBER: _typing.Literal[3]
+    WANT_IDENTITY_FIELD_NUMBER: _typing.Literal[4]
     @_builtins.property
     def calls(self) -> _containers.RepeatedCompositeFieldContainer[StreamCall]:
         """Calls to start, in order."""
@@ -249,11 +251,19 @@ class InvokeStreamRequest(_message.Message):
     def cancels(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """The calls to cancel, identified by StreamCall.stream_id."""
         ...
+    want_routes: _builtins.bool
+    """True to receive InvokeStreamResponse.routes for the rest of the stream. Older nodes ignore this field."""
+    want_identity: _builtins.bool
+    """True to receive InvokeStreamResponse.identity once. A client uses it to check that an address leads to the expected
+    node, and later that the node still responds. Older nodes ignore this field.
+    """
     def __init__(
         self,
         *,
         calls: _abc.Iterable[StreamCall] | None = ...,
         cancels: _abc.Iterable[_builtins.int] | None = ...,
+        want_routes: _builtins.bool | None = ...,
+        want_identity: _builtins.bool | None = ...,
     ) -> None: ...
 
 
@@ -283,14 +293,111 @@ class InvokeStreamResponse(_message.Message):
     """A batch of replies."""
     DESCRIPTOR: _descriptor.Descriptor
     REPLIES_FIELD_NUMBER: _typing.Literal[1]
+    ROUTES_FIELD_NUMBER: _typing.Literal[2]
+    IDENTITY_FIELD_NUMBER: _typing.Literal[3]
     @_builtins.property
     def replies(self) -> _containers.RepeatedCompositeFieldContainer[StreamReply]:
         """Replies, in no particular order."""
+        ...
+    @_builtins.property
+    def routes(self) -> Routes:
+        """Changes to the client's routing table; see InvokeStreamRequest.want_routes."""
+        ...
+    @_builtins.property
+    def identity(self) -> NodeIdentity:
+        """The node that serves this stream. Set in response to InvokeStreamRequest.want_identity, and whenever routes is set."""
         ...
     def __init__(
         self,
         *,
         replies: _abc.Iterable[StreamReply] | None = ...,
+        routes: Routes | None = ...,
+        identity: NodeIdentity | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["routes", "identity"]) -> _builtins.bool: ...
+
+
+class NodeIdentity(_message.Message):
+    """Identifies a node."""
+    DESCRIPTOR: _descriptor.Descriptor
+    CLUSTER_ID_FIELD_NUMBER: _typing.Literal[1]
+    NODE_ID_FIELD_NUMBER: _typing.Literal[2]
+    cluster_id: _builtins.str
+    """The id of the node's cluster."""
+    node_id: _builtins.int
+    """The id of the node within its cluster."""
+    def __init__(
+        self,
+        *,
+        cluster_id: _builtins.str | None = ...,
+        node_id: _builtins.int | None = ...,
+    ) -> None: ...
+
+
+class Routes(_message.Message):
+    """The nodes that own actors. Routes are only hints: every node accepts every call, and forwards it if necessary.
+
+    A node sends the routes of a type after it has forwarded a call of that type from this stream, and again whenever
+    they change. Pooled types have no routes.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    NODES_FIELD_NUMBER: _typing.Literal[1]
+    TYPES_FIELD_NUMBER: _typing.Literal[2]
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[RouteNode]:
+        """The nodes that clients may connect to. This list replaces the previous one."""
+        ...
+    @_builtins.property
+    def types(self) -> _containers.RepeatedCompositeFieldContainer[TypeRoutes]:
+        """The types whose routes are new or have changed. The routes of other types stay valid."""
+        ...
+    def __init__(
+        self,
+        *,
+        nodes: _abc.Iterable[RouteNode] | None = ...,
+        types: _abc.Iterable[TypeRoutes] | None = ...,
+    ) -> None: ...
+
+
+class RouteNode(_message.Message):
+    """A node that clients may connect to."""
+    DESCRIPTOR: _descriptor.Descriptor
+    NODE_ID_FIELD_NUMBER: _typing.Literal[1]
+    ADDRESS_FIELD_NUMBER: _typing.Literal[2]
+    node_id: _builtins.int
+    """The node's id."""
+    address: _builtins.str
+    """The address that the node advertises, as host:port. It may be unreachable from the client."""
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.int | None = ...,
+        address: _builtins.str | None = ...,
+    ) -> None: ...
+
+
+class TypeRoutes(_message.Message):
+    """The owners of one type's shards."""
+    DESCRIPTOR: _descriptor.Descriptor
+    SYSTEM_FIELD_NUMBER: _typing.Literal[1]
+    TYPE_FIELD_NUMBER: _typing.Literal[2]
+    OWNERS_FIELD_NUMBER: _typing.Literal[3]
+    system: _builtins.str
+    """The system. Never empty: the default system is named `default`."""
+    type: _builtins.str
+    """The type."""
+    @_builtins.property
+    def owners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The id of the node that owns each shard, or 0. An actor's shard is the XXH3-64 hash (seed 0) of its key in UTF-8,
+        modulo the length of this list. The list is empty if the type was removed.
+        """
+        ...
+    def __init__(
+        self,
+        *,
+        system: _builtins.str | None = ...,
+        type: _builtins.str | None = ...,
+        owners: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
 
 
