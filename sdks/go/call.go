@@ -25,9 +25,11 @@ type call struct {
 	renewed bool // the call was already repeated with a new token
 
 	// Guarded by Client.mu.
-	queue   *order.Queue
-	entry   *order.Entry
-	abandon func() // cancels the attempt in flight; nil between attempts
+	queue         *order.Queue
+	entry         *order.Entry
+	abandon       func() // cancels the attempt in flight; nil between attempts
+	pin           *pin   // of the attempt in flight on a stream
+	preferPrimary bool   // a direct stream has failed the call
 }
 
 type attemptResult struct {
@@ -70,13 +72,17 @@ func (c *Client) start(ctx context.Context, to ActorID, action string, in any, o
 	}
 	c.calls++
 	if out.delayMs != 0 || out.dueAtMs != 0 {
-		p.queue = order.New(&c.mu) // delayed calls are not ordered
+		p.queue = c.newQueue(p.actor) // delayed calls are not ordered
 	} else if p.queue = c.queues[p.actor]; p.queue == nil {
-		p.queue = order.New(&c.mu)
+		p.queue = c.newQueue(p.actor)
 		c.queues[p.actor] = p.queue
 	}
 	p.entry = p.queue.Add(out.requestID, 0, p.send)
 	return p, nil
+}
+
+func (c *Client) newQueue(actor ActorID) *order.Queue {
+	return order.New(&c.mu, func(queue *order.Queue) bool { return c.router.holds(actor, queue) })
 }
 
 // send starts an attempt without blocking. It requires Client.mu.
@@ -87,7 +93,8 @@ func (p *call) send(after string) {
 	p.request.AfterRequestId = after
 	p.request.CreatedAtMs, p.request.AgeMs, p.request.TimeoutMs = p.times()
 	if !p.client.dialer.config.Unary {
-		p.abandon = p.client.stream().send(p.request, p.results)
+		p.pin = p.client.router.acquire(p.actor, p.preferPrimary)
+		p.abandon = p.pin.stream.send(p.request, p.results)
 		return
 	}
 	ctx, cancel := context.WithDeadline(p.ctx, p.deadline.Add(replyGrace))
@@ -142,12 +149,17 @@ func (p *call) inFlight() bool {
 func (p *call) retry(failure *Error) error {
 	p.client.mu.Lock()
 	defer p.client.mu.Unlock()
-	p.abandon = nil
+	defer p.client.router.release(p.pin)
+	directFailed := p.pin.isDirect() && endsDirectStream(failure)
+	p.abandon, p.pin, p.preferPrimary = nil, nil, p.preferPrimary || directFailed
 	if failure.is("OUT_OF_ORDER") {
 		p.queue.OutOfOrder(p.entry)
 		return nil
 	}
-	if failure.is("UNAUTHENTICATED") && p.client.dialer.config.TokenFunc != nil && !p.renewed {
+	if failure.is("UNAUTHENTICATED") && directFailed {
+		// This does not count as the renewal, because the primary stream may have the same expired token.
+		failure = failure.WithRetry(0)
+	} else if failure.is("UNAUTHENTICATED") && p.client.dialer.config.TokenFunc != nil && !p.renewed {
 		p.renewed, failure = true, failure.WithRetry(0)
 	}
 	delay, err := p.next(failure)
@@ -156,7 +168,7 @@ func (p *call) retry(failure *Error) error {
 	case failure.FromActor:
 		// The call has run in its correct position. Its retry may succeed only after a later call has run.
 		p.leaveQueue()
-		p.queue = order.New(&p.client.mu)
+		p.queue = p.client.newQueue(p.actor)
 		p.entry = p.queue.Add(p.requestID, delay, p.send)
 	default:
 		p.queue.Retry(p.entry, delay)
@@ -178,5 +190,6 @@ func (p *call) end() {
 		p.abandon()
 	}
 	p.leaveQueue()
+	p.client.router.release(p.pin)
 	p.client.calls--
 }

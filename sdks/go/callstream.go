@@ -3,7 +3,7 @@ package callboard
 import (
 	"context"
 
-	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"callboard.invalid/callboard/internal/batch"
@@ -13,21 +13,16 @@ import (
 // callStream is one InvokeStream and the attempts in flight on it. Client.mu guards it.
 type callStream struct {
 	client  *Client
-	node    int32
 	writer  *batch.Writer
 	pending map[uint64]chan<- attemptResult
 	lastID  uint64
+	retired bool   // the stream takes no new calls
+	close   func() // called, possibly repeatedly, once a retired stream has no attempts in flight
 }
 
-// stream returns the stream to the current node. After a failover, the old stream stays open for its calls in flight.
-func (c *Client) stream() *callStream {
-	node := c.current.Load()
-	if c.streams[node] == nil {
-		s := &callStream{client: c, node: node, writer: batch.NewWriter(), pending: map[uint64]chan<- attemptResult{}}
-		c.streams[node] = s
-		go func() { s.fail(errorFromRPC(s.receive())) }()
-	}
-	return c.streams[node]
+func newCallStream(c *Client) callStream {
+	writer := batch.NewWriter()
+	return callStream{client: c, writer: writer, pending: map[uint64]chan<- attemptResult{}, close: writer.Close}
 }
 
 // send adds an attempt to the next batch. It returns a function that cancels the attempt if it is still in flight.
@@ -50,15 +45,15 @@ func (s *callStream) send(request *gatewayv1.InvokeRequest, results chan<- attem
 	}
 }
 
-// receive opens the stream, and delivers replies until it ends.
-func (s *callStream) receive() error {
-	ctx, cancel := context.WithCancel(s.client.lifetime)
+// receive opens the stream, and calls handle under Client.mu for each message until the stream ends.
+func (s *callStream) receive(ctx context.Context, conn *grpc.ClientConn, handle func(*gatewayv1.InvokeStreamResponse)) error {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ctx, err := s.client.dialer.authorize(ctx)
 	if err != nil {
 		return err
 	}
-	stream, err := gatewayv1.NewGatewayServiceClient(s.client.conns[s.node]).InvokeStream(ctx)
+	stream, err := gatewayv1.NewGatewayServiceClient(conn).InvokeStream(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,53 +63,33 @@ func (s *callStream) receive() error {
 		if err != nil {
 			return err
 		}
-		s.deliver(message.Replies)
+		s.client.mu.Lock()
+		handle(message)
+		s.closeIfUnused()
+		s.client.mu.Unlock()
 	}
 }
 
-func (s *callStream) deliver(replies []*gatewayv1.StreamReply) {
-	s.client.mu.Lock()
-	defer s.client.mu.Unlock()
-	for _, reply := range replies {
-		failure := s.client.observe(s.node, errorFromProto(reply.GetError()))
-		if reply.Outcome == nil {
-			failure = connectionLost("the node sent a reply without an outcome")
-		}
-		if failure != nil && failure.is("UNAUTHENTICATED") {
-			s.retire() // a stream keeps the token that it was opened with
-		}
-		if results := take(s.pending, reply.StreamId); results != nil {
-			results <- attemptResult{reply.GetResponse(), failure}
-		}
+// deliver ends the attempt that a reply belongs to. failure is the reply's error, if it has one.
+func (s *callStream) deliver(reply *gatewayv1.StreamReply, failure *Error) {
+	if reply.Outcome == nil {
+		failure = connectionLost("the node sent a reply without an outcome")
 	}
-	s.closeIfUnused()
+	if results := take(s.pending, reply.StreamId); results != nil {
+		results <- attemptResult{reply.GetResponse(), failure}
+	}
 }
 
-func (s *callStream) fail(failure *Error) {
-	if failure.Code != codes.Unauthenticated && failure.Code != codes.PermissionDenied && !failure.is("CONNECTION_LOST") {
-		failure = connectionLost(failure)
-	}
-	s.client.mu.Lock()
-	defer s.client.mu.Unlock()
-	if len(s.pending) > 0 {
-		s.client.observe(s.node, failure)
-	}
+// failPending ends all attempts on a retired stream.
+func (s *callStream) failPending(failure *Error) {
 	for id := range s.pending {
 		take(s.pending, id) <- attemptResult{failure: failure}
 	}
-	s.retire()
 	s.closeIfUnused()
 }
 
-// retire makes later calls open another stream.
-func (s *callStream) retire() {
-	if s.client.streams[s.node] == s {
-		delete(s.client.streams, s.node)
-	}
-}
-
 func (s *callStream) closeIfUnused() {
-	if len(s.pending) == 0 && s.client.streams[s.node] != s {
-		s.writer.Close()
+	if s.retired && len(s.pending) == 0 {
+		s.close()
 	}
 }

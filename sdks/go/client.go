@@ -24,6 +24,8 @@ const argumentBytesMax = 4 << 20
 // failoverReasons are the errors that are specific to one node.
 var failoverReasons = []string{"CONNECTION_LOST", "LEASE_LOST", "NOT_OWNER", "SHUTTING_DOWN", "STORE_UNAVAILABLE"}
 
+func causesFailover(failure *Error) bool { return slices.ContainsFunc(failoverReasons, failure.is) }
+
 // Client calls actors through the methods of [Action]. It is safe for concurrent use, and a program needs only one.
 type Client struct {
 	dialer   *dialer
@@ -34,7 +36,8 @@ type Client struct {
 
 	mu      sync.Mutex // also guards the contents of the queues and streams
 	queues  map[ActorID]*order.Queue
-	streams map[int32]*callStream
+	streams map[int32]*primaryStream
+	router  router
 	calls   int
 }
 
@@ -44,7 +47,12 @@ func NewClient(config Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{dialer: d, queues: map[ActorID]*order.Queue{}, streams: map[int32]*callStream{}}
+	routing, err := config.routing()
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{dialer: d, queues: map[ActorID]*order.Queue{}, streams: map[int32]*primaryStream{}}
+	c.router = router{client: c, enabled: routing, direct: directStreams{client: c}}
 	c.lifetime, c.stop = context.WithCancelCause(context.Background())
 	for _, address := range d.addresses {
 		conn, err := d.dial(address)
@@ -68,7 +76,7 @@ func (c *Client) Close() error {
 
 // observe moves to the next node after an error that is specific to the current one.
 func (c *Client) observe(node int32, failure *Error) *Error {
-	if failure != nil && slices.ContainsFunc(failoverReasons, failure.is) {
+	if failure != nil && causesFailover(failure) {
 		c.current.CompareAndSwap(node, (node+1)%int32(len(c.conns)))
 	}
 	return failure

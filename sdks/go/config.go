@@ -51,6 +51,9 @@ type Config struct {
 	Timeout time.Duration
 	// Unary makes a client send each call as its own RPC, instead of batching calls on one stream.
 	Unary bool
+	// DisableRouting makes a client connect only to Server, instead of sending calls to the nodes that own the actors.
+	// CALLBOARD_ROUTING=off has the same effect.
+	DisableRouting bool
 
 	// Sidecar makes a host connect only to Server, instead of to every node of the cluster.
 	Sidecar bool
@@ -100,6 +103,21 @@ func (c Config) withHostDefaults() (_ Config, err error) {
 		c.TurnsMax, err = c.wholeNumber("CALLBOARD_HOST_CONCURRENCY", 1, concurrencyMax, defaultTurnsMax)
 	}
 	return c, err
+}
+
+// routing reports whether a client routes its calls.
+func (c Config) routing() (bool, error) {
+	if c.DisableRouting {
+		return false, nil
+	}
+	text := c.variable("CALLBOARD_ROUTING")
+	switch strings.ToLower(text) {
+	case "", "on", "true", "1", "yes":
+		return true, nil
+	case "off", "false", "0", "no":
+		return false, nil
+	}
+	return false, fmt.Errorf("CALLBOARD_ROUTING must be on or off, not %q", text)
 }
 
 func (c Config) variable(name string) string {

@@ -28,6 +28,7 @@ type retrier struct {
 	started, deadline time.Time
 	backoff           backoff.Backoff
 	last              *Error // of the previous attempt
+	mayHaveRun        bool   // an earlier attempt has an unknown outcome
 	committed         bool   // the caller has received data, so the request cannot be repeated
 }
 
@@ -67,10 +68,26 @@ func (r *retrier) next(failure *Error) (time.Duration, error) {
 	// Near the deadline, the delay is shortened to leave time for one more attempt.
 	delay := max(min(r.backoff.Next(limit), max(remaining/2, backoff.First)), failure.RetryAfter)
 	if failure.Retry == RetryNever || r.committed || failure.RetryAfter >= remaining || time.Since(r.started)+delay > retryDurationMax {
-		return 0, r.final(failure)
+		return 0, r.final(r.withEarlierAttempts(failure))
 	}
 	r.last = failure
+	r.mayHaveRun = r.mayHaveRun || failure.Retry == RetrySameID
 	return delay, nil
+}
+
+// withEarlierAttempts corrects a refusal, which describes only the last attempt. An action's own error needs no
+// correction, because the actor has checked the request id.
+func (r *retrier) withEarlierAttempts(failure *Error) *Error {
+	if !r.mayHaveRun || failure.FromActor || failure.Retry == RetrySameID {
+		return failure
+	}
+	own := *failure
+	own.Message = "an earlier attempt may have run, so a retry needs the same idempotency key; the last attempt failed: " +
+		own.Message
+	if own.Retry == RetrySafe {
+		own.Retry = RetrySameID
+	}
+	return &own
 }
 
 // final copies the error, because all calls on a broken stream share one.

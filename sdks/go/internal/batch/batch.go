@@ -1,4 +1,4 @@
-// Package batch combines the messages of a gRPC stream whose message type has only repeated fields.
+// Package batch combines the messages of a gRPC stream whose message type has only repeated fields and flags.
 package batch
 
 import (

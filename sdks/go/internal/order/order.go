@@ -34,6 +34,7 @@ type Entry struct {
 // Queue holds the calls to one actor. Its methods require the lock that was passed to New.
 type Queue struct {
 	lock     sync.Locker
+	held     func(*Queue) bool
 	byID     map[string]*Entry // the oldest call with each request id
 	last     *Entry
 	waiting  *Entry // the oldest call that is not in flight
@@ -45,9 +46,9 @@ type Queue struct {
 	timer    *time.Timer
 }
 
-// New returns an empty queue whose timers acquire lock.
-func New(lock sync.Locker) *Queue {
-	return &Queue{lock: lock, byID: map[string]*Entry{}, round: 1, window: math.MaxInt}
+// New returns an empty queue whose timers acquire lock. It sends nothing while held returns true.
+func New(lock sync.Locker, held func(*Queue) bool) *Queue {
+	return &Queue{lock: lock, held: held, byID: map[string]*Entry{}, round: 1, window: math.MaxInt}
 }
 
 // Empty reports whether the queue has no calls.
@@ -121,12 +122,15 @@ func (q *Queue) Remove(e *Entry) {
 	q.sendReady()
 }
 
+// Resume sends the calls that were held.
+func (q *Queue) Resume() { q.sendReady() }
+
 func (q *Queue) sendReady() {
 	if q.timer != nil {
 		q.timer.Stop()
 		q.timer = nil
 	}
-	for e := q.waiting; e != nil; e = q.waiting {
+	for e := q.waiting; e != nil && !q.held(q); e = q.waiting {
 		id, after := q.predecessor(e)
 		if wait := time.Until(e.notBefore); wait > 0 && (e.probe == 0 || after == e.after) {
 			q.resumeAfter(wait, q.window)

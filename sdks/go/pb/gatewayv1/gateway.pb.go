@@ -596,7 +596,12 @@ type InvokeStreamRequest struct {
 	// Calls to start, in order.
 	Calls []*StreamCall `protobuf:"bytes,1,rep,name=calls,proto3" json:"calls,omitempty"`
 	// The calls to cancel, identified by StreamCall.stream_id.
-	Cancels       []uint64 `protobuf:"varint,2,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
+	Cancels []uint64 `protobuf:"varint,2,rep,packed,name=cancels,proto3" json:"cancels,omitempty"`
+	// True to receive InvokeStreamResponse.routes for the rest of the stream. Older nodes ignore this field.
+	WantRoutes bool `protobuf:"varint,3,opt,name=want_routes,json=wantRoutes,proto3" json:"want_routes,omitempty"`
+	// True to receive InvokeStreamResponse.identity once. A client uses it to check that an address leads to the expected
+	// node, and later that the node still responds. Older nodes ignore this field.
+	WantIdentity  bool `protobuf:"varint,4,opt,name=want_identity,json=wantIdentity,proto3" json:"want_identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -643,6 +648,20 @@ func (x *InvokeStreamRequest) GetCancels() []uint64 {
 		return x.Cancels
 	}
 	return nil
+}
+
+func (x *InvokeStreamRequest) GetWantRoutes() bool {
+	if x != nil {
+		return x.WantRoutes
+	}
+	return false
+}
+
+func (x *InvokeStreamRequest) GetWantIdentity() bool {
+	if x != nil {
+		return x.WantIdentity
+	}
+	return false
 }
 
 // A call on a stream.
@@ -705,7 +724,11 @@ func (x *StreamCall) GetCall() *InvokeRequest {
 type InvokeStreamResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Replies, in no particular order.
-	Replies       []*StreamReply `protobuf:"bytes,1,rep,name=replies,proto3" json:"replies,omitempty"`
+	Replies []*StreamReply `protobuf:"bytes,1,rep,name=replies,proto3" json:"replies,omitempty"`
+	// Changes to the client's routing table; see InvokeStreamRequest.want_routes.
+	Routes *Routes `protobuf:"bytes,2,opt,name=routes,proto3" json:"routes,omitempty"`
+	// The node that serves this stream. Set in response to InvokeStreamRequest.want_identity, and whenever routes is set.
+	Identity      *NodeIdentity `protobuf:"bytes,3,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -747,6 +770,253 @@ func (x *InvokeStreamResponse) GetReplies() []*StreamReply {
 	return nil
 }
 
+func (x *InvokeStreamResponse) GetRoutes() *Routes {
+	if x != nil {
+		return x.Routes
+	}
+	return nil
+}
+
+func (x *InvokeStreamResponse) GetIdentity() *NodeIdentity {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+// Identifies a node.
+type NodeIdentity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the node's cluster.
+	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The id of the node within its cluster.
+	NodeId        uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeIdentity) Reset() {
+	*x = NodeIdentity{}
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeIdentity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeIdentity) ProtoMessage() {}
+
+func (x *NodeIdentity) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeIdentity.ProtoReflect.Descriptor instead.
+func (*NodeIdentity) Descriptor() ([]byte, []int) {
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *NodeIdentity) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *NodeIdentity) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+// The nodes that own actors. Routes are only hints: every node accepts every call, and forwards it if necessary.
+//
+// A node sends the routes of a type after it has forwarded a call of that type from this stream, and again whenever
+// they change. Pooled types have no routes.
+type Routes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The nodes that clients may connect to. This list replaces the previous one.
+	Nodes []*RouteNode `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The types whose routes are new or have changed. The routes of other types stay valid.
+	Types         []*TypeRoutes `protobuf:"bytes,2,rep,name=types,proto3" json:"types,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Routes) Reset() {
+	*x = Routes{}
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Routes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Routes) ProtoMessage() {}
+
+func (x *Routes) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Routes.ProtoReflect.Descriptor instead.
+func (*Routes) Descriptor() ([]byte, []int) {
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Routes) GetNodes() []*RouteNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Routes) GetTypes() []*TypeRoutes {
+	if x != nil {
+		return x.Types
+	}
+	return nil
+}
+
+// A node that clients may connect to.
+type RouteNode struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The node's id.
+	NodeId uint64 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The address that the node advertises, as host:port. It may be unreachable from the client.
+	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RouteNode) Reset() {
+	*x = RouteNode{}
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RouteNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RouteNode) ProtoMessage() {}
+
+func (x *RouteNode) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RouteNode.ProtoReflect.Descriptor instead.
+func (*RouteNode) Descriptor() ([]byte, []int) {
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RouteNode) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *RouteNode) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+// The owners of one type's shards.
+type TypeRoutes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The system. Never empty: the default system is named `default`.
+	System string `protobuf:"bytes,1,opt,name=system,proto3" json:"system,omitempty"`
+	// The type.
+	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// The id of the node that owns each shard, or 0. An actor's shard is the XXH3-64 hash (seed 0) of its key in UTF-8,
+	// modulo the length of this list. The list is empty if the type was removed.
+	Owners        []uint64 `protobuf:"varint,3,rep,packed,name=owners,proto3" json:"owners,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TypeRoutes) Reset() {
+	*x = TypeRoutes{}
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TypeRoutes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TypeRoutes) ProtoMessage() {}
+
+func (x *TypeRoutes) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TypeRoutes.ProtoReflect.Descriptor instead.
+func (*TypeRoutes) Descriptor() ([]byte, []int) {
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *TypeRoutes) GetSystem() string {
+	if x != nil {
+		return x.System
+	}
+	return ""
+}
+
+func (x *TypeRoutes) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *TypeRoutes) GetOwners() []uint64 {
+	if x != nil {
+		return x.Owners
+	}
+	return nil
+}
+
 // The result of one call on a stream.
 type StreamReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -765,7 +1035,7 @@ type StreamReply struct {
 
 func (x *StreamReply) Reset() {
 	*x = StreamReply{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[7]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +1047,7 @@ func (x *StreamReply) String() string {
 func (*StreamReply) ProtoMessage() {}
 
 func (x *StreamReply) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[7]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +1060,7 @@ func (x *StreamReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamReply.ProtoReflect.Descriptor instead.
 func (*StreamReply) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{7}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StreamReply) GetStreamId() uint64 {
@@ -854,7 +1124,7 @@ type SpawnRequest struct {
 
 func (x *SpawnRequest) Reset() {
 	*x = SpawnRequest{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[8]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -866,7 +1136,7 @@ func (x *SpawnRequest) String() string {
 func (*SpawnRequest) ProtoMessage() {}
 
 func (x *SpawnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[8]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -879,7 +1149,7 @@ func (x *SpawnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpawnRequest.ProtoReflect.Descriptor instead.
 func (*SpawnRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{8}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SpawnRequest) GetActors() []*typev1.ActorId {
@@ -900,7 +1170,7 @@ type SpawnResponse struct {
 
 func (x *SpawnResponse) Reset() {
 	*x = SpawnResponse{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1182,7 @@ func (x *SpawnResponse) String() string {
 func (*SpawnResponse) ProtoMessage() {}
 
 func (x *SpawnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[9]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1195,7 @@ func (x *SpawnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpawnResponse.ProtoReflect.Descriptor instead.
 func (*SpawnResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{9}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SpawnResponse) GetResults() []*SpawnResult {
@@ -950,7 +1220,7 @@ type SpawnResult struct {
 
 func (x *SpawnResult) Reset() {
 	*x = SpawnResult{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1232,7 @@ func (x *SpawnResult) String() string {
 func (*SpawnResult) ProtoMessage() {}
 
 func (x *SpawnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[10]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1245,7 @@ func (x *SpawnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpawnResult.ProtoReflect.Descriptor instead.
 func (*SpawnResult) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{10}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SpawnResult) GetActor() *typev1.ActorId {
@@ -1014,7 +1284,7 @@ type GetStateRequest struct {
 
 func (x *GetStateRequest) Reset() {
 	*x = GetStateRequest{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1296,7 @@ func (x *GetStateRequest) String() string {
 func (*GetStateRequest) ProtoMessage() {}
 
 func (x *GetStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[11]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1309,7 @@ func (x *GetStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateRequest.ProtoReflect.Descriptor instead.
 func (*GetStateRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{11}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetStateRequest) GetActor() *typev1.ActorId {
@@ -1084,7 +1354,7 @@ type GetStateResponse struct {
 
 func (x *GetStateResponse) Reset() {
 	*x = GetStateResponse{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1366,7 @@ func (x *GetStateResponse) String() string {
 func (*GetStateResponse) ProtoMessage() {}
 
 func (x *GetStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[12]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1379,7 @@ func (x *GetStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStateResponse.ProtoReflect.Descriptor instead.
 func (*GetStateResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{12}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetStateResponse) GetExists() bool {
@@ -1185,7 +1455,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1467,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[13]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1480,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{13}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PublishRequest) GetSystem() string {
@@ -1334,7 +1604,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1616,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[14]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1629,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{14}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PublishResponse) GetRequestId() string {
@@ -1393,7 +1663,7 @@ type SubscribeRequest struct {
 
 func (x *SubscribeRequest) Reset() {
 	*x = SubscribeRequest{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1675,7 @@ func (x *SubscribeRequest) String() string {
 func (*SubscribeRequest) ProtoMessage() {}
 
 func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[15]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1688,7 @@ func (x *SubscribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeRequest.ProtoReflect.Descriptor instead.
 func (*SubscribeRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{15}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SubscribeRequest) GetSystem() string {
@@ -1466,7 +1736,7 @@ type SubscribeResponse struct {
 
 func (x *SubscribeResponse) Reset() {
 	*x = SubscribeResponse{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1478,7 +1748,7 @@ func (x *SubscribeResponse) String() string {
 func (*SubscribeResponse) ProtoMessage() {}
 
 func (x *SubscribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[16]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1491,7 +1761,7 @@ func (x *SubscribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscribeResponse.ProtoReflect.Descriptor instead.
 func (*SubscribeResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{16}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SubscribeResponse) GetItem() isSubscribeResponse_Item {
@@ -1564,7 +1834,7 @@ type Subscribed struct {
 
 func (x *Subscribed) Reset() {
 	*x = Subscribed{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1846,7 @@ func (x *Subscribed) String() string {
 func (*Subscribed) ProtoMessage() {}
 
 func (x *Subscribed) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[17]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1859,7 @@ func (x *Subscribed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribed.ProtoReflect.Descriptor instead.
 func (*Subscribed) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{17}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Subscribed) GetResumeToken() string {
@@ -1628,7 +1898,7 @@ type ChannelMessage struct {
 
 func (x *ChannelMessage) Reset() {
 	*x = ChannelMessage{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[18]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1910,7 @@ func (x *ChannelMessage) String() string {
 func (*ChannelMessage) ProtoMessage() {}
 
 func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[18]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1923,7 @@ func (x *ChannelMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelMessage.ProtoReflect.Descriptor instead.
 func (*ChannelMessage) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{18}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChannelMessage) GetChannel() string {
@@ -1768,7 +2038,7 @@ type Missed struct {
 
 func (x *Missed) Reset() {
 	*x = Missed{}
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[19]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +2050,7 @@ func (x *Missed) String() string {
 func (*Missed) ProtoMessage() {}
 
 func (x *Missed) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[19]
+	mi := &file_callboard_gateway_v1_gateway_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +2063,7 @@ func (x *Missed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Missed.ProtoReflect.Descriptor instead.
 func (*Missed) Descriptor() ([]byte, []int) {
-	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{19}
+	return file_callboard_gateway_v1_gateway_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Missed) GetMessages() uint64 {
@@ -1851,16 +2121,35 @@ const file_callboard_gateway_v1_gateway_proto_rawDesc = "" +
 	"\x14StreamActionResponse\x127\n" +
 	"\amessage\x18\x01 \x01(\v2$.callboard.gateway.v1.InvokeResponseH\x00\x123\n" +
 	"\x03end\x18\x02 \x01(\v2$.callboard.gateway.v1.InvokeResponseH\x00B\x06\n" +
-	"\x04item\"W\n" +
+	"\x04item\"\x83\x01\n" +
 	"\x13InvokeStreamRequest\x12/\n" +
 	"\x05calls\x18\x01 \x03(\v2 .callboard.gateway.v1.StreamCall\x12\x0f\n" +
-	"\acancels\x18\x02 \x03(\x04\"R\n" +
+	"\acancels\x18\x02 \x03(\x04\x12\x13\n" +
+	"\vwant_routes\x18\x03 \x01(\b\x12\x15\n" +
+	"\rwant_identity\x18\x04 \x01(\b\"R\n" +
 	"\n" +
 	"StreamCall\x12\x11\n" +
 	"\tstream_id\x18\x01 \x01(\x04\x121\n" +
-	"\x04call\x18\x02 \x01(\v2#.callboard.gateway.v1.InvokeRequest\"J\n" +
+	"\x04call\x18\x02 \x01(\v2#.callboard.gateway.v1.InvokeRequest\"\xae\x01\n" +
 	"\x14InvokeStreamResponse\x122\n" +
-	"\areplies\x18\x01 \x03(\v2!.callboard.gateway.v1.StreamReply\"\x94\x01\n" +
+	"\areplies\x18\x01 \x03(\v2!.callboard.gateway.v1.StreamReply\x12,\n" +
+	"\x06routes\x18\x02 \x01(\v2\x1c.callboard.gateway.v1.Routes\x124\n" +
+	"\bidentity\x18\x03 \x01(\v2\".callboard.gateway.v1.NodeIdentity\"3\n" +
+	"\fNodeIdentity\x12\x12\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\t\x12\x0f\n" +
+	"\anode_id\x18\x02 \x01(\x04\"i\n" +
+	"\x06Routes\x12.\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x1f.callboard.gateway.v1.RouteNode\x12/\n" +
+	"\x05types\x18\x02 \x03(\v2 .callboard.gateway.v1.TypeRoutes\"-\n" +
+	"\tRouteNode\x12\x0f\n" +
+	"\anode_id\x18\x01 \x01(\x04\x12\x0f\n" +
+	"\aaddress\x18\x02 \x01(\t\":\n" +
+	"\n" +
+	"TypeRoutes\x12\x0e\n" +
+	"\x06system\x18\x01 \x01(\t\x12\f\n" +
+	"\x04type\x18\x02 \x01(\t\x12\x0e\n" +
+	"\x06owners\x18\x03 \x03(\x04\"\x94\x01\n" +
 	"\vStreamReply\x12\x11\n" +
 	"\tstream_id\x18\x01 \x01(\x04\x128\n" +
 	"\bresponse\x18\x02 \x01(\v2$.callboard.gateway.v1.InvokeResponseH\x00\x12-\n" +
@@ -1970,7 +2259,7 @@ func file_callboard_gateway_v1_gateway_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_gateway_v1_gateway_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_callboard_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_callboard_gateway_v1_gateway_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_callboard_gateway_v1_gateway_proto_goTypes = []any{
 	(InvokeMode)(0),              // 0: callboard.gateway.v1.InvokeMode
 	(*InvokeRequest)(nil),        // 1: callboard.gateway.v1.InvokeRequest
@@ -1980,83 +2269,91 @@ var file_callboard_gateway_v1_gateway_proto_goTypes = []any{
 	(*InvokeStreamRequest)(nil),  // 5: callboard.gateway.v1.InvokeStreamRequest
 	(*StreamCall)(nil),           // 6: callboard.gateway.v1.StreamCall
 	(*InvokeStreamResponse)(nil), // 7: callboard.gateway.v1.InvokeStreamResponse
-	(*StreamReply)(nil),          // 8: callboard.gateway.v1.StreamReply
-	(*SpawnRequest)(nil),         // 9: callboard.gateway.v1.SpawnRequest
-	(*SpawnResponse)(nil),        // 10: callboard.gateway.v1.SpawnResponse
-	(*SpawnResult)(nil),          // 11: callboard.gateway.v1.SpawnResult
-	(*GetStateRequest)(nil),      // 12: callboard.gateway.v1.GetStateRequest
-	(*GetStateResponse)(nil),     // 13: callboard.gateway.v1.GetStateResponse
-	(*PublishRequest)(nil),       // 14: callboard.gateway.v1.PublishRequest
-	(*PublishResponse)(nil),      // 15: callboard.gateway.v1.PublishResponse
-	(*SubscribeRequest)(nil),     // 16: callboard.gateway.v1.SubscribeRequest
-	(*SubscribeResponse)(nil),    // 17: callboard.gateway.v1.SubscribeResponse
-	(*Subscribed)(nil),           // 18: callboard.gateway.v1.Subscribed
-	(*ChannelMessage)(nil),       // 19: callboard.gateway.v1.ChannelMessage
-	(*Missed)(nil),               // 20: callboard.gateway.v1.Missed
-	nil,                          // 21: callboard.gateway.v1.InvokeRequest.MetadataEntry
-	nil,                          // 22: callboard.gateway.v1.InvokeResponse.MetadataEntry
-	nil,                          // 23: callboard.gateway.v1.GetStateResponse.TagsEntry
-	nil,                          // 24: callboard.gateway.v1.PublishRequest.MetadataEntry
-	nil,                          // 25: callboard.gateway.v1.ChannelMessage.MetadataEntry
-	(*typev1.ActorId)(nil),       // 26: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),       // 27: callboard.type.v1.Payload
-	(*structpb.Value)(nil),       // 28: google.protobuf.Value
-	(*typev1.CallError)(nil),     // 29: callboard.type.v1.CallError
+	(*NodeIdentity)(nil),         // 8: callboard.gateway.v1.NodeIdentity
+	(*Routes)(nil),               // 9: callboard.gateway.v1.Routes
+	(*RouteNode)(nil),            // 10: callboard.gateway.v1.RouteNode
+	(*TypeRoutes)(nil),           // 11: callboard.gateway.v1.TypeRoutes
+	(*StreamReply)(nil),          // 12: callboard.gateway.v1.StreamReply
+	(*SpawnRequest)(nil),         // 13: callboard.gateway.v1.SpawnRequest
+	(*SpawnResponse)(nil),        // 14: callboard.gateway.v1.SpawnResponse
+	(*SpawnResult)(nil),          // 15: callboard.gateway.v1.SpawnResult
+	(*GetStateRequest)(nil),      // 16: callboard.gateway.v1.GetStateRequest
+	(*GetStateResponse)(nil),     // 17: callboard.gateway.v1.GetStateResponse
+	(*PublishRequest)(nil),       // 18: callboard.gateway.v1.PublishRequest
+	(*PublishResponse)(nil),      // 19: callboard.gateway.v1.PublishResponse
+	(*SubscribeRequest)(nil),     // 20: callboard.gateway.v1.SubscribeRequest
+	(*SubscribeResponse)(nil),    // 21: callboard.gateway.v1.SubscribeResponse
+	(*Subscribed)(nil),           // 22: callboard.gateway.v1.Subscribed
+	(*ChannelMessage)(nil),       // 23: callboard.gateway.v1.ChannelMessage
+	(*Missed)(nil),               // 24: callboard.gateway.v1.Missed
+	nil,                          // 25: callboard.gateway.v1.InvokeRequest.MetadataEntry
+	nil,                          // 26: callboard.gateway.v1.InvokeResponse.MetadataEntry
+	nil,                          // 27: callboard.gateway.v1.GetStateResponse.TagsEntry
+	nil,                          // 28: callboard.gateway.v1.PublishRequest.MetadataEntry
+	nil,                          // 29: callboard.gateway.v1.ChannelMessage.MetadataEntry
+	(*typev1.ActorId)(nil),       // 30: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),       // 31: callboard.type.v1.Payload
+	(*structpb.Value)(nil),       // 32: google.protobuf.Value
+	(*typev1.CallError)(nil),     // 33: callboard.type.v1.CallError
 }
 var file_callboard_gateway_v1_gateway_proto_depIdxs = []int32{
-	26, // 0: callboard.gateway.v1.InvokeRequest.actor:type_name -> callboard.type.v1.ActorId
-	27, // 1: callboard.gateway.v1.InvokeRequest.payload:type_name -> callboard.type.v1.Payload
-	28, // 2: callboard.gateway.v1.InvokeRequest.json:type_name -> google.protobuf.Value
-	21, // 3: callboard.gateway.v1.InvokeRequest.metadata:type_name -> callboard.gateway.v1.InvokeRequest.MetadataEntry
+	30, // 0: callboard.gateway.v1.InvokeRequest.actor:type_name -> callboard.type.v1.ActorId
+	31, // 1: callboard.gateway.v1.InvokeRequest.payload:type_name -> callboard.type.v1.Payload
+	32, // 2: callboard.gateway.v1.InvokeRequest.json:type_name -> google.protobuf.Value
+	25, // 3: callboard.gateway.v1.InvokeRequest.metadata:type_name -> callboard.gateway.v1.InvokeRequest.MetadataEntry
 	0,  // 4: callboard.gateway.v1.InvokeRequest.mode:type_name -> callboard.gateway.v1.InvokeMode
-	27, // 5: callboard.gateway.v1.InvokeResponse.payload:type_name -> callboard.type.v1.Payload
-	28, // 6: callboard.gateway.v1.InvokeResponse.json:type_name -> google.protobuf.Value
-	22, // 7: callboard.gateway.v1.InvokeResponse.metadata:type_name -> callboard.gateway.v1.InvokeResponse.MetadataEntry
+	31, // 5: callboard.gateway.v1.InvokeResponse.payload:type_name -> callboard.type.v1.Payload
+	32, // 6: callboard.gateway.v1.InvokeResponse.json:type_name -> google.protobuf.Value
+	26, // 7: callboard.gateway.v1.InvokeResponse.metadata:type_name -> callboard.gateway.v1.InvokeResponse.MetadataEntry
 	1,  // 8: callboard.gateway.v1.StreamActionRequest.call:type_name -> callboard.gateway.v1.InvokeRequest
 	2,  // 9: callboard.gateway.v1.StreamActionResponse.message:type_name -> callboard.gateway.v1.InvokeResponse
 	2,  // 10: callboard.gateway.v1.StreamActionResponse.end:type_name -> callboard.gateway.v1.InvokeResponse
 	6,  // 11: callboard.gateway.v1.InvokeStreamRequest.calls:type_name -> callboard.gateway.v1.StreamCall
 	1,  // 12: callboard.gateway.v1.StreamCall.call:type_name -> callboard.gateway.v1.InvokeRequest
-	8,  // 13: callboard.gateway.v1.InvokeStreamResponse.replies:type_name -> callboard.gateway.v1.StreamReply
-	2,  // 14: callboard.gateway.v1.StreamReply.response:type_name -> callboard.gateway.v1.InvokeResponse
-	29, // 15: callboard.gateway.v1.StreamReply.error:type_name -> callboard.type.v1.CallError
-	26, // 16: callboard.gateway.v1.SpawnRequest.actors:type_name -> callboard.type.v1.ActorId
-	11, // 17: callboard.gateway.v1.SpawnResponse.results:type_name -> callboard.gateway.v1.SpawnResult
-	26, // 18: callboard.gateway.v1.SpawnResult.actor:type_name -> callboard.type.v1.ActorId
-	29, // 19: callboard.gateway.v1.SpawnResult.error:type_name -> callboard.type.v1.CallError
-	26, // 20: callboard.gateway.v1.GetStateRequest.actor:type_name -> callboard.type.v1.ActorId
-	27, // 21: callboard.gateway.v1.GetStateResponse.state:type_name -> callboard.type.v1.Payload
-	28, // 22: callboard.gateway.v1.GetStateResponse.json:type_name -> google.protobuf.Value
-	23, // 23: callboard.gateway.v1.GetStateResponse.tags:type_name -> callboard.gateway.v1.GetStateResponse.TagsEntry
-	27, // 24: callboard.gateway.v1.PublishRequest.payload:type_name -> callboard.type.v1.Payload
-	28, // 25: callboard.gateway.v1.PublishRequest.json:type_name -> google.protobuf.Value
-	24, // 26: callboard.gateway.v1.PublishRequest.metadata:type_name -> callboard.gateway.v1.PublishRequest.MetadataEntry
-	18, // 27: callboard.gateway.v1.SubscribeResponse.subscribed:type_name -> callboard.gateway.v1.Subscribed
-	19, // 28: callboard.gateway.v1.SubscribeResponse.message:type_name -> callboard.gateway.v1.ChannelMessage
-	20, // 29: callboard.gateway.v1.SubscribeResponse.missed:type_name -> callboard.gateway.v1.Missed
-	27, // 30: callboard.gateway.v1.ChannelMessage.payload:type_name -> callboard.type.v1.Payload
-	28, // 31: callboard.gateway.v1.ChannelMessage.json:type_name -> google.protobuf.Value
-	25, // 32: callboard.gateway.v1.ChannelMessage.metadata:type_name -> callboard.gateway.v1.ChannelMessage.MetadataEntry
-	26, // 33: callboard.gateway.v1.ChannelMessage.source:type_name -> callboard.type.v1.ActorId
-	1,  // 34: callboard.gateway.v1.GatewayService.Invoke:input_type -> callboard.gateway.v1.InvokeRequest
-	5,  // 35: callboard.gateway.v1.GatewayService.InvokeStream:input_type -> callboard.gateway.v1.InvokeStreamRequest
-	3,  // 36: callboard.gateway.v1.GatewayService.StreamAction:input_type -> callboard.gateway.v1.StreamActionRequest
-	9,  // 37: callboard.gateway.v1.GatewayService.Spawn:input_type -> callboard.gateway.v1.SpawnRequest
-	12, // 38: callboard.gateway.v1.GatewayService.GetState:input_type -> callboard.gateway.v1.GetStateRequest
-	14, // 39: callboard.gateway.v1.GatewayService.Publish:input_type -> callboard.gateway.v1.PublishRequest
-	16, // 40: callboard.gateway.v1.GatewayService.Subscribe:input_type -> callboard.gateway.v1.SubscribeRequest
-	2,  // 41: callboard.gateway.v1.GatewayService.Invoke:output_type -> callboard.gateway.v1.InvokeResponse
-	7,  // 42: callboard.gateway.v1.GatewayService.InvokeStream:output_type -> callboard.gateway.v1.InvokeStreamResponse
-	4,  // 43: callboard.gateway.v1.GatewayService.StreamAction:output_type -> callboard.gateway.v1.StreamActionResponse
-	10, // 44: callboard.gateway.v1.GatewayService.Spawn:output_type -> callboard.gateway.v1.SpawnResponse
-	13, // 45: callboard.gateway.v1.GatewayService.GetState:output_type -> callboard.gateway.v1.GetStateResponse
-	15, // 46: callboard.gateway.v1.GatewayService.Publish:output_type -> callboard.gateway.v1.PublishResponse
-	17, // 47: callboard.gateway.v1.GatewayService.Subscribe:output_type -> callboard.gateway.v1.SubscribeResponse
-	41, // [41:48] is the sub-list for method output_type
-	34, // [34:41] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	12, // 13: callboard.gateway.v1.InvokeStreamResponse.replies:type_name -> callboard.gateway.v1.StreamReply
+	9,  // 14: callboard.gateway.v1.InvokeStreamResponse.routes:type_name -> callboard.gateway.v1.Routes
+	8,  // 15: callboard.gateway.v1.InvokeStreamResponse.identity:type_name -> callboard.gateway.v1.NodeIdentity
+	10, // 16: callboard.gateway.v1.Routes.nodes:type_name -> callboard.gateway.v1.RouteNode
+	11, // 17: callboard.gateway.v1.Routes.types:type_name -> callboard.gateway.v1.TypeRoutes
+	2,  // 18: callboard.gateway.v1.StreamReply.response:type_name -> callboard.gateway.v1.InvokeResponse
+	33, // 19: callboard.gateway.v1.StreamReply.error:type_name -> callboard.type.v1.CallError
+	30, // 20: callboard.gateway.v1.SpawnRequest.actors:type_name -> callboard.type.v1.ActorId
+	15, // 21: callboard.gateway.v1.SpawnResponse.results:type_name -> callboard.gateway.v1.SpawnResult
+	30, // 22: callboard.gateway.v1.SpawnResult.actor:type_name -> callboard.type.v1.ActorId
+	33, // 23: callboard.gateway.v1.SpawnResult.error:type_name -> callboard.type.v1.CallError
+	30, // 24: callboard.gateway.v1.GetStateRequest.actor:type_name -> callboard.type.v1.ActorId
+	31, // 25: callboard.gateway.v1.GetStateResponse.state:type_name -> callboard.type.v1.Payload
+	32, // 26: callboard.gateway.v1.GetStateResponse.json:type_name -> google.protobuf.Value
+	27, // 27: callboard.gateway.v1.GetStateResponse.tags:type_name -> callboard.gateway.v1.GetStateResponse.TagsEntry
+	31, // 28: callboard.gateway.v1.PublishRequest.payload:type_name -> callboard.type.v1.Payload
+	32, // 29: callboard.gateway.v1.PublishRequest.json:type_name -> google.protobuf.Value
+	28, // 30: callboard.gateway.v1.PublishRequest.metadata:type_name -> callboard.gateway.v1.PublishRequest.MetadataEntry
+	22, // 31: callboard.gateway.v1.SubscribeResponse.subscribed:type_name -> callboard.gateway.v1.Subscribed
+	23, // 32: callboard.gateway.v1.SubscribeResponse.message:type_name -> callboard.gateway.v1.ChannelMessage
+	24, // 33: callboard.gateway.v1.SubscribeResponse.missed:type_name -> callboard.gateway.v1.Missed
+	31, // 34: callboard.gateway.v1.ChannelMessage.payload:type_name -> callboard.type.v1.Payload
+	32, // 35: callboard.gateway.v1.ChannelMessage.json:type_name -> google.protobuf.Value
+	29, // 36: callboard.gateway.v1.ChannelMessage.metadata:type_name -> callboard.gateway.v1.ChannelMessage.MetadataEntry
+	30, // 37: callboard.gateway.v1.ChannelMessage.source:type_name -> callboard.type.v1.ActorId
+	1,  // 38: callboard.gateway.v1.GatewayService.Invoke:input_type -> callboard.gateway.v1.InvokeRequest
+	5,  // 39: callboard.gateway.v1.GatewayService.InvokeStream:input_type -> callboard.gateway.v1.InvokeStreamRequest
+	3,  // 40: callboard.gateway.v1.GatewayService.StreamAction:input_type -> callboard.gateway.v1.StreamActionRequest
+	13, // 41: callboard.gateway.v1.GatewayService.Spawn:input_type -> callboard.gateway.v1.SpawnRequest
+	16, // 42: callboard.gateway.v1.GatewayService.GetState:input_type -> callboard.gateway.v1.GetStateRequest
+	18, // 43: callboard.gateway.v1.GatewayService.Publish:input_type -> callboard.gateway.v1.PublishRequest
+	20, // 44: callboard.gateway.v1.GatewayService.Subscribe:input_type -> callboard.gateway.v1.SubscribeRequest
+	2,  // 45: callboard.gateway.v1.GatewayService.Invoke:output_type -> callboard.gateway.v1.InvokeResponse
+	7,  // 46: callboard.gateway.v1.GatewayService.InvokeStream:output_type -> callboard.gateway.v1.InvokeStreamResponse
+	4,  // 47: callboard.gateway.v1.GatewayService.StreamAction:output_type -> callboard.gateway.v1.StreamActionResponse
+	14, // 48: callboard.gateway.v1.GatewayService.Spawn:output_type -> callboard.gateway.v1.SpawnResponse
+	17, // 49: callboard.gateway.v1.GatewayService.GetState:output_type -> callboard.gateway.v1.GetStateResponse
+	19, // 50: callboard.gateway.v1.GatewayService.Publish:output_type -> callboard.gateway.v1.PublishResponse
+	21, // 51: callboard.gateway.v1.GatewayService.Subscribe:output_type -> callboard.gateway.v1.SubscribeResponse
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_callboard_gateway_v1_gateway_proto_init() }
@@ -2078,21 +2375,21 @@ func file_callboard_gateway_v1_gateway_proto_init() {
 		(*StreamActionResponse_Message)(nil),
 		(*StreamActionResponse_End)(nil),
 	}
-	file_callboard_gateway_v1_gateway_proto_msgTypes[7].OneofWrappers = []any{
+	file_callboard_gateway_v1_gateway_proto_msgTypes[11].OneofWrappers = []any{
 		(*StreamReply_Response)(nil),
 		(*StreamReply_Error)(nil),
 	}
-	file_callboard_gateway_v1_gateway_proto_msgTypes[13].OneofWrappers = []any{
+	file_callboard_gateway_v1_gateway_proto_msgTypes[17].OneofWrappers = []any{
 		(*PublishRequest_Payload)(nil),
 		(*PublishRequest_Json)(nil),
 		(*PublishRequest_JsonText)(nil),
 	}
-	file_callboard_gateway_v1_gateway_proto_msgTypes[16].OneofWrappers = []any{
+	file_callboard_gateway_v1_gateway_proto_msgTypes[20].OneofWrappers = []any{
 		(*SubscribeResponse_Subscribed)(nil),
 		(*SubscribeResponse_Message)(nil),
 		(*SubscribeResponse_Missed)(nil),
 	}
-	file_callboard_gateway_v1_gateway_proto_msgTypes[18].OneofWrappers = []any{
+	file_callboard_gateway_v1_gateway_proto_msgTypes[22].OneofWrappers = []any{
 		(*ChannelMessage_Payload)(nil),
 		(*ChannelMessage_Json)(nil),
 		(*ChannelMessage_JsonText)(nil),
@@ -2103,7 +2400,7 @@ func file_callboard_gateway_v1_gateway_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_gateway_v1_gateway_proto_rawDesc), len(file_callboard_gateway_v1_gateway_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
