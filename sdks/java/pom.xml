@@ -37,6 +37,7 @@
     <jackson.version>2.22.4</jackson.version>
     <!-- The oldest version that the README supports. Frameworks often dictate an application's Jackson version. -->
     <jackson.oldest.version>2.16.2</jackson.oldest.version>
+    <hash4j.version>0.31.0</hash4j.version>
     <opentelemetry.version>1.57.0</opentelemetry.version>
     <junit.version>5.13.4</junit.version>
   </properties>

@@ -45,6 +45,12 @@
       <artifactId>jackson-datatype-jdk8</artifactId>
       <version>${jackson.version}</version>
     </dependency>
+    <!-- XXH3, which maps an actor's key to its shard. -->
+    <dependency>
+      <groupId>com.dynatrace.hash4j</groupId>
+      <artifactId>hash4j</artifactId>
+      <version>${hash4j.version}</version>
+    </dependency>
     <!-- Optional: the SDK uses it only if the application depends on it. -->
     <dependency>
       <groupId>io.opentelemetry</groupId>

@@ -15,6 +15,7 @@ import io.callboard.gateway.v1.SubscribeRequest;
 import io.callboard.sdk.internal.CallFuture;
 import io.callboard.sdk.internal.ClientCore;
 import io.callboard.sdk.internal.ConnectionSettings;
+import io.callboard.sdk.internal.Environment;
 import io.callboard.sdk.internal.InsightClient;
 import io.callboard.sdk.internal.Replies;
 import io.callboard.sdk.internal.RequestIds;
@@ -28,7 +29,6 @@ import io.callboard.sdk.internal.json.InvalidValueException;
 import io.callboard.type.v1.Payload;
 import io.grpc.MethodDescriptor;
 import java.time.Duration;
-import java.time.Instant;
 import java.util.Collection;
 import java.util.List;
 import java.util.Objects;
@@ -53,7 +53,8 @@ public final class Client implements Caller, AutoCloseable {
   private final InsightClient insights;
 
   private Client(Builder from) {
-    this.core = new ClientCore(from.access(), from.transport == Transport.STREAM);
+    boolean routing = Environment.routing(from.routing, System::getenv);
+    this.core = new ClientCore(from.access(), from.transport == Transport.STREAM, routing);
     this.system = from.system;
     this.timeout = from.timeout;
     this.schedules = new Schedules(this::ask, system);
@@ -111,7 +112,7 @@ public final class Client implements Caller, AutoCloseable {
   @Override
   public <I, O> ActionStream<O> stream(ActorId target, Action<I, O> action, I argument, CallOptions options) {
     options.checkNotDelayed();
-    InvokeRequest request = request(target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC);
+    InvokeRequest request = Requests.invoke(system, target, action, argument, options, InvokeMode.INVOKE_MODE_SYNC);
     TypedStream.Source items = core.stream(request, target + " " + action.name(), timeoutMs(options), options.retry());
     return new TypedStream<>(items, target, action, options);
   }
@@ -232,7 +233,7 @@ public final class Client implements Caller, AutoCloseable {
 
   private <T> CompletableFuture<PublishResponse> publication(Channel<T> channel, T message, CallOptions options) {
     options.checkNotDelayed();
-    long createdAtMs = createdAtMs(options);
+    long createdAtMs = Requests.createdAtMs(options);
     Payload payload = InvalidValueException.encode(channel.codec(), message, "message");
     CallException tooLarge =
         ResultLimits.ofArgument(payload, ResultLimits.PAYLOAD_BYTES_MAX, "the channel " + channel.name());
@@ -405,39 +406,11 @@ public final class Client implements Caller, AutoCloseable {
   private <I> CompletableFuture<InvokeResponse> invoke(
       ActorId target, Action<I, ?> action, I argument, CallOptions options, InvokeMode mode) {
     try {
-      InvokeRequest request = request(target, action, argument, options, mode);
+      InvokeRequest request = Requests.invoke(system, target, action, argument, options, mode);
       return core.invoke(request, target + " " + action.name(), timeoutMs(options), options.retry());
     } catch (CallException tooLarge) {
       return CompletableFuture.failedFuture(tooLarge);
     }
-  }
-
-  private <I> InvokeRequest request(ActorId target, Action<I, ?> action, I argument, CallOptions options, InvokeMode mode) {
-    long createdAtMs = createdAtMs(options);
-    InvokeRequest.Builder request =
-        InvokeRequest.newBuilder()
-            .setActor(Wire.actorId(target, system))
-            .setAction(action.name())
-            .setRequestId(options.idempotencyKey().orElseGet(() -> RequestIds.next(createdAtMs)))
-            .setCreatedAtMs(createdAtMs)
-            .putAllMetadata(Telemetry.withCurrent(options.metadata()))
-            .setDelayMs(options.delay().toMillis())
-            .setDueAtMs(options.at().map(Instant::toEpochMilli).orElse(0L))
-            .setMode(mode);
-    Payload payload = InvalidValueException.encode(action.input(), argument, "argument");
-    CallException tooLarge =
-        ResultLimits.ofArgument(payload, ResultLimits.PAYLOAD_BYTES_MAX, target + " " + action.name());
-    if (tooLarge != null) {
-      throw tooLarge;
-    }
-    if (!payload.getContentType().isEmpty()) {
-      request.setPayload(payload);
-    }
-    return request.build();
-  }
-
-  private static long createdAtMs(CallOptions options) {
-    return options.createdAt().map(Instant::toEpochMilli).orElseGet(System::currentTimeMillis);
   }
 
   private long timeoutMs(CallOptions options) {
@@ -459,13 +432,14 @@ public final class Client implements Caller, AutoCloseable {
     private Token token;
     private String system = Wire.DEFAULT_SYSTEM;
     private Transport transport = Transport.STREAM;
+    private Boolean routing;
     private Duration timeout = Duration.ofSeconds(30);
 
     private Builder() {}
 
     /**
-     * Sets the addresses of the nodes. The client sends all calls to one node, and fails over to the next if that node
-     * becomes unavailable.
+     * Sets the addresses of the nodes. The client uses one of them, and fails over to the next if that node becomes
+     * unavailable. With {@link #routing}, it also connects to the nodes that own the actors.
      *
      * @param servers {@code host:port} addresses or comma-separated lists of them, prefixed with {@code https://} for
      *     TLS. Default: the environment variable CALLBOARD_SERVER, or 127.0.0.1:7070
@@ -558,6 +532,18 @@ public final class Client implements Caller, AutoCloseable {
     }
 
     /**
+     * Sets whether calls go directly to the nodes that own the actors. Applies only to {@link Transport#STREAM}.
+     *
+     * @param routing false to connect only to the configured addresses. Default: the environment variable
+     *     CALLBOARD_ROUTING, or true
+     * @return this builder
+     */
+    public Builder routing(boolean routing) {
+      this.routing = routing;
+      return this;
+    }
+
+    /**
      * Sets the timeout of calls whose options do not specify one.
      *
      * @param timeout the timeout; 30 seconds by default
@@ -572,8 +558,8 @@ public final class Client implements Caller, AutoCloseable {
      * Builds the client. It connects on the first call.
      *
      * @return the client
-     * @throws IllegalArgumentException if a certificate or private key file is unusable, or the token would be sent
-     *     over the network without TLS
+     * @throws IllegalArgumentException if a certificate or private key file is unusable, CALLBOARD_ROUTING is invalid,
+     *     or the token would be sent over the network without TLS
      */
     public Client build() {
       return new Client(this);

@@ -95,6 +95,22 @@ class ClientTest {
   }
 
   @Test
+  void aRefusalDoesNotHideAnAttemptThatMayHaveRun() throws Exception {
+    for (RetryAdvice advice : List.of(RetryAdvice.SAFE, RetryAdvice.SAME_ID)) {
+      CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
+      if (advice == RetryAdvice.SAME_ID) {
+        streamed().breakStream();
+      }
+      streamed().answer(error(8, "MAILBOX_FULL", Retry.RETRY_SAFE, 0));
+      streamed().answer(error(8, "MAILBOX_FULL", Retry.RETRY_SAFE, 3_600_000));
+      Throwable cause = assertThrows(CompletionException.class, reply::join).getCause();
+      CallException failure = assertInstanceOf(CallException.class, cause);
+      assertEquals("MAILBOX_FULL", failure.reason());
+      assertEquals(advice, failure.retry());
+    }
+  }
+
+  @Test
   void retriesShareIdAndTimeAndHonourTheAdvisedDelay() throws Exception {
     CompletableFuture<Total> reply = client.callAsync(U1, ADD, new Add(1));
     StreamedCall first = streamed();
@@ -147,7 +163,7 @@ class ClientTest {
 
   @Test
   void callsOfOneTickShareAMessage() throws Exception {
-    ClientCore core = new ClientCore(ConnectionSettings.of(new ConnectionSettings.Options(List.of(node.address()), null, null, null, null), name -> null), true);
+    ClientCore core = new ClientCore(ConnectionSettings.of(new ConnectionSettings.Options(List.of(node.address()), null, null, null, null), name -> null), true, true);
     InvokeRequest request = InvokeRequest.newBuilder().setCreatedAtMs(System.currentTimeMillis()).build();
     Supplier<CompletableFuture<InvokeResponse>> call = () -> core.invoke(request, "a call", FakeNode.TIMEOUT.toMillis(), true);
     try {

@@ -12,6 +12,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.function.Consumer;
 import org.springframework.boot.context.properties.ConfigurationProperties;
+import org.springframework.boot.context.properties.bind.ConstructorBinding;
 import org.springframework.boot.context.properties.bind.DefaultValue;
 
 /**
@@ -42,8 +43,20 @@ public record CallboardProperties(
    *
    * @param timeout Timeout of calls that do not specify one.
    * @param transport How calls are sent.
+   * @param routing Whether calls go directly to the nodes that own the actors. Defaults to CALLBOARD_ROUTING, or true.
    */
-  public record ClientProperties(@DefaultValue("30s") Duration timeout, @DefaultValue("stream") Transport transport) {}
+  public record ClientProperties(
+      @DefaultValue("30s") Duration timeout, @DefaultValue("stream") Transport transport, Boolean routing) {
+
+    /** Binds the properties. */
+    @ConstructorBinding
+    public ClientProperties {}
+
+    /** Uses the default for routing. */
+    public ClientProperties(Duration timeout, Transport transport) {
+      this(timeout, transport, null);
+    }
+  }
 
   /**
    * The {@code callboard.host.*} properties.
@@ -72,6 +85,7 @@ public record CallboardProperties(
 
   Client.Builder clientBuilder() {
     Client.Builder builder = Client.builder().timeout(client.timeout()).transport(client.transport());
+    Optional.ofNullable(client.routing()).ifPresent(builder::routing);
     ifSet(addresses(), builder::server);
     ifSet(system, builder::system);
     ifSet(token, builder::token);

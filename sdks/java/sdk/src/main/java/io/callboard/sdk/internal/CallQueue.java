@@ -33,7 +33,18 @@ final class CallQueue {
     Runnable later(Runnable task, long delayMs);
   }
 
+  /** Holds back an actor's calls while its calls in flight are on a stream that takes no new calls. */
+  interface Gate {
+    Gate OPEN = resume -> false;
+
+    /** Returns true if calls must wait. In that case, it runs {@code resume} later. */
+    boolean holds(Runnable resume);
+  }
+
   private final Scheduler scheduler;
+  private final Gate gate;
+  /** One instance, so that the gate stores it only once. */
+  private final Runnable resume = this::sendReady;
   private final Runnable whenEmpty;
   /**
    * The calls that can be the predecessor of a later call. Excludes duplicates, which have the same
@@ -56,8 +67,9 @@ final class CallQueue {
   private boolean stopped;
   private Runnable cancelStallTimer;
 
-  CallQueue(Scheduler scheduler, Runnable whenEmpty) {
+  CallQueue(Scheduler scheduler, Gate gate, Runnable whenEmpty) {
     this.scheduler = scheduler;
+    this.gate = gate;
     this.whenEmpty = whenEmpty;
   }
 
@@ -97,7 +109,7 @@ final class CallQueue {
     }
     sending = true;
     try {
-      while (!unsent.isEmpty() && unsent.first().cancelBackoff == null) {
+      while (!unsent.isEmpty() && unsent.first().cancelBackoff == null && !gate.holds(resume)) {
         Call next = unsent.first();
         if (inFlight >= window || next.awaitsPredecessor()) {
           startStallTimer(next);

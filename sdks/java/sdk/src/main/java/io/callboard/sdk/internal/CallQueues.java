@@ -17,12 +17,12 @@ final class CallQueues {
     this.scheduler = scheduler;
   }
 
-  /** Appends a call to its actor's queue. Throws CallException with the reason TOO_MANY_CALLS if the queue is full. */
-  CallQueue.Call add(ActorId actor, String requestId, Consumer<String> send) {
-    // Fill in a missing actor key. The actor of a named type can be addressed with or without its key, and both forms
-    // must share one queue.
-    ActorId full = actor.getKey().isEmpty() ? actor.toBuilder().setKey(actor.getType()).build() : actor;
-    CallQueue queue = queues.computeIfAbsent(full, key -> new CallQueue(scheduler, () -> queues.remove(key)));
+  /**
+   * Appends a call to the queue of an actor with a canonical id. Throws CallException with the reason TOO_MANY_CALLS if
+   * the queue is full.
+   */
+  CallQueue.Call add(ActorId actor, String requestId, CallQueue.Gate gate, Consumer<String> send) {
+    CallQueue queue = queues.computeIfAbsent(actor, key -> new CallQueue(scheduler, gate, () -> queues.remove(key)));
     if (queue.isFull()) {
       String message =
           "this client has " + CallQueue.CALLS_MAX + " unanswered calls to " + Wire.actorId(actor)

@@ -10,6 +10,7 @@ import io.callboard.gateway.v1.StreamActionResponse;
 import io.callboard.gateway.v1.SubscribeRequest;
 import io.callboard.gateway.v1.SubscribeResponse;
 import io.callboard.sdk.CallException;
+import io.callboard.type.v1.ActorId;
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
@@ -27,18 +28,16 @@ import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
- * The untyped implementation of a client. It starts calls in order and sends them to the current node, over a stream or
- * as unary requests.
+ * The untyped implementation of a client. It starts calls in order and sends them over the stream that the router
+ * chooses, or as unary requests to the current node.
  */
 public final class ClientCore {
-  /** The connection to one node. */
-  private record Connection(NodeChannel link, StreamTransport stream) {}
-
   private final IoLoop loop = new IoLoop("callboard-client");
   private final CallQueues queues = new CallQueues(loop::later);
   private final boolean streaming;
   /** On the event loop only. */
-  private final NodeSelector<Connection> nodes;
+  private final NodeSelector<NodeChannel> nodes;
+  private final CallRouter router;
   private final ArrayDeque<RetryingCall<?>> starting = new ArrayDeque<>();
   /** On the event loop only. */
   private final Set<RetryingCall<?>> active = new LinkedHashSet<>();
@@ -52,19 +51,15 @@ public final class ClientCore {
    * Creates a client that connects on the first call.
    *
    * @param access the connection settings
-   * @param streaming true to send all calls over one stream
+   * @param streaming true to send calls over shared streams
+   * @param routing true to open streams to the nodes that own the actors
    */
-  public ClientCore(ConnectionSettings access, boolean streaming) {
+  public ClientCore(ConnectionSettings access, boolean streaming, boolean routing) {
     this.streaming = streaming;
     List<String> addresses = access.addresses();
     boolean failover = addresses.size() > 1;
-    nodes =
-        new NodeSelector<>(
-            addresses,
-            address -> {
-              NodeChannel link = new NodeChannel(loop, access, address, failover);
-              return new Connection(link, new StreamTransport(link));
-            });
+    nodes = new NodeSelector<>(addresses, address -> new NodeChannel(loop, access, address, failover));
+    router = new CallRouter(nodes, new DirectStreams(loop, access), routing);
   }
 
   /**
@@ -79,16 +74,18 @@ public final class ClientCore {
   public CompletableFuture<InvokeResponse> invoke(
       InvokeRequest request, String name, long timeoutMs, boolean retry) {
     long ageMs = ageMs(request.getCreatedAtMs());
+    ActorId actor = RouteTable.canonical(request.getActor());
+    CallRouter.Call routed = router.newCall(actor);
     RetryingCall.OrderedSender<InvokeResponse> sender =
         (remainingMs, after, done) -> {
           InvokeRequest attempt = attempt(request, remainingMs).setAfterRequestId(after).build();
           return streaming
-              ? overStream(attempt, done)
+              ? routed.send(attempt, done)
               : unary(GatewayServiceMethods.INVOKE, attempt, remainingMs, done);
         };
     boolean delayed = request.getDelayMs() != 0 || request.getDueAtMs() != 0;
-    RetryingCall.Ordering ordering = delayed ? null : send -> queues.add(request.getActor(), request.getRequestId(), send);
-    return start(new RetryingCall<>(loop, name, timeoutMs, ageMs, retry, sender, ordering));
+    RetryingCall.Ordering ordering = delayed ? null : send -> queues.add(actor, request.getRequestId(), routed, send);
+    return start(new RetryingCall<>(loop, name, timeoutMs, ageMs, retry, sender, ordering, routed));
   }
 
   /**
@@ -145,7 +142,7 @@ public final class ClientCore {
 
   private <Q, P> Runnable open(
       StreamingCall<P> stream, MethodDescriptor<Q, P> method, Q request, CallOptions options, BiConsumer<Void, CallException> done) {
-    NodeChannel link = nodes.connection().link();
+    NodeChannel link = nodes.connection();
     link.reconnectNow();
     ClientCall<Q, P> call = link.channel().newCall(method, options);
     stream.start(call, withFailover(done));
@@ -234,7 +231,8 @@ public final class ClientCore {
           List.copyOf(active).forEach(RetryingCall::close);
           List.copyOf(subscriptions).forEach(ChannelStream::close);
           streams.forEach(StreamingCall::close);
-          nodes.each(connection -> connection.link().close());
+          router.close();
+          nodes.each(NodeChannel::close);
           loop.close();
         });
   }
@@ -280,15 +278,10 @@ public final class ClientCore {
     };
   }
 
-  private Runnable overStream(InvokeRequest request, BiConsumer<InvokeResponse, CallException> done) {
-    BiConsumer<InvokeResponse, CallException> callback = withFailover(done);
-    return nodes.connection().stream().send(request, callback);
-  }
-
   private <Q, P> Runnable unary(
       MethodDescriptor<Q, P> method, Q request, long remainingMs, BiConsumer<P, CallException> whenDone) {
     BiConsumer<P, CallException> done = withFailover(whenDone);
-    NodeChannel link = nodes.connection().link();
+    NodeChannel link = nodes.connection();
     link.reconnectNow();
     ClientCall<Q, P> call = link.channel().newCall(method, deadlineOptions(remainingMs));
     call.start(
@@ -352,7 +345,7 @@ public final class ClientCore {
   private ChannelStream.Opened openStream(
       SubscribeRequest request, Consumer<SubscribeResponse> received, Consumer<CallException> ended) {
     String address = nodes.address();
-    NodeChannel link = nodes.connection().link();
+    NodeChannel link = nodes.connection();
     link.reconnectNow();
     ClientCall<SubscribeRequest, SubscribeResponse> call =
         link.channel().newCall(GatewayServiceMethods.SUBSCRIBE, CallOptions.DEFAULT);

@@ -1,5 +1,6 @@
 package io.callboard.sdk.internal;
 
+import java.util.Locale;
 import java.util.function.UnaryOperator;
 import java.util.regex.Pattern;
 
@@ -35,6 +36,26 @@ public final class Environment {
       value = trim(value.substring(1, value.length() - 1));
     }
     return value.isEmpty() ? null : value;
+  }
+
+  /**
+   * Returns whether a client routes its calls.
+   *
+   * @param option the program's choice, or null to read CALLBOARD_ROUTING
+   * @param environment looks up a variable by name
+   * @return true unless routing is turned off
+   * @throws IllegalArgumentException if the variable is invalid
+   */
+  public static boolean routing(Boolean option, UnaryOperator<String> environment) {
+    if (option != null) {
+      return option;
+    }
+    String value = variable("CALLBOARD_ROUTING", environment);
+    return switch (value == null ? "on" : value.toLowerCase(Locale.ROOT)) {
+      case "on", "true", "1", "yes" -> true;
+      case "off", "false", "0", "no" -> false;
+      default -> throw new IllegalArgumentException("CALLBOARD_ROUTING must be on or off, not \"" + value + "\"");
+    };
   }
 
   private static String trim(String text) {

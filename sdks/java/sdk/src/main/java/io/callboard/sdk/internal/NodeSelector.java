@@ -65,9 +65,13 @@ public final class NodeSelector<T> {
    */
   public void failed(String address, CallException error) {
     // Many calls fail together when a node goes down. Only the first failure causes a failover.
-    if (address.equals(address()) && !error.fromActor() && FAILOVER_REASONS.contains(error.reason())) {
+    if (address.equals(address()) && causesFailover(error)) {
       current = (current + 1) % addresses.size();
     }
+  }
+
+  static boolean causesFailover(CallException error) {
+    return !error.fromActor() && FAILOVER_REASONS.contains(error.reason());
   }
 
   /**

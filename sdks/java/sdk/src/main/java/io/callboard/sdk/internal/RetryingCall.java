@@ -76,6 +76,7 @@ final class RetryingCall<R> {
   private final OrderedSender<R> sender;
   /** Adds the call to its actor's queue. Null if the order of the call does not matter. */
   private final Ordering ordering;
+  private final CallQueue.Gate gate;
   private final String name;
   private final boolean retry;
   private final long deadlineNanos;
@@ -95,15 +96,25 @@ final class RetryingCall<R> {
   private CallQueue.Call queued;
   private boolean inFlight;
   private boolean started;
+  /** True once an attempt has ended with an unknown outcome. */
+  private boolean mayHaveRun;
 
   RetryingCall(IoLoop loop, String name, long timeoutMs, long ageMs, boolean retry, Sender<R> sender) {
-    this(loop, name, timeoutMs, ageMs, retry, (remainingMs, after, done) -> sender.send(remainingMs, done), null);
+    this(loop, name, timeoutMs, ageMs, retry, (leftMs, after, done) -> sender.send(leftMs, done), null, CallQueue.Gate.OPEN);
   }
 
   RetryingCall(
-      IoLoop loop, String name, long timeoutMs, long ageMs, boolean retry, OrderedSender<R> sender, Ordering ordering) {
+      IoLoop loop,
+      String name,
+      long timeoutMs,
+      long ageMs,
+      boolean retry,
+      OrderedSender<R> sender,
+      Ordering ordering,
+      CallQueue.Gate gate) {
     this.loop = loop;
     this.ordering = ordering;
+    this.gate = gate;
     this.name = name;
     this.sender = sender;
     this.retry = retry;
@@ -128,7 +139,7 @@ final class RetryingCall<R> {
     onFinished = over;
     cancelTimer = loop.later(this::expire, Math.max(1, remainingMs()) + GRACE_MS);
     if (ordering == null) {
-      attempt("");
+      attemptUnordered();
       return;
     }
     try {
@@ -148,6 +159,20 @@ final class RetryingCall<R> {
       expire();
     } else {
       attempt(after);
+    }
+  }
+
+  private void attemptUnordered() {
+    if (!future.isDone() && !gate.holds(this::resumeUnordered)) {
+      attempt("");
+    }
+  }
+
+  private void resumeUnordered() {
+    if (remainingMs() <= 0) {
+      expire();
+    } else {
+      attemptUnordered();
     }
   }
 
@@ -188,6 +213,7 @@ final class RetryingCall<R> {
   private void failed(CallException error) {
     failures++;
     lastFailure = error;
+    mayHaveRun |= error.retry() == RetryAdvice.SAME_ID;
     long advisedMs = error.retryAfter().toMillis();
     boolean refused = error.code() != ErrorCode.UNAVAILABLE || error.fromActor();
     long delayMs = Math.max(IoLoop.backoffMs(failures, refused), advisedMs);
@@ -196,22 +222,38 @@ final class RetryingCall<R> {
             || System.nanoTime() + delayMs * 1_000_000 > horizonNanos;
     if (!retry || error.retry() == RetryAdvice.NEVER || tooLate) {
       finish();
-      future.completeExceptionally(error);
+      future.completeExceptionally(withEarlierAttempts(error));
     } else if (delayMs < remainingMs()) {
       retryAfter(delayMs);
     } else if (!error.reason().equals("CONNECTION_LOST")) {
       // There is no time for another attempt, so report the node's error, which is more specific than a timeout.
       finish();
-      future.completeExceptionally(error);
+      future.completeExceptionally(withEarlierAttempts(error));
     } else {
       // The call will time out before the next attempt is due. Let the timeout timer fail it.
       leaveQueue(false);
     }
   }
 
+  /**
+   * Corrects a refusal, which describes only the last attempt. An action's own error needs no correction, because the
+   * actor has checked the request id.
+   */
+  private CallException withEarlierAttempts(CallException last) {
+    if (!mayHaveRun || last.fromActor() || last.retry() == RetryAdvice.SAME_ID) {
+      return last;
+    }
+    String message =
+        "an earlier attempt may have run, so a retry needs the same request id; the last attempt failed: "
+            + last.getMessage();
+    RetryAdvice advice = last.retry() == RetryAdvice.SAFE ? RetryAdvice.SAME_ID : last.retry();
+    return new CallException(last.code(), last.reason(), message, advice, last.retryAfter(), last.metadata(), last.details())
+        .initReplyMetadata(last.replyMetadata());
+  }
+
   private void retryAfter(long delayMs) {
     if (queued == null) {
-      cancelRetry = loop.later(() -> attempt(""), delayMs);
+      cancelRetry = loop.later(this::attemptUnordered, delayMs);
     } else {
       queued.refused(delayMs);
     }
@@ -234,8 +276,7 @@ final class RetryingCall<R> {
         + lastFailure.getMessage();
     String message =
         attempt == 0
-            ? name + " timed out while waiting for earlier calls to the same actor,"
-                + " which are being retried; it was not sent"
+            ? name + " timed out while waiting for earlier calls to the same actor; it was not sent"
             : name + " timed out and may have run; a retry with the same request id is safe" + last;
     future.completeExceptionally(
         new CallException(ErrorCode.DEADLINE_EXCEEDED, "DEADLINE_EXCEEDED", message, RetryAdvice.SAME_ID));

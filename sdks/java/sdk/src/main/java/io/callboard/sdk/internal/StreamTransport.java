@@ -29,17 +29,31 @@ final class StreamTransport {
 
   private record Pending(BiConsumer<InvokeResponse, CallException> done) {}
 
+  /** Sees the events of a stream before its calls do. */
+  interface Observer {
+    void received(InvokeStreamResponse message);
+
+    /** Returns the error for the calls in flight. */
+    CallException ended(CallException cause);
+  }
+
   private final NodeChannel link;
+  private final boolean wantsRoutes;
+  private final Observer observer;
   private final IoLoop loop;
   private final Map<Long, Pending> pending = new HashMap<>();
   private final ArrayDeque<StreamCall> calls = new ArrayDeque<>();
   private final ArrayDeque<Long> cancels = new ArrayDeque<>();
   private ClientCall<InvokeStreamRequest, InvokeStreamResponse> stream;
   private boolean flushScheduled;
+  private boolean firstMessage;
+  private boolean wantsIdentity;
   private long lastStreamId;
 
-  StreamTransport(NodeChannel link) {
+  StreamTransport(NodeChannel link, boolean wantsRoutes, Observer observer) {
     this.link = link;
+    this.wantsRoutes = wantsRoutes;
+    this.observer = observer;
     this.loop = link.loop();
   }
 
@@ -57,6 +71,17 @@ final class StreamTransport {
     };
   }
 
+  /** Asks the node for its identity in the next message. */
+  void requestIdentity() {
+    wantsIdentity = true;
+    schedule();
+  }
+
+  /** Returns true if no call is in flight. */
+  boolean isIdle() {
+    return pending.isEmpty();
+  }
+
   private void schedule() {
     if (!flushScheduled) {
       flushScheduled = true;
@@ -66,24 +91,24 @@ final class StreamTransport {
 
   private void flush() {
     flushScheduled = false;
-    if (calls.isEmpty() && cancels.isEmpty()) {
-      return;
-    }
     if (stream == null) {
-      if (calls.isEmpty()) {
+      if (calls.isEmpty() && !wantsIdentity) {
         cancels.clear();
         return;
       }
       open();
     }
     // If open() fails synchronously, it fails the queued calls and leaves the stream null.
-    while (stream != null && stream.isReady() && !(calls.isEmpty() && cancels.isEmpty())) {
+    while (stream != null && stream.isReady() && (wantsIdentity || !calls.isEmpty() || !cancels.isEmpty())) {
       stream.sendMessage(take());
     }
   }
 
   private InvokeStreamRequest take() {
     InvokeStreamRequest.Builder message = InvokeStreamRequest.newBuilder();
+    message.setWantRoutes(wantsRoutes && firstMessage).setWantIdentity(wantsIdentity);
+    firstMessage = false;
+    wantsIdentity = false;
     int bytes = 0;
     while (!calls.isEmpty()) {
       int size = calls.peek().getSerializedSize() + 6;
@@ -103,6 +128,7 @@ final class StreamTransport {
     ClientCall<InvokeStreamRequest, InvokeStreamResponse> opened =
         link.channel().newCall(GatewayServiceMethods.INVOKE_STREAM, CallOptions.DEFAULT);
     stream = opened;
+    firstMessage = true;
     Listener listener = new Listener(opened);
     opened.start(listener, new Metadata());
     opened.request(MESSAGES_AHEAD);
@@ -111,10 +137,15 @@ final class StreamTransport {
   }
 
   private void closed(ClientCall<?, ?> which, CallException cause) {
-    if (which != stream) {
-      return;
+    if (which == stream) {
+      abandon(observer.ended(cause));
     }
+  }
+
+  /** Fails the calls in flight, and ignores the rest of the stream. */
+  void abandon(CallException cause) {
     stream = null;
+    wantsIdentity = false;
     calls.clear();
     cancels.clear();
     List<Pending> lost = new ArrayList<>(pending.values());
@@ -147,6 +178,10 @@ final class StreamTransport {
     public void onMessage(InvokeStreamResponse message) {
       loop.onLoop(
           () -> {
+            if (mine != stream) {
+              return;
+            }
+            observer.received(message);
             for (StreamReply reply : message.getRepliesList()) {
               Pending call = pending.remove(reply.getStreamId());
               if (call != null && reply.hasError()) {

@@ -50,7 +50,7 @@ class CallQueueTest {
   private void start(String... ids) {
     for (String id : ids) {
       int index = calls.size();
-      calls.add(queues.add(ACTOR, id, after -> attempts.add(new Attempt(index, id, after))));
+      calls.add(queues.add(ACTOR, id, CallQueue.Gate.OPEN, after -> attempts.add(new Attempt(index, id, after))));
       calls.get(index).start();
     }
   }
