@@ -1,7 +1,7 @@
-//! Tracks whether the store has failed or is closing.
+//! Tracks whether the store has failed, is stalled or is closing.
 
 use std::sync::{
-    OnceLock,
+    Mutex, MutexGuard, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -43,6 +43,7 @@ fn rejected(request: &'static str, why: &str) {
 pub(crate) struct Health {
     failed: OnceLock<String>,
     closing: AtomicBool,
+    stall_cause: Mutex<Option<String>>,
 }
 
 impl Health {
@@ -55,6 +56,11 @@ impl Health {
             Error::Rejected(why) => rejected("write", why),
             _ => {}
         }
+    }
+
+    /// Returns the latest failure of a lookup of a commit's status that is still being retried.
+    pub(crate) fn stall_cause(&self) -> MutexGuard<'_, Option<String>> {
+        self.stall_cause.lock().expect("the lock is not poisoned")
     }
 
     /// Marks the store as closing.

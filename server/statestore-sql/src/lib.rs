@@ -11,9 +11,9 @@
 //! `postgres/` and `mysql/`.
 //!
 //! # Statements of a commit
-//! Actor rows and accepted calls always use the same few statements (`commit.rs` in either backend). Side effects, past
-//! states, completed deliveries and broadcast steps use separate statements (`workflow.rs`), which run only if the
-//! batch has such items. All databases share the code that decodes rows (`columns.rs`).
+//! `plan.rs` lists the rows that a batch writes. PostgreSQL normally writes them all in one statement
+//! (`postgres/single_statement.rs`). Otherwise, a transaction runs separate statements for each kind of row that the
+//! batch has. All databases share the code that decodes rows (`columns.rs`).
 //!
 //! # Commit safety
 //! * Commits are checked against fence rows (`fences.rs`). With SQLite, a single process writes: it holds the data
@@ -196,6 +196,10 @@ impl StateStore for SqlStore {
 
     fn write_partition(&self, shard: &ShardId) -> usize {
         shared::write_partition_of(shard, self.write_partitions)
+    }
+
+    fn stall_cause(&self) -> Option<String> {
+        self.health.stall_cause().clone()
     }
 
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error> {

@@ -3,7 +3,9 @@
 mod classify;
 mod session;
 mod settings;
+mod single_statement;
 mod sql;
+mod warnings;
 
 use async_trait::async_trait;
 use callboard_statestore::Error;

@@ -1,11 +1,11 @@
 //! The backend for nodes that share a database server. This module holds the code that is common to all such databases.
 //!
 //! # Structure
-//! Each write partition has a writer with its own connection (`partition_writer.rs`). `dispatch.rs` assigns requests to
-//! the writers, so that each shard's requests run in arrival order. Readers (`reader.rs`) have separate connections.
+//! Each writer has its own connection (`writer.rs`). `dispatch.rs` assigns requests to the writers, so that each shard's
+//! requests run in arrival order. Readers (`reader.rs`) have separate connections.
 //!
 //! A lost connection (`reconnect.rs`) is reopened when it is next needed, to whichever host accepts writes at that time
-//! (`server.rs`). If the connection was lost after COMMIT was sent, the commit's status is looked up
+//! (`server.rs`). If the connection was lost after a commit was sent, its status is looked up
 //! (`commit_status.rs`).
 //!
 //! Each kind of database provides a [`Dialect`]. It configures sessions, classifies errors, and supplies the statements
@@ -13,7 +13,7 @@
 //!
 //! Locks are always taken in the same order: fence rows by key, actor rows by key, then the spill table's row. Once a
 //! transaction has locked its fence rows, it either sees all writes of the shard's earlier owners, or fails with a
-//! conflict and is retried as a whole.
+//! conflict and is retried as a whole. A single-statement commit locks the spill table's row earlier, but never waits for it.
 
 pub(crate) mod address;
 mod commit;
@@ -21,9 +21,9 @@ mod commit_status;
 pub(crate) mod dialect;
 mod dispatch;
 mod expire;
+pub(crate) mod fence_versions;
 mod fences;
 mod options;
-mod partition_writer;
 mod reader;
 mod reconnect;
 pub(crate) mod rows;
@@ -32,6 +32,8 @@ mod server;
 mod socket;
 pub(crate) mod sql;
 mod thread;
+mod writer;
+pub(crate) mod writes;
 
 pub(crate) use dialect::Dialect;
 pub(crate) use dispatch::write_partition_of;

@@ -7,6 +7,7 @@ mod server;
 
 use std::time::Duration;
 
+use callboard_types::Millis;
 use futures::future::join_all;
 
 use self::server::Server;
@@ -213,13 +214,14 @@ impl Database {
         self.servers[0].stop().await
     }
 
-    /// Returns the number of transactions that the process at `party` has open on the responding servers.
-    pub async fn transactions_of(&self, party: Port) -> u64 {
+    /// Returns the number of transactions that the paused process at `party` has open on the responding servers. A
+    /// single-statement commit ends without the process, so it counts if it ended after `paused_at`.
+    pub async fn transactions_of(&self, party: Port, Millis(paused_at): Millis) -> u64 {
         let address = net::address(party);
         let question = if self.engine.is_postgres() {
             format!(
-                "SELECT count(*) FROM pg_stat_activity WHERE xact_start IS NOT NULL \
-                 AND client_addr = '{address}'"
+                "SELECT count(*) FROM pg_stat_activity WHERE client_addr = '{address}' AND (xact_start IS NOT NULL \
+                 OR query LIKE 'WITH guard %' AND state_change >= to_timestamp({paused_at} / 1000.0))"
             )
         } else {
             // Sleep first, because InnoDB refreshes `innodb_trx` only if the table has not been read for 0.1 s.

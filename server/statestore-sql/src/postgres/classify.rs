@@ -3,7 +3,7 @@
 use callboard_statestore::Error;
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 
-use crate::shared::dialect::{ConnectError, Failure};
+use crate::shared::dialect::{CommitError, ConnectError, Failure};
 
 fn server_error(error: &sqlx::Error) -> Option<&PgDatabaseError> {
     error.as_database_error()?.try_downcast_ref()
@@ -14,6 +14,24 @@ pub(super) fn statement_error(error: &sqlx::Error) -> Failure {
     match server_error(error) {
         Some(answer) => classify_code(answer.code(), answer.severity(), answer.message()),
         None => Failure::from_driver_error(error),
+    }
+}
+
+/// Classifies an error that arrived instead of the result row of a single-statement commit.
+///
+/// The server queues that row before it commits, so its own errors prove a rollback. A pooler's errors prove nothing,
+/// because it may have lost the server's response. Only the codes of known server errors are therefore trusted.
+pub(super) fn error_before_result(error: &sqlx::Error) -> CommitError {
+    // Invalid data, a constraint, a read-only server, conflicts, the schema or a privilege, disk and memory, a size limit,
+    // timeouts, and a terminated session.
+    const ROLLED_BACK: [&str; 13] = [
+        "22", "23", "25006", "40001", "40P01", "42", "53100", "53200", "54", "55P03", "57014",
+        "57P01", "57P05",
+    ];
+    let code = server_error(error).map_or("", PgDatabaseError::code);
+    match ROLLED_BACK.iter().any(|known| code.starts_with(known)) {
+        true => CommitError::RolledBack(statement_error(error)),
+        false => CommitError::Unknown(statement_error(error)),
     }
 }
 

@@ -1,18 +1,29 @@
 //! Statements and transactions on one connection to PostgreSQL.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use async_trait::async_trait;
 use callboard_statestore::{ActorCommit, Error};
-use callboard_types::Revision;
-use sqlx::{AssertSqlSafe, Connection, PgConnection};
+use callboard_types::{Revision, ShardId};
+use futures::TryStreamExt as _;
+use sqlx::{
+    AssertSqlSafe, Connection, PgConnection, Postgres, SqlSafeStr, postgres::PgArguments,
+    query::Query,
+};
 
-use super::{NO_TIME_LIMITS_IN_TRANSACTION, classify, sql};
+use super::{
+    NO_TIME_LIMITS_IN_TRANSACTION, classify,
+    single_statement::{self, Shape},
+    sql,
+    warnings::Warnings,
+};
 use crate::{
     columns::Columns,
     counter::signed,
+    plan::CommitPlan,
     shared::{
         dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session, Timeline},
+        fence_versions::FenceVersion,
         rows::{self, Parameters, Row, Value},
         sql::Statement,
     },
@@ -40,6 +51,10 @@ fn begin_for_migration() -> String {
 /// The lock id is arbitrary, but must be the same in every release.
 const ADVISORY_LOCK: &str = "SELECT pg_advisory_xact_lock(4848104927104811)";
 
+/// The maximum number of single-statement commits that a connection keeps prepared. Their plans are much larger than those
+/// of other statements, and each spill table needs its own.
+const SHAPES_MAX: usize = 64;
+
 #[derive(Debug)]
 pub(super) struct PgSession {
     pub(super) connection: PgConnection,
@@ -50,6 +65,9 @@ pub(super) struct PgSession {
     pub(super) pooled: bool,
     pub(super) serializable: bool,
     pub(super) in_transaction: bool,
+    /// The texts of the prepared single-statement commits.
+    pub(super) shapes: Vec<(Shape, Arc<str>)>,
+    pub(super) warnings: Warnings,
 }
 
 /// Runs trusted SQL without parameters and without preparing it.
@@ -62,24 +80,45 @@ pub(super) async fn script(connection: &mut PgConnection, text: &str) -> Result<
         .collect())
 }
 
+fn bind(text: impl SqlSafeStr, values: &[Value<'_>]) -> Query<'static, Postgres, PgArguments> {
+    let mut query = sqlx::query(text);
+    for value in values {
+        query = match value {
+            Value::Number(one) => query.bind(one),
+            Value::Text(one) => query.bind(one),
+            Value::Numbers(column) => query.bind(column),
+            Value::Texts(column) => query.bind(column),
+            Value::Blobs(column) => query.bind(column),
+            Value::NullableBlobs(column) => query.bind(column),
+        };
+    }
+    query
+}
+
 impl PgSession {
+    /// Returns the text of a single-statement commit.
+    async fn text_of(&mut self, shape: Shape) -> Result<Arc<str>, Failure> {
+        if let Some((_, text)) = self.shapes.iter().find(|(known, _)| *known == shape) {
+            return Ok(Arc::clone(text));
+        }
+        if self.shapes.len() >= SHAPES_MAX {
+            // The driver cannot close individual statements.
+            let cleared = self.connection.clear_cached_statements().await;
+            cleared.map_err(|error| classify::statement_error(&error))?;
+            self.shapes.clear();
+        }
+        let text: Arc<str> = shape.text().into();
+        self.shapes.push((shape, Arc::clone(&text)));
+        Ok(text)
+    }
+
     async fn query(
         &mut self,
         text: Cow<'static, str>,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
         // Only spill table numbers are formatted into the text. All values are bound as parameters.
-        let mut query = sqlx::query(AssertSqlSafe(text));
-        for value in &parameters.0 {
-            query = match value {
-                Value::Number(one) => query.bind(one),
-                Value::Text(one) => query.bind(one),
-                Value::Numbers(column) => query.bind(column),
-                Value::Texts(column) => query.bind(column),
-                Value::Blobs(column) => query.bind(column),
-                Value::NullableBlobs(column) => query.bind(column),
-            };
-        }
+        let query = bind(AssertSqlSafe(text), &parameters.0);
         let rows = query.fetch_all(&mut self.connection).await;
         Ok(rows
             .map_err(|error| classify::statement_error(&error))?
@@ -133,13 +172,42 @@ impl Session for PgSession {
 
     async fn commit(&mut self) -> Result<(), CommitError> {
         self.in_transaction = false;
-        script(&mut self.connection, COMMIT).await.map(drop).map_err(|failure| match failure {
+        let answer = self.warnings.capture(script(&mut self.connection, COMMIT)).await;
+        answer.map_err(|failure| match failure {
             // The server responded with an error, which it never does for a commit that was applied.
             Failure::Conflict(_) | Failure::Server(Error::Unavailable(_)) => {
                 CommitError::RolledBack(failure)
             }
             Failure::Server(_) | Failure::Lost(_) => CommitError::Unknown(failure),
-        })
+        })?;
+        self.warnings.check_commit()
+    }
+
+    /// Behind a pooler in transaction mode, settings and prepared statements last only for an explicit transaction. The
+    /// databases that need SERIALIZABLE have no `xmin`.
+    fn has_single_statement_commit(&self) -> bool {
+        !self.pooled && !self.serializable
+    }
+
+    async fn commit_single_statement(
+        &mut self,
+        fences: &[(ShardId, FenceVersion)],
+        plan: &CommitPlan<'_>,
+    ) -> Result<bool, CommitError> {
+        if !self.has_single_statement_commit() {
+            return Ok(false);
+        }
+        let (shape, values) = single_statement::build(fences, plan);
+        let text = self.text_of(shape).await.map_err(CommitError::RolledBack)?;
+        let mut rows = bind(AssertSqlSafe(text), &values).fetch(&mut self.connection);
+        let result = rows.try_next().await.and_then(|row| row.ok_or(sqlx::Error::RowNotFound));
+        let result = Row::Postgres(result.map_err(|error| classify::error_before_result(&error))?);
+        // The server commits after the result row, when the statement timeout no longer applies. Only the end of the
+        // response confirms the commit.
+        let end = self.warnings.capture(rows.try_collect::<Vec<_>>()).await;
+        end.map_err(|error| CommitError::Unknown(classify::statement_error(&error)))?;
+        self.warnings.check_commit()?;
+        Ok(result.number(0).map_err(|error| CommitError::Unknown(error.into()))? == 1)
     }
 
     async fn roll_back(&mut self) -> Result<(), Failure> {

@@ -6,6 +6,7 @@ use sqlx::{ConnectOptions as _, Connection, PgConnection, postgres::PgConnectOpt
 use super::{
     classify,
     session::{PgSession, script},
+    warnings::Warnings,
 };
 use crate::shared::dialect::{ConnectError, OR_STORAGE_SYNCS, ServerSettings, Target, Timeline};
 
@@ -63,6 +64,8 @@ pub(super) async fn open(
         }
         settings.extend(PLANNER);
         settings.push(("tcp_user_timeout", &limit));
+        // A higher level would hide the warning that a commit was not replicated.
+        settings.push(("client_min_messages", "warning"));
         primary =
             key_hash(ServerSettings::new(&script(&mut connection, STARTED).await?).get("started"));
         timeline = read_timeline(&mut connection).await;
@@ -92,6 +95,8 @@ pub(super) async fn open(
         pooled,
         serializable,
         in_transaction: false,
+        shapes: Vec::new(),
+        warnings: Warnings::new(),
     })
 }
 

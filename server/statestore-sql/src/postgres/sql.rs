@@ -1,5 +1,7 @@
 //! The SQL statements for PostgreSQL. Each column is passed as an array and expanded with `unnest`, so a statement has
 //! the same text for any number of rows, and is prepared once per connection.
+//!
+//! `single_statement.rs` embeds the statements of a commit. Each of them must have all its parameters in one `unnest` call.
 
 use std::borrow::Cow;
 
@@ -15,6 +17,7 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
         Statement::FencesShared | Statement::FencesExclusive if serializable => FENCES_WRITTEN,
         Statement::DeleteInbox if serializable => DELETE_INBOX_BY_KEY,
         Statement::DeleteOutbox if serializable => DELETE_OUTBOX_BY_KEY,
+        Statement::AdvanceBroadcast if serializable => ADVANCE_BROADCAST_BY_KEY,
         Statement::FinishBroadcast if serializable => FINISH_BROADCAST_BY_KEY,
         Statement::FencesShared => FENCES_SHARED,
         Statement::FencesExclusive => FENCES_EXCLUSIVE,
@@ -34,12 +37,14 @@ pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str
         Statement::DeadLettersOfType => DEAD_LETTERS_OF_TYPE,
         Statement::RecordBroadcast => RECORD_BROADCAST,
         Statement::AdvanceBroadcast => ADVANCE_BROADCAST,
-        Statement::FinishBroadcast => FINISH_BROADCAST,
+        Statement::FinishBroadcast => {
+            return format!("WITH gone AS ({DELETE_BROADCAST}) {INSERT_BROADCAST_DONE}").into();
+        }
         Statement::Broadcasts => BROADCASTS,
         Statement::ExpireBroadcastIds => EXPIRE_BROADCAST_IDS,
         Statement::InsertHistory => INSERT_HISTORY,
-        Statement::PruneHistoryByRevision => PRUNE_HISTORY_BY_REVISION,
-        Statement::PruneHistoryByTime => PRUNE_HISTORY_BY_TIME,
+        Statement::PruneHistoryByRevision => return prune_history("revision", serializable).into(),
+        Statement::PruneHistoryByTime => return prune_history("settled_at", serializable).into(),
         Statement::SlotsShared => SLOTS_SHARED,
         Statement::SlotsExtend => SLOTS_EXTEND,
         Statement::ClusterRecord => CLUSTER_RECORD,
@@ -71,14 +76,16 @@ excluded.spilled_until, outcomes = excluded.outcomes, tags = excluded.tags, cont
 type_url = excluded.type_url, state = excluded.state WHERE a.revision = 0 RETURNING system, type, key";
 
 const FENCES_SHARED: &str = "\
-SELECT w.n, f.epoch, f.node, f.low_water FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, \
-n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR SHARE \
-OF f";
+SELECT w.n, f.epoch, f.node, f.low_water, f.xmin::text::int8 FROM unnest($1::text[], $2::text[], $3::int8[]) WITH \
+ORDINALITY AS w(s, t, h, n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, \
+f.type, f.shard FOR SHARE OF f";
 
+/// Locks the rows before it rewrites them, because UPDATE alone would lock them in no particular order.
 const FENCES_EXCLUSIVE: &str = "\
-SELECT w.n, f.epoch, f.node, f.low_water FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, \
-n) JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR UPDATE \
-OF f";
+WITH locked AS MATERIALIZED (SELECT w.* FROM unnest($1::text[], $2::text[], $3::int8[]) WITH ORDINALITY AS w(s, t, h, n) \
+JOIN shard_fence f ON f.system = w.s AND f.type = w.t AND f.shard = w.h ORDER BY f.system, f.type, f.shard FOR UPDATE OF \
+f) UPDATE shard_fence AS f SET epoch = f.epoch FROM locked AS w WHERE f.system = w.s AND f.type = w.t AND f.shard = w.h \
+RETURNING w.n, f.epoch, f.node, f.low_water, f.xmin::text::int8";
 
 /// Locks fence rows by updating them. This is needed at the SERIALIZABLE isolation level: a transaction that waited for
 /// a plain lock would continue with its old snapshot, and miss the lock holder's writes. An update causes a
@@ -165,21 +172,30 @@ SELECT id, system, type, key, died_at, letter FROM (SELECT *, sum(octet_length(l
 octet_length(letter) AS before FROM (SELECT id, system, type, key, died_at, letter FROM dead_letter WHERE system = $1 \
 AND id > $2 AND type = $5 ORDER BY id LIMIT $3) AS r) AS p WHERE before < $4 ORDER BY id";
 
+/// Here and below, `OFFSET 0` keeps the planner from turning a subquery into a join. See [`DELETE_INBOX`] for the reason.
 const RECORD_BROADCAST: &str = "\
 INSERT INTO broadcast (system, type, shard, id, sequence, came_at, cursor, item) SELECT s, t, h, i, q, c, '', m FROM \
 unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::int8[], $6::int8[], $7::bytea[]) AS w(s, t, h, i, q, c, m) \
-WHERE NOT EXISTS (SELECT 1 FROM broadcast_done d WHERE d.system = w.s AND d.type = w.t AND d.shard = w.h AND d.id = w.i) \
-ON CONFLICT DO NOTHING";
+WHERE NOT EXISTS (SELECT 1 FROM broadcast_done d WHERE d.system = w.s AND d.type = w.t AND d.shard = w.h AND d.id = w.i \
+OFFSET 0) ON CONFLICT DO NOTHING";
 
 const ADVANCE_BROADCAST: &str = "\
 UPDATE broadcast AS b SET cursor = w.c FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::text[]) AS w(s, \
+t, h, i, c), LATERAL (SELECT r.ctid FROM broadcast AS r WHERE r.system = w.s AND r.type = w.t AND r.shard = w.h AND r.id \
+= w.i OFFSET 0) AS r WHERE b.ctid = r.ctid";
+
+const ADVANCE_BROADCAST_BY_KEY: &str = "\
+UPDATE broadcast AS b SET cursor = w.c FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[], $5::text[]) AS w(s, \
 t, h, i, c) WHERE b.system = w.s AND b.type = w.t AND b.shard = w.h AND b.id = w.i";
 
-const FINISH_BROADCAST: &str = "\
-WITH gone AS (DELETE FROM broadcast WHERE ctid = ANY(ARRAY(SELECT (SELECT b.ctid FROM broadcast AS b WHERE b.system = \
-w.s AND b.type = w.t AND b.shard = w.h AND b.id = w.i) FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS \
-w(s, t, h, i))) RETURNING system, type, shard, id, came_at) INSERT INTO broadcast_done (system, type, shard, id, \
-came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
+/// The first half of [`Statement::FinishBroadcast`]. The second half reads its result under the name `gone`.
+pub(super) const DELETE_BROADCAST: &str = "\
+DELETE FROM broadcast WHERE ctid = ANY(ARRAY(SELECT (SELECT b.ctid FROM broadcast AS b WHERE b.system = w.s AND b.type = \
+w.t AND b.shard = w.h AND b.id = w.i) FROM unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS w(s, t, h, i))) \
+RETURNING system, type, shard, id, came_at";
+
+pub(super) const INSERT_BROADCAST_DONE: &str = "\
+INSERT INTO broadcast_done (system, type, shard, id, came_at) SELECT * FROM gone ON CONFLICT DO NOTHING";
 
 const FINISH_BROADCAST_BY_KEY: &str = "\
 WITH gone AS (DELETE FROM broadcast AS r USING unnest($1::text[], $2::text[], $3::int8[], $4::text[]) AS w(s, t, h, q) \
@@ -202,14 +218,6 @@ INSERT INTO history (system, type, key, revision, settled_at, tags, content_type
 unnest($1::text[], $2::text[], $3::text[], $4::int8[], $5::int8[], $6::bytea[], $7::bytea[], $8::bytea[], $9::bytea[]) \
 ON CONFLICT DO NOTHING";
 
-const PRUNE_HISTORY_BY_REVISION: &str = "\
-DELETE FROM history AS p USING unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b) WHERE p.system = \
-w.s AND p.type = w.t AND p.key = w.k AND p.revision < w.b";
-
-const PRUNE_HISTORY_BY_TIME: &str = "\
-DELETE FROM history AS p USING unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b) WHERE p.system = \
-w.s AND p.type = w.t AND p.key = w.k AND p.settled_at < w.b";
-
 const SLOTS_SHARED: &str = "\
 SELECT slot, holds_until FROM spill_slot WHERE slot = ANY($1::int8[]) ORDER BY slot FOR KEY SHARE";
 
@@ -219,6 +227,18 @@ CONFLICT (slot) DO UPDATE SET holds_until = greatest(o.holds_until, excluded.hol
 
 const CLUSTER_RECORD: &str = "\
 INSERT INTO store_meta (name, value) VALUES ('cluster_id', $1) ON CONFLICT (name) DO NOTHING";
+
+fn prune_history(column: &str, serializable: bool) -> String {
+    let rows = "unnest($1::text[], $2::text[], $3::text[], $4::int8[]) AS w(s, t, k, b)";
+    let is_old = format!("p.system = w.s AND p.type = w.t AND p.key = w.k AND p.{column} < w.b");
+    if serializable {
+        return format!("DELETE FROM history AS p USING {rows} WHERE {is_old}");
+    }
+    format!(
+        "DELETE FROM history WHERE ctid = ANY(ARRAY(SELECT p.ctid FROM {rows}, LATERAL (SELECT p.ctid FROM history AS p \
+         WHERE {is_old} OFFSET 0) AS p))"
+    )
+}
 
 fn spill(table: &str) -> String {
     format!(

@@ -1,35 +1,33 @@
 //! Commits a batch in one transaction.
+//!
+//! If the database supports it, the transaction is a single statement that commits all items or none. Otherwise, or if
+//! that statement does not apply, the transaction runs *stepwise*: statement by statement, with a result for each item.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
-use callboard_statestore::{
-    ActorCommit, BroadcastChange, CommitBatch, CommitResult, Error, InboxInsert, OutboxDone,
-    SpillPack,
-};
-use callboard_types::{ActorId, Revision, ShardId, shard::key_hash};
+use callboard_statestore::{ActorCommit, CommitBatch, CommitResult, Error};
+use callboard_types::{ActorId, Revision, ShardId};
 
 use super::{
+    commit_status::Checks,
     dialect::{CommitError, Failure},
     fences::lock,
-    partition_writer::PartitionWriter,
     rows::{Parameters, keys},
     sql::Statement,
+    writer::Writer,
+    writes,
 };
 use crate::{
     columns::Columns,
     counter::{signed, unsigned},
-    ring,
-    workflow::dead_letters,
+    plan::CommitPlan,
 };
 
-mod workflow;
+mod unordered;
 
 /// The maximum number of attempts to write a batch. An attempt fails if a spill table is emptied after its upper bound
 /// was raised, but before the batch writes to it.
 const SPILL_ATTEMPTS: usize = 3;
-
-/// Packs for one spill table, with their actors.
-type Packs<'a> = Vec<(&'a ActorId, &'a SpillPack)>;
 
 /// The result of running a batch's statements, before COMMIT.
 enum Attempt {
@@ -39,15 +37,64 @@ enum Attempt {
     SpillTableEmptied,
 }
 
-impl PartitionWriter {
+impl Writer {
     /// Commits the items that pass the fence and revision checks. Returns a result for every item.
     pub(super) async fn commit(
         &mut self,
         batch: &CommitBatch,
     ) -> Result<Vec<CommitResult>, Failure> {
+        let all = vec![CommitResult::Committed; batch.len()];
+        if batch.is_empty() {
+            return Ok(all);
+        }
+        match self.commit_single_statement(batch, &all).await {
+            Ok(true) => Ok(all),
+            Ok(false) => self.commit_stepwise(batch, &all).await,
+            Err(failure) => {
+                // The retry must run stepwise, in case the single statement is the cause, for example by taking too long.
+                self.link.server.fence_versions().forget(batch);
+                Err(failure)
+            }
+        }
+    }
+
+    /// Tries to commit all items in one round trip. Returns false if nothing was written and the batch must run stepwise.
+    async fn commit_single_statement(
+        &mut self,
+        batch: &CommitBatch,
+        all: &[CommitResult],
+    ) -> Result<bool, Failure> {
+        self.link.ready().await?;
+        if !self.link.has_single_statement_commit() {
+            return Ok(false);
+        }
+        let Some(fences) = self.link.server.fence_versions().of(batch) else { return Ok(false) };
+        let Some(plan) = unordered::rewrite(CommitPlan::new(batch, all, &self.ring)) else {
+            return Ok(false);
+        };
+        self.extend_spill_tables(&plan).await?;
+        match self.link.commit_single_statement(&fences, &plan).await {
+            Ok(is_committed) => Ok(is_committed),
+            // The caller must learn of a busy or full database.
+            Err(CommitError::RolledBack(
+                failure @ (Failure::Conflict(_) | Failure::Server(Error::Unavailable(_))),
+            )) => Err(failure),
+            Err(CommitError::RolledBack(_)) => Ok(false),
+            Err(CommitError::Unknown(why)) => {
+                self.resolve_commit(batch, all, Checks::Assumed, why).await.map(|()| true)
+            }
+        }
+    }
+
+    async fn commit_stepwise(
+        &mut self,
+        batch: &CommitBatch,
+        all: &[CommitResult],
+    ) -> Result<Vec<CommitResult>, Failure> {
         for _ in 0..SPILL_ATTEMPTS {
-            self.extend_spill_tables(batch).await?;
-            let results = match self.attempt(batch).await {
+            let plan = CommitPlan::new(batch, all, &self.ring);
+            self.extend_spill_tables(&plan).await?;
+            let results = match self.attempt(batch, plan).await {
                 Ok(Attempt::Written(results)) => results,
                 Ok(Attempt::SpillTableEmptied) => {
                     self.link.roll_back().await;
@@ -65,7 +112,9 @@ impl PartitionWriter {
             return match self.link.commit().await {
                 Ok(()) => Ok(results),
                 Err(CommitError::RolledBack(failure)) => Err(failure),
-                Err(CommitError::Unknown(why)) => self.resolve_commit(batch, results, why).await,
+                Err(CommitError::Unknown(why)) => {
+                    self.resolve_commit(batch, &results, Checks::Known, why).await.map(|()| results)
+                }
             };
         }
         Err(Error::Unavailable(
@@ -74,19 +123,33 @@ impl PartitionWriter {
         .into())
     }
 
-    /// Writes everything inside a transaction and leaves it open.
-    async fn attempt(&mut self, batch: &CommitBatch) -> Result<Attempt, Failure> {
+    /// Writes everything inside a transaction and leaves it open. `plan` covers the whole batch.
+    async fn attempt<'a>(
+        &mut self,
+        batch: &'a CommitBatch,
+        mut plan: CommitPlan<'a>,
+    ) -> Result<Attempt, Failure> {
         self.link.begin().await?;
         let mut results = self.check_fences(batch).await?;
-        self.write_actors(batch, &mut results).await?;
-        let included = IncludedItems::of(batch, &results);
-        self.insert_inbox(&included.inbox).await?;
-        self.delete_completed_calls(&included.actors).await?;
-        self.write_workflow(&included.actors).await?;
-        self.complete_deliveries(&included.outbox_done).await?;
-        self.write_dead_letters(&dead_letters(&included.actors, &included.outbox_done)).await?;
-        self.apply_broadcast_steps(&included.broadcasts).await?;
-        if self.spill(&included.actors).await? {
+        if results.iter().any(|result| *result != CommitResult::Committed) {
+            plan = CommitPlan::new(batch, &results, &self.ring);
+        }
+        let mismatches = self.write_actors(&plan.actors).await?;
+        if !mismatches.is_empty() {
+            for (item, result) in batch.actors.iter().zip(&mut results) {
+                if let Some(&stored) = mismatches.get(&item.id) {
+                    *result = CommitResult::RevisionMismatch { stored };
+                }
+            }
+            plan = CommitPlan::new(batch, &results, &self.ring);
+        }
+        self.link.write(Statement::Tombstones, writes::tombstones(&plan)).await?;
+        for feature in writes::by_feature(&plan) {
+            for (statement, rows) in feature {
+                self.link.write(statement, rows).await?;
+            }
+        }
+        if self.spill(&plan).await? {
             Ok(Attempt::Written(results))
         } else {
             Ok(Attempt::SpillTableEmptied)
@@ -102,28 +165,19 @@ impl PartitionWriter {
         Ok(fences.check_batch(batch))
     }
 
-    /// Writes the actor rows that have the expected revision. Sets the results of the others to `RevisionMismatch`.
-    async fn write_actors(
+    /// Writes the actor rows that have the expected revision. Returns the stored revisions of the others.
+    async fn write_actors<'a>(
         &mut self,
-        batch: &CommitBatch,
-        results: &mut [CommitResult],
-    ) -> Result<(), Failure> {
-        let mut items: Vec<(usize, &ActorCommit)> = batch.actors.iter().enumerate().collect();
-        items.retain(|(at, _)| results[*at] == CommitResult::Committed);
-        items.sort_unstable_by(|(_, a), (_, b)| a.id.cmp(&b.id));
-        let rows: Vec<&ActorCommit> = items.iter().map(|(_, item)| *item).collect();
-        let written = self.link.write_actors(&rows).await?;
-        let missed = items.into_iter().zip(written).filter(|(_, is_written)| !is_written);
-        let missed: Vec<_> = missed.map(|(item, _)| item).collect();
-        if missed.is_empty() {
-            return Ok(());
+        items: &[&'a ActorCommit],
+    ) -> Result<HashMap<&'a ActorId, Revision>, Failure> {
+        let written = self.link.write_actors(items).await?;
+        let missed = items.iter().zip(written).filter(|(_, is_written)| !is_written);
+        let ids: Vec<&ActorId> = missed.map(|(item, _)| &item.id).collect();
+        if ids.is_empty() {
+            return Ok(HashMap::new());
         }
-        let ids: Vec<&ActorId> = missed.iter().map(|(_, item)| &item.id).collect();
         let stored = self.revisions(&ids).await?;
-        for ((at, _), stored) in missed.iter().zip(stored) {
-            results[*at] = CommitResult::RevisionMismatch { stored };
-        }
-        Ok(())
+        Ok(ids.into_iter().zip(stored).collect())
     }
 
     /// Returns the stored revisions of actors, or zero for an actor without a row.
@@ -137,50 +191,10 @@ impl PartitionWriter {
         Ok(stored)
     }
 
-    async fn insert_inbox(&mut self, items: &[&InboxInsert]) -> Result<(), Failure> {
-        if items.is_empty() {
-            return Ok(());
-        }
-        let parameters = Parameters::default()
-            .and(items.iter().map(|item| &*item.id.system).collect::<Vec<&str>>())
-            .and(items.iter().map(|item| &*item.id.actor_type).collect::<Vec<&str>>())
-            .and(items.iter().map(|item| i64::from(item.shard)).collect::<Vec<i64>>())
-            .and(items.iter().map(|item| signed(item.sequence)).collect::<Vec<i64>>())
-            .and(items.iter().map(|item| &*item.id.key).collect::<Vec<&str>>())
-            .and(items.iter().map(|item| &*item.call).collect::<Vec<&[u8]>>());
-        self.link.rows(Statement::InsertInbox, parameters).await.map(|_| ())
-    }
-
-    async fn delete_completed_calls(&mut self, items: &[&ActorCommit]) -> Result<(), Failure> {
-        let (mut systems, mut types) = (vec![], vec![]);
-        let (mut shards, mut sequences) = (vec![], vec![]);
-        for item in items {
-            for sequence in &item.inbox_done {
-                systems.push(&*item.id.system);
-                types.push(&*item.id.actor_type);
-                shards.push(i64::from(item.shard));
-                sequences.push(signed(*sequence));
-            }
-        }
-        if sequences.is_empty() {
-            return Ok(());
-        }
-        let parameters = Parameters::default().and(systems).and(types).and(shards).and(sequences);
-        self.link.rows(Statement::DeleteInbox, parameters).await.map(|_| ())
-    }
-
     /// Inserts packs into their spill tables. Returns false if a table's upper bound is too low, because the table was
     /// emptied concurrently.
-    async fn spill(&mut self, items: &[&ActorCommit]) -> Result<bool, Failure> {
-        let mut tables: BTreeMap<usize, (i64, Packs<'_>)> = BTreeMap::new();
-        for item in items {
-            for pack in &item.spill {
-                let (slot, end) = self.ring.place(pack.until);
-                let (latest, packs) = tables.entry(slot).or_default();
-                *latest = end.max(*latest);
-                packs.push((&item.id, pack));
-            }
-        }
+    async fn spill(&mut self, plan: &CommitPlan<'_>) -> Result<bool, Failure> {
+        let tables = &plan.spill;
         if tables.is_empty() {
             return Ok(true);
         }
@@ -190,37 +204,17 @@ impl PartitionWriter {
         for row in self.link.rows(Statement::SlotsShared, parameters).await? {
             held.insert(row.position(0)?, row.number(1)?);
         }
-        for (slot, (end, _)) in &tables {
+        for (slot, spill) in tables {
             let stored = held.get(slot).copied().unwrap_or(0);
             self.slots[*slot] = stored;
-            if stored < *end {
+            if stored < spill.end {
                 return Ok(false);
             }
         }
-        for (slot, (_, packs)) in &tables {
-            self.spill_into(*slot, packs).await?;
+        for (slot, spill) in tables {
+            self.link.write(Statement::InsertPacks(*slot), writes::packs(&spill.packs)).await?;
         }
         Ok(true)
-    }
-
-    async fn spill_into(
-        &mut self,
-        slot: usize,
-        packs: &[(&ActorId, &SpillPack)],
-    ) -> Result<(), Failure> {
-        let number =
-            |of: fn(&SpillPack) -> i64| packs.iter().map(|(_, pack)| of(pack)).collect::<Vec<_>>();
-        let hash = |id: &ActorId| key_hash(&id.key).cast_signed();
-        let parameters = Parameters::default()
-            .and(packs.iter().map(|(id, _)| hash(id)).collect::<Vec<i64>>())
-            .and(number(|pack| i64::from(ring::is_wide(pack.from, pack.until))))
-            .and(number(|pack| pack.until.0))
-            .and(number(|pack| pack.from.0))
-            .and(packs.iter().map(|(id, _)| &*id.system).collect::<Vec<&str>>())
-            .and(packs.iter().map(|(id, _)| &*id.actor_type).collect::<Vec<&str>>())
-            .and(packs.iter().map(|(id, _)| &*id.key).collect::<Vec<&str>>())
-            .and(packs.iter().map(|(_, pack)| &*pack.data).collect::<Vec<&[u8]>>());
-        self.link.rows(Statement::InsertPacks(slot), parameters).await.map(|_| ())
     }
 
     /// Raises the upper bounds of the spill tables that a batch will write to. Readers skip a table if the call that
@@ -228,21 +222,16 @@ impl PartitionWriter {
     ///
     /// This runs in a separate transaction before the batch, once per table and period. If the batch then fails, the
     /// bound is too high, which is harmless.
-    async fn extend_spill_tables(&mut self, batch: &CommitBatch) -> Result<(), Failure> {
-        let mut ends: BTreeMap<usize, i64> = BTreeMap::new();
-        for pack in batch.actors.iter().flat_map(|item| &item.spill) {
-            let (slot, end) = self.ring.place(pack.until);
-            if end > self.slots[slot] {
-                let latest = ends.entry(slot).or_default();
-                *latest = end.max(*latest);
-            }
-        }
+    async fn extend_spill_tables(&mut self, plan: &CommitPlan<'_>) -> Result<(), Failure> {
+        let ends = plan.raised_bounds(&self.slots);
         if ends.is_empty() {
             return Ok(());
         }
-        let slots: Vec<i64> = ends.keys().map(|slot| signed(*slot as u64)).collect();
-        let until: Vec<i64> = ends.values().copied().collect();
-        let parameters = || Parameters::default().and(slots.clone()).and(until.clone());
+        let parameters = || {
+            Parameters::default()
+                .column(&ends, |(slot, _)| signed(slot as u64))
+                .column(&ends, |(_, end)| end)
+        };
         let used = self.link.ready().await?;
         match self.link.rows(Statement::SlotsExtend, parameters()).await {
             Err(Failure::Lost(_)) if used => {
@@ -255,27 +244,6 @@ impl PartitionWriter {
             self.slots[slot] = end;
         }
         Ok(())
-    }
-}
-
-/// The items that are to be written.
-struct IncludedItems<'a> {
-    actors: Vec<&'a ActorCommit>,
-    inbox: Vec<&'a InboxInsert>,
-    outbox_done: Vec<&'a OutboxDone>,
-    broadcasts: Vec<&'a BroadcastChange>,
-}
-
-impl<'a> IncludedItems<'a> {
-    fn of(batch: &'a CommitBatch, results: &[CommitResult]) -> Self {
-        let mut committed = results.iter().map(|result| *result == CommitResult::Committed);
-        let mut next = || committed.next().unwrap_or(false);
-        // This order must match the order of the results.
-        let actors = batch.actors.iter().filter(|_| next()).collect();
-        let inbox = batch.inbox.iter().filter(|_| next()).collect();
-        let outbox_done = batch.outbox_done.iter().filter(|_| next()).collect();
-        let broadcasts = batch.broadcasts.iter().filter(|_| next()).collect();
-        Self { actors, inbox, outbox_done, broadcasts }
     }
 }
 

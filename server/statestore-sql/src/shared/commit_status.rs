@@ -5,8 +5,10 @@
 //! node has written their rows since. The rows then show whether the batch was applied, since it is applied entirely or
 //! not at all.
 //!
-//! The result can be trusted only after the lookup's own transaction has committed, for two reasons:
+//! The result can be trusted only after the lookup's own transaction has committed, for three reasons:
 //!
+//! * A single-statement commit may not have reached the server yet. The lookup rewrites the fence rows, and once that is
+//!   committed, the statement can no longer write anything (`fence_versions.rs`).
 //! * After a restart, a server can show rows that its synchronous standby does not have yet. COMMIT waits for the
 //!   standby.
 //! * Clusters such as Galera detect a conflict between the lookup and the old transaction only at COMMIT.
@@ -21,14 +23,18 @@ use super::{
     commit::shards,
     dialect::Failure,
     fences::lock,
-    partition_writer::PartitionWriter,
-    rows::Parameters,
+    rows::{Parameters, keys},
     sql::{self, Statement},
+    writer::Writer,
 };
-use crate::{columns::Columns, counter::signed, fences::shard_of};
+use crate::{
+    columns::{self, Columns},
+    counter::signed,
+    fences::shard_of,
+};
 
-/// How long to keep trying to determine the status. This is longer than any failover takes. After the timeout, the
-/// batch's actors are reloaded from their rows, and an actor with snapshot durability loses its unsaved changes.
+/// How long to keep trying to determine the status while the database accepts connections. After the timeout, the batch's
+/// actors are reloaded from their rows, and an actor with snapshot durability loses its unsaved changes.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(600);
 /// The initial and the maximum delay between lookup attempts.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
@@ -37,45 +43,64 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_m
 enum CommitStatus {
     Committed,
     RolledBack,
-    /// The status cannot be determined, because the shards have a new owner that may have written the stored rows.
+    /// The status cannot be determined, because another commit, normally a new owner's, may have written the rows.
     Unknowable,
 }
 
-impl PartitionWriter {
-    /// Determines whether a batch was committed. No other request runs on this writer during the lookup.
+/// Whether the results of a commit's fence and revision checks arrived before its response was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Checks {
+    Known,
+    /// The commit was a single statement, which may have failed a check.
+    Assumed,
+}
+
+impl Writer {
+    /// Succeeds if a batch was committed. No other request for its shards runs during the lookup.
     pub(super) async fn resolve_commit(
         &mut self,
         batch: &CommitBatch,
-        results: Vec<CommitResult>,
+        results: &[CommitResult],
+        checks: Checks,
         why: Failure,
-    ) -> Result<Vec<CommitResult>, Failure> {
-        let until = Instant::now() + LOOKUP_TIMEOUT;
+    ) -> Result<(), Failure> {
+        let mut until = Instant::now() + LOOKUP_TIMEOUT;
         let mut pause = PAUSE.0;
         let status = loop {
-            let looked = self.look_up_status(batch, &results).await;
+            let looked = match self.link.ready().await {
+                Ok(_) => self.look_up_status(batch, results, checks).await,
+                // Giving up during an outage would gain nothing, because the actors could not be reloaded either.
+                Err(failure) => {
+                    until = Instant::now() + LOOKUP_TIMEOUT;
+                    Err(failure)
+                }
+            };
             match self.finish(looked).await {
-                Ok(status) => break status,
+                Ok(status) => break Ok(status),
                 Err(Failure::Server(error @ (Error::Fatal(_) | Error::Refused(_)))) => {
-                    return Err(error.into());
+                    break Err(error);
                 }
                 Err(failure) if Instant::now() >= until || self.health.is_closing() => {
-                    return Err(Error::OutcomeUnknown(format!(
+                    break Err(Error::OutcomeUnknown(format!(
                         "{why}; looking up the commit's status also failed: {failure}"
-                    ))
-                    .into());
+                    )));
                 }
-                Err(_) => sleep(pause).await,
+                Err(failure) => *self.health.stall_cause() = Some(failure.to_string()),
             }
+            sleep(pause).await;
             pause = (pause * 2).min(PAUSE.1);
         };
+        // If another writer is still stalled, its next attempt sets the cause again.
+        *self.health.stall_cause() = None;
+        let status = status?;
         tracing::info!(%why, fate = ?status, "looked up the status of a commit whose response was lost");
         metrics::counter!(crate::metric_names::LOOKED_UP_TOTAL).increment(1);
         match status {
-            CommitStatus::Committed => Ok(results),
+            CommitStatus::Committed => Ok(()),
             CommitStatus::RolledBack => Err(why.into_retryable()),
             CommitStatus::Unknowable => Err(Error::OutcomeUnknown(format!(
                 "{why}; the commit's status cannot be looked up, because its \
-                    shards have a new owner"
+                    shards have a new owner or another commit wrote its rows"
             ))
             .into()),
         }
@@ -85,6 +110,7 @@ impl PartitionWriter {
         &mut self,
         batch: &CommitBatch,
         results: &[CommitResult],
+        checks: Checks,
     ) -> Result<CommitStatus, Failure> {
         self.link.begin().await?;
         let all = shards(batch);
@@ -107,6 +133,10 @@ impl PartitionWriter {
                 // Revisions never decrease, even across owners, so a lower revision means that the write was not
                 // applied.
                 Ordering::Less => CommitStatus::RolledBack,
+                // If the revision check failed, an earlier commit wrote this revision.
+                Ordering::Equal if checks == Checks::Assumed && !self.has_record(item).await? => {
+                    CommitStatus::Unknowable
+                }
                 Ordering::Equal if is_ours(item) => CommitStatus::Committed,
                 _ => CommitStatus::Unknowable,
             });
@@ -140,6 +170,14 @@ impl PartitionWriter {
                 Ok(CommitStatus::RolledBack)
             }
             None => Ok(CommitStatus::Unknowable),
+        }
+    }
+
+    /// Returns true if an actor's row has exactly the contents that this commit writes.
+    async fn has_record(&mut self, item: &ActorCommit) -> Result<bool, Failure> {
+        match self.link.rows(Statement::Load, keys(&[&item.id])).await?.first() {
+            Some(row) => Ok(columns::actor(row)? == item.record),
+            None => Ok(false),
         }
     }
 

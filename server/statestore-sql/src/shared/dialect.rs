@@ -9,14 +9,16 @@ use std::{
 
 use async_trait::async_trait;
 use callboard_statestore::{ActorCommit, Error};
+use callboard_types::ShardId;
 use sea_orm::ConnectOptions;
 
 use super::{
     address::Modes,
+    fence_versions::FenceVersion,
     rows::{Parameters, Row},
     sql::Statement,
 };
-use crate::{columns::Columns, health::is_conversion_error};
+use crate::{columns::Columns, health::is_conversion_error, plan::CommitPlan};
 
 /// A kind of database.
 #[async_trait]
@@ -53,6 +55,24 @@ pub(crate) trait Session: Debug + Send {
     async fn begin(&mut self) -> Result<(), Failure>;
 
     async fn commit(&mut self) -> Result<(), CommitError>;
+
+    /// Returns true if the session supports [`commit_single_statement`](Self::commit_single_statement).
+    fn has_single_statement_commit(&self) -> bool {
+        false
+    }
+
+    /// Writes and commits a whole plan in one round trip, outside any transaction. The plan's writes must be independent
+    /// of their order, and use at most one spill table.
+    ///
+    /// Returns false, and writes nothing, if a fence row has changed or the spill table was emptied. Fails as a whole if an
+    /// actor has an unexpected revision.
+    async fn commit_single_statement(
+        &mut self,
+        _fences: &[(ShardId, FenceVersion)],
+        _plan: &CommitPlan<'_>,
+    ) -> Result<bool, CommitError> {
+        Ok(false)
+    }
 
     async fn roll_back(&mut self) -> Result<(), Failure>;
 
@@ -236,7 +256,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// How a COMMIT failed.
+/// How a COMMIT or a single-statement commit failed.
 #[derive(Debug)]
 pub(crate) enum CommitError {
     /// The server reported that it did not commit.

@@ -1,57 +1,49 @@
-//! Assigns write requests to writers. Each shard's requests run in arrival order, and requests for different write
-//! partitions run concurrently.
+//! Assigns write requests to writers. Each shard's requests run in arrival order, and requests that share no shard run
+//! concurrently.
 //!
-//! Every shard belongs to one write partition, and each partition has one connection. A request reserves the partitions
-//! of all its shards, and runs on the first partition's connection. The request waits as long as an earlier request
-//! holds, or is waiting for, any of those partitions. Commits of one shard therefore never block each other inside the
-//! database.
-//!
-//! A caller that splits its batches by partition (`StateStore::write_partition`) gets one concurrent transaction per
-//! partition.
+//! A request reserves all its shards, and runs on any free writer. It waits as long as an earlier request holds, or is
+//! waiting for, any of those shards. Commits of one shard therefore never block each other inside the database, and no
+//! request changes a shard's rows while the status of one of its commits is looked up.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{HashSet, VecDeque},
+    sync::Arc,
+};
 
 use callboard_statestore::Error;
-use callboard_types::{ActorId, ShardId, shard::key_hash};
+use callboard_types::{ShardId, shard::key_hash};
 use tokio::{
     sync::mpsc,
     task::{JoinError, JoinSet},
 };
 
-use super::partition_writer::PartitionWriter;
+use super::writer::Writer;
 use crate::{QUEUE_CAPACITY, health::Health, requests::WriteRequest};
 
 /// Returns a shard's write partition. Consecutive shards of a type go to different partitions.
 pub(crate) fn write_partition_of(shard: &ShardId, partitions: usize) -> usize {
-    partition_index(&shard.actor_type, shard.number, partitions)
-}
-
-fn partition_index(actor_type: &str, number: u32, partitions: usize) -> usize {
-    let at = key_hash(actor_type).wrapping_add(u64::from(number));
+    let at = key_hash(&shard.actor_type).wrapping_add(u64::from(shard.number));
     usize::try_from(at % partitions as u64).unwrap_or(0)
 }
+
+/// The shards that a request reserves. Requests without shards all reserve `None`, so that they occupy at most one writer.
+type Reservation = HashSet<Option<ShardId>>;
 
 /// The writers and their queue of requests.
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
-    idle: Vec<Option<PartitionWriter>>,
-    /// A bit set of the partitions that running requests have reserved.
-    taken: u64,
-    waiting: VecDeque<(u64, WriteRequest)>,
-    running: JoinSet<(u64, usize, PartitionWriter)>,
+    /// A stack, so that light load stays on the connection whose statements are already prepared.
+    idle: Vec<Writer>,
+    /// The reservations of the running requests.
+    taken: Vec<Arc<Reservation>>,
+    waiting: VecDeque<(Reservation, WriteRequest)>,
+    running: JoinSet<(Arc<Reservation>, Writer)>,
     health: Arc<Health>,
 }
 
 impl Dispatcher {
-    /// Creates a dispatcher for 1 to 64 writers.
-    pub(crate) fn new(partitions: Vec<PartitionWriter>, health: Arc<Health>) -> Self {
-        Self {
-            idle: partitions.into_iter().map(Some).collect(),
-            taken: 0,
-            waiting: VecDeque::new(),
-            running: JoinSet::new(),
-            health,
-        }
+    pub(crate) fn new(idle: Vec<Writer>, health: Arc<Health>) -> Self {
+        Self { idle, taken: Vec::new(), waiting: VecDeque::new(), running: JoinSet::new(), health }
     }
 
     /// Runs until the store is closed or all senders are dropped, and then finishes the queued requests.
@@ -60,46 +52,48 @@ impl Dispatcher {
         loop {
             self.start_ready();
             tokio::select! {
+                biased;
                 Some(ended) = self.running.join_next() => self.on_finished(ended),
                 job = jobs.recv(), if open && self.waiting.len() < QUEUE_CAPACITY => match job {
                     Some(WriteRequest::Close) | None => open = false,
-                    Some(job) => self.waiting.push_back((self.partitions(&job), job)),
+                    Some(job) => self.waiting.push_back((reservation(&job), job)),
                 },
                 else => break,
             }
         }
-        for partition in self.idle.into_iter().flatten() {
-            partition.close().await;
+        for writer in self.idle {
+            writer.close().await;
         }
     }
 
-    /// Starts every queued request whose partitions are not held or awaited by an earlier request.
+    /// Starts the queued requests whose shards are not held or awaited by an earlier request, while writers are free.
     fn start_ready(&mut self) {
-        let mut wanted = self.taken;
-        for (partitions, job) in std::mem::take(&mut self.waiting) {
-            let at = partitions.trailing_zeros() as usize;
-            let free = wanted & partitions == 0;
-            wanted |= partitions;
-            match self.idle.get_mut(at).filter(|_| free).and_then(Option::take) {
-                Some(mut partition) => {
-                    self.taken |= partitions;
-                    self.running.spawn(async move {
-                        partition.run(job).await;
-                        (partitions, at, partition)
-                    });
-                }
-                None => self.waiting.push_back((partitions, job)),
+        let mut at = 0;
+        while let Some((shards, _)) = self.waiting.get(at) {
+            let earlier = self.waiting.range(..at).map(|(shards, _)| shards);
+            let mut reserved = self.taken.iter().map(|shards| &**shards).chain(earlier);
+            if reserved.any(|other| !other.is_disjoint(shards)) {
+                at += 1;
+                continue;
             }
+            let Some(mut writer) = self.idle.pop() else { return };
+            let (shards, job) = self.waiting.remove(at).expect("the request is queued");
+            let shards = Arc::new(shards);
+            self.taken.push(Arc::clone(&shards));
+            self.running.spawn(async move {
+                writer.run(job).await;
+                (shards, writer)
+            });
         }
     }
 
-    fn on_finished(&mut self, ended: Result<(u64, usize, PartitionWriter), JoinError>) {
+    fn on_finished(&mut self, ended: Result<(Arc<Reservation>, Writer), JoinError>) {
         match ended {
-            Ok((partitions, at, partition)) => {
-                self.taken &= !partitions;
-                self.idle[at] = Some(partition);
+            Ok((shards, writer)) => {
+                self.taken.retain(|other| !Arc::ptr_eq(other, &shards));
+                self.idle.push(writer);
             }
-            // The request's partitions stay reserved, because its progress is unknown.
+            // The request's shards stay reserved, because its progress is unknown.
             Err(error) => {
                 self.health
                     .record_error(&Error::Fatal(format!("a writer of the store failed: {error}")));
@@ -108,32 +102,20 @@ impl Dispatcher {
             }
         }
     }
+}
 
-    fn partitions(&self, job: &WriteRequest) -> u64 {
-        let count = self.idle.len();
-        let shard = |shard: &ShardId| 1 << write_partition_of(shard, count);
-        let item = |id: &ActorId, number: u32| 1 << partition_index(&id.actor_type, number, count);
-        let partitions = match job {
-            WriteRequest::Claim(claims, _) | WriteRequest::RaiseLowWater(claims, _, _) => {
-                claims.iter().fold(0, |partitions, claim| partitions | shard(&claim.shard))
-            }
-            WriteRequest::Commit(batch, _) => {
-                let actors = batch.actors.iter().map(|one| item(&one.id, one.shard));
-                let inbox = batch.inbox.iter().map(|one| item(&one.id, one.shard));
-                let done = batch.outbox_done.iter().map(|one| shard(&one.shard));
-                let broadcasts = batch.broadcasts.iter().map(|one| shard(&one.shard));
-                let all = actors.chain(inbox).chain(done).chain(broadcasts);
-                all.fold(0, |partitions, partition| partitions | partition)
-            }
-            WriteRequest::Expire(_)
-            | WriteRequest::BindCluster(..)
-            | WriteRequest::ForgetShards(..)
-            | WriteRequest::InsertDeadLetters(..)
-            | WriteRequest::DropDeadLetter(..)
-            | WriteRequest::FinishCheckpoint(_)
-            | WriteRequest::Close => 0,
-        };
-        // A request without shards goes to the last partition.
-        if partitions == 0 { 1 << (count - 1) } else { partitions }
+fn reservation(job: &WriteRequest) -> Reservation {
+    match job {
+        WriteRequest::Claim(claims, _) | WriteRequest::RaiseLowWater(claims, _, _) => {
+            claims.iter().map(|claim| Some(claim.shard.clone())).collect()
+        }
+        WriteRequest::Commit(batch, _) => batch.fences().map(|(shard, _)| Some(shard)).collect(),
+        WriteRequest::Expire(_)
+        | WriteRequest::BindCluster(..)
+        | WriteRequest::ForgetShards(..)
+        | WriteRequest::InsertDeadLetters(..)
+        | WriteRequest::DropDeadLetter(..)
+        | WriteRequest::FinishCheckpoint(_)
+        | WriteRequest::Close => Reservation::from([None]),
     }
 }

@@ -10,9 +10,9 @@ use callboard_types::limits::DELIVERED_WINDOW_MS;
 
 use super::{
     dialect::Failure,
-    partition_writer::PartitionWriter,
     rows::Parameters,
     sql::{self, Statement},
+    writer::Writer,
 };
 use crate::columns::Columns;
 
@@ -21,7 +21,7 @@ const IDS_MAX: i64 = 1_000;
 /// The maximum number of packs to delete at a time, on databases that cannot truncate a table in a transaction.
 const PACKS_MAX: i64 = 500;
 
-impl PartitionWriter {
+impl Writer {
     /// Deletes a bounded amount of expired data. Returns true if more remains.
     pub(super) async fn expire(&mut self) -> Result<bool, Failure> {
         let work = self.delete_expired().await;

@@ -1,7 +1,8 @@
 //! Claims shards by locking, comparing and raising their fence rows in a separate transaction.
 //!
 //! The exclusive lock waits for commits that hold the row. It also blocks later commits until the claim commits, and
-//! they then see the new epoch. After a successful claim, no commit of an earlier epoch is still in progress.
+//! they then see the new epoch. After a successful claim, no commit of an earlier epoch is still in progress. The lock
+//! also invalidates single-statement commits that have not reached the server yet (`fence_versions.rs`).
 
 use std::collections::BTreeSet;
 
@@ -10,10 +11,12 @@ use callboard_types::{Epoch, Millis, NodeId, ShardId};
 
 use super::{
     dialect::Failure,
-    partition_writer::PartitionWriter,
+    fence_versions::FenceVersion,
     reconnect::ReconnectingSession,
     rows::{Parameters, Row},
     sql::{self, Statement},
+    writer::Writer,
+    writes,
 };
 use crate::{
     columns::Columns,
@@ -21,7 +24,7 @@ use crate::{
     fences::{Changes, Fence, Fences},
 };
 
-impl PartitionWriter {
+impl Writer {
     pub(super) async fn claim(
         &mut self,
         claims: &[ShardClaim],
@@ -57,6 +60,9 @@ impl PartitionWriter {
             }
         }
         self.write_fences(&changes).await?;
+        for (shard, fence) in &changes {
+            self.link.server.fence_versions().set_epoch(shard, fence.epoch);
+        }
         Ok(answers)
     }
 
@@ -104,7 +110,7 @@ impl PartitionWriter {
     }
 }
 
-/// Locks the existing fence rows of the given shards, in key order.
+/// Locks the existing fence rows of the given shards, in key order, and caches their versions.
 pub(super) async fn lock(
     link: &mut ReconnectingSession,
     how: Statement,
@@ -115,7 +121,12 @@ pub(super) async fn lock(
     for row in link.rows(how, names(shards)).await? {
         // Row numbers start at 1.
         if let Some(shard) = asked.get(row.position(0)?.wrapping_sub(1)) {
-            fences.0.insert((*shard).clone(), fence(&row)?);
+            let fence = fence(&row)?;
+            if link.has_single_statement_commit() {
+                let read = FenceVersion { epoch: fence.epoch, version: row.number(4)? };
+                link.server.fence_versions().record(shard, read);
+            }
+            fences.0.insert((*shard).clone(), fence);
         }
     }
     Ok(fences)
@@ -130,12 +141,6 @@ fn fence(row: &Row) -> Result<Fence, Error> {
 }
 
 /// Builds the three parameter columns that identify shards.
-pub(super) fn names<'a>(shards: impl IntoIterator<Item = &'a &'a ShardId>) -> Parameters<'a> {
-    let (mut systems, mut types, mut numbers) = (vec![], vec![], vec![]);
-    for shard in shards {
-        systems.push(&*shard.system);
-        types.push(&*shard.actor_type);
-        numbers.push(i64::from(shard.number));
-    }
-    Parameters::default().and(systems).and(types).and(numbers)
+fn names<'a>(shards: impl IntoIterator<Item = &'a &'a ShardId>) -> Parameters<'a> {
+    writes::shards(&Vec::from_iter(shards), |shard| *shard)
 }

@@ -10,7 +10,7 @@ use super::address::Family;
 /// The default number of write connections. Concurrent writers share the database's log flushes, and four saturate a
 /// typical disk.
 const WRITERS: usize = 4;
-/// The maximum number of write connections. The dispatcher tracks them in a 64-bit set.
+/// The maximum number of write connections. The data plane tracks them in a 64-bit set.
 const WRITERS_MAX: usize = 64;
 /// The default number of read connections. With two, a long listing does not delay activations.
 const READERS: usize = 2;
@@ -26,7 +26,7 @@ pub struct SharedOptions {
     /// The database URL, such as `postgres://user:password@host:port/database`. The scheme can also be `mysql://`.
     /// docs/databases.md describes multiple hosts and the parameters. The password never appears in messages.
     pub url: String,
-    /// The number of write connections, from 1 to 64. Each shard is assigned to one of them.
+    /// The number of write connections, from 1 to 64.
     pub writers: usize,
     /// The number of read connections, from 1 to 64.
     pub readers: usize,

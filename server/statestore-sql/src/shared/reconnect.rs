@@ -7,14 +7,17 @@
 use std::{sync::Arc, time::Duration};
 
 use callboard_statestore::{ActorCommit, Error};
+use callboard_types::ShardId;
 use tokio::time::{error::Elapsed, sleep, timeout};
 
 use super::{
     dialect::{CommitError, Failure, Session},
+    fence_versions::FenceVersion,
     rows::{Parameters, Row},
     server::{Server, Stage},
     sql::Statement,
 };
+use crate::plan::CommitPlan;
 
 /// The maximum number of retries after conflicts. After that, the caller gets a "database is busy" error.
 const CONFLICTS_MAX: u32 = 24;
@@ -106,12 +109,7 @@ impl ReconnectingSession {
     pub(crate) async fn commit(&mut self) -> Result<(), CommitError> {
         let wait = self.server.response_timeout();
         let session = self.session().map_err(CommitError::RolledBack)?;
-        let timed_out = |_| {
-            Err(CommitError::Unknown(Failure::Lost(
-                "the database did not respond to COMMIT".into(),
-            )))
-        };
-        let answer = timeout(wait, session.commit()).await.unwrap_or_else(timed_out);
+        let answer = timeout(wait, session.commit()).await.unwrap_or_else(commit_timed_out);
         match &answer {
             Ok(()) => {}
             Err(CommitError::RolledBack(_) | CommitError::Unknown(Failure::Conflict(_))) => {
@@ -120,6 +118,39 @@ impl ReconnectingSession {
             Err(CommitError::Unknown(_)) => self.session = None,
         }
         answer
+    }
+
+    /// See [`Session::has_single_statement_commit`].
+    pub(crate) fn has_single_statement_commit(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.has_single_statement_commit())
+    }
+
+    /// See [`Session::commit_single_statement`]. Drops the connection if the statement may still be running.
+    pub(crate) async fn commit_single_statement(
+        &mut self,
+        fences: &[(ShardId, FenceVersion)],
+        plan: &CommitPlan<'_>,
+    ) -> Result<bool, CommitError> {
+        let wait = self.server.response_timeout();
+        let session = self.session().map_err(CommitError::RolledBack)?;
+        let commit = session.commit_single_statement(fences, plan);
+        let answer = timeout(wait, commit).await.unwrap_or_else(commit_timed_out);
+        if let Err(CommitError::Unknown(_) | CommitError::RolledBack(Failure::Lost(_))) = answer {
+            self.session = None;
+        }
+        answer
+    }
+
+    /// Runs a statement that writes rows, unless there are none.
+    pub(crate) async fn write(
+        &mut self,
+        statement: Statement,
+        rows: Parameters<'_>,
+    ) -> Result<(), Failure> {
+        if rows.has_rows() {
+            self.rows(statement, rows).await?;
+        }
+        Ok(())
     }
 
     /// Runs a statement and returns all rows.
@@ -167,4 +198,8 @@ impl ReconnectingSession {
         }
         answer
     }
+}
+
+fn commit_timed_out<T>(_: Elapsed) -> Result<T, CommitError> {
+    Err(CommitError::Unknown(Failure::Lost("the database did not respond to a commit".into())))
 }

@@ -46,6 +46,25 @@ impl<'a> Parameters<'a> {
         self.0.push(value.into());
         self
     }
+
+    /// Appends a column with one element per row.
+    pub(crate) fn column<R: Copy, T>(self, rows: &[R], of: impl Fn(R) -> T) -> Self
+    where
+        Vec<T>: Into<Value<'a>>,
+    {
+        self.and(rows.iter().copied().map(of).collect::<Vec<T>>())
+    }
+
+    /// Returns true if the values are columns with at least one element.
+    pub(crate) fn has_rows(&self) -> bool {
+        match self.0.first() {
+            None | Some(Value::Number(_) | Value::Text(_)) => false,
+            Some(Value::Numbers(column)) => !column.is_empty(),
+            Some(Value::Texts(column)) => !column.is_empty(),
+            Some(Value::Blobs(column)) => !column.is_empty(),
+            Some(Value::NullableBlobs(column)) => !column.is_empty(),
+        }
+    }
 }
 
 /// A result row.

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Mutex, OnceLock,
+        Mutex, MutexGuard, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -17,6 +17,7 @@ use super::{
     Dialect, SharedOptions,
     address::Address,
     dialect::{ConnectError, Failure, Session, Target, Timeline},
+    fence_versions::FenceVersions,
     rows::Parameters,
     socket, sql,
 };
@@ -53,6 +54,7 @@ pub(crate) struct Server {
     primary: AtomicU64,
     /// The latest timeline that this node has used.
     timeline: Mutex<Option<Timeline>>,
+    fence_versions: Mutex<FenceVersions>,
     /// Whether the fallback to plain text has been logged.
     warned_of_plain_text: AtomicBool,
     lease: Duration,
@@ -86,6 +88,7 @@ impl Server {
             host: AtomicUsize::new(0),
             primary: AtomicU64::new(0),
             timeline: Mutex::default(),
+            fence_versions: Mutex::default(),
             warned_of_plain_text: AtomicBool::new(false),
             lease: options.lease,
             statement_timeout: options.statement_timeout(),
@@ -102,6 +105,11 @@ impl Server {
     /// stale rows.
     pub(crate) fn is_current(&self, session: &dyn Session) -> bool {
         session.primary() == self.primary.load(Ordering::Relaxed)
+    }
+
+    /// Returns the cache that all writers share.
+    pub(super) fn fence_versions(&self) -> MutexGuard<'_, FenceVersions> {
+        self.fence_versions.lock().expect("the lock is not poisoned")
     }
 
     /// Connects to the first usable host.

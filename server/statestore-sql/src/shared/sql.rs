@@ -12,9 +12,11 @@ pub(crate) enum Statement {
     /// A statement that has the same text in every database.
     Standard(&'static str),
     /// Takes shared locks on fence rows, so that no node can claim the shards until the transaction ends. Columns:
-    /// system, type, shard. Returns row number, epoch, node, low-water mark.
+    /// system, type, shard. Returns row number, epoch, node, low-water mark. A session with single-statement commits also
+    /// returns the row's version.
     FencesShared,
-    /// Like `FencesShared`, but the lock is exclusive, and COMMIT waits for the same standbys as a normal commit.
+    /// Like `FencesShared`, but the lock is exclusive and the rows are rewritten. They get a new version, and COMMIT waits
+    /// for the same standbys as a normal commit.
     FencesExclusive,
     /// Inserts unclaimed fence rows where none exist. Columns: system, type, shard.
     FencesNew,

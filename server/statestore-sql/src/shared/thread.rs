@@ -9,9 +9,8 @@ use tokio::{
 };
 
 use super::{
-    Dialect, SharedOptions, address::Address, dispatch::Dispatcher,
-    partition_writer::PartitionWriter, reader::Reader, reconnect::ReconnectingSession,
-    server::Server,
+    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, reader::Reader,
+    reconnect::ReconnectingSession, server::Server, writer::Writer,
 };
 use crate::{
     QUEUE_CAPACITY, SqlStore,
@@ -63,7 +62,7 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
     let ring = Arc::new(Ring::new(options.outcome_window));
     let mut writers = Vec::with_capacity(options.writers);
     for _ in 0..options.writers {
-        writers.push(PartitionWriter::open(&server, &ring, &health).await?);
+        writers.push(Writer::open(&server, &ring, &health).await?);
     }
     let mut links = Vec::with_capacity(options.readers);
     for _ in 0..options.readers {

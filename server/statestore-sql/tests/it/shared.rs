@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use callboard_statestore::{CommitBatch, CommitResult, Error, StateStore};
 use callboard_statestore_sql::{SharedOptions, SqlStore};
 use callboard_test_support::{daemon, mysql as mysql_server, postgres as server};
+use tokio::task::JoinHandle;
 
 use super::claim;
 
@@ -33,6 +34,7 @@ mod opening;
 mod outage;
 mod postgres;
 mod proxy;
+mod single_statement;
 mod time_limits;
 mod tls;
 mod unknown;
@@ -51,6 +53,25 @@ async fn refusal(url: &str) -> String {
         Err(Error::Refused(why)) => why,
         other => panic!("expected a refusal, got {other:?}"),
     }
+}
+
+/// Polls until a condition holds.
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let polling = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), polling).await.expect(what);
+}
+
+/// Starts a commit in the background.
+fn start_commit(
+    store: &Arc<SqlStore>,
+    batch: CommitBatch,
+) -> JoinHandle<Result<Vec<CommitResult>, Error>> {
+    let store = Arc::clone(store);
+    tokio::spawn(async move { store.commit(batch).await })
 }
 
 /// Returns the database name in a URL.

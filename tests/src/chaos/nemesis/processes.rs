@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use callboard_types::Millis;
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{Error, Nemesis};
@@ -104,8 +105,9 @@ impl Nemesis<'_> {
             let port = self.any_member(random).await?;
             let node = self.testbed.node(port)?;
             node.lock().await.process().pause()?;
+            let paused_at = Millis::now();
             // If the database is down, this finds no open transactions.
-            let open = database.lock().await.transactions_of(port).await;
+            let open = database.lock().await.transactions_of(port, paused_at).await;
             if open > 0 {
                 let what = format!("node {port} is paused with {open} open transactions");
                 self.record_start(fault, what);

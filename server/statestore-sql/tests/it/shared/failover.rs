@@ -7,6 +7,7 @@ use callboard_statestore_sql::SharedOptions;
 
 use super::{
     Postgres, commit_with_retries, open, open_with, options, refusal, revision_with_retries,
+    start_commit,
 };
 use crate::{batch, commit, id, revision, turn};
 
@@ -23,9 +24,7 @@ async fn pair() -> (Postgres, Postgres, String) {
 }
 
 async fn until(server: &Postgres, condition: &str) {
-    while server.sql(condition) != "t" {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    super::until(condition, || server.sql(condition) == "t").await;
 }
 
 /// Returns options with a short lease, because these tests wait for the store's timeouts.
@@ -105,4 +104,28 @@ async fn a_read_only_primary_and_an_unresponsive_host_are_skipped() {
     commit_with_retries(&store, &batch(vec![turn("a", 1, b"2")])).await;
     assert_eq!(standby.sql("SELECT revision FROM actors"), "2");
     assert_eq!(revision(&store, "a").await, 2);
+}
+
+/// When the wait for the standby is interrupted, the commit becomes visible on the primary alone. After a cancellation,
+/// the server even reports success.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_commit_whose_wait_for_the_standby_is_interrupted_stays_pending() {
+    const WAITING: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let (primary, standby, url) = pair().await;
+    let stepwise = format!("{url}&isolation=serializable");
+    let cases = [(&url, "cancel"), (&url, "terminate"), (&stepwise, "cancel")];
+    for (previous, (url, interrupt)) in (0..).zip(cases) {
+        let store = open_with(short_lease(url)).await;
+        standby.halt();
+        let committing = start_commit(&store, batch(vec![turn("a", previous, b"1")]));
+        until(&primary, &format!("SELECT pg_{interrupt}_backend(pid) {WAITING} LIMIT 1")).await;
+        super::until("the commit stalls", || {
+            committing.is_finished() || store.stall_cause().is_some()
+        })
+        .await;
+        assert!(!committing.is_finished(), "{interrupt}: {:?}", committing.await);
+        standby.restart();
+        assert_eq!(committing.await.expect("task").expect("commit"), [CommitResult::Committed]);
+        store.close().await;
+    }
 }

@@ -10,7 +10,9 @@ use std::{
 
 use callboard_statestore::{CommitResult, Error, StateStore};
 
-use super::{Kind, commit_with_retries, open_with, options, revision_with_retries};
+use super::{
+    Kind, commit_with_retries, open_with, options, revision_with_retries, start_commit, until,
+};
 use crate::{batch, claim, commit, id, revision, turn};
 
 async fn an_outage_is_told_as_such_and_ends_with_the_same_data(kind: Kind) {
@@ -20,13 +22,13 @@ async fn an_outage_is_told_as_such_and_ends_with_the_same_data(kind: Kind) {
     for round in 1..3 {
         server.halt();
         for _ in 0..3 {
-            let written = store.commit(batch(vec![turn("a", round, b"2")])).await;
-            assert!(matches!(written, Err(Error::Unavailable(_))), "{written:?}");
             // A read must fail, and never return an empty state.
             let read = store.load(&[id("a")]).await;
             assert!(matches!(read, Err(Error::Unavailable(_))), "{read:?}");
             let claimed = store.claim(&[claim()]).await;
             assert!(matches!(claimed, Err(Error::Unavailable(_))), "{claimed:?}");
+            let written = store.commit(batch(vec![turn("a", round, b"2")])).await;
+            assert!(matches!(written, Err(Error::Unavailable(_))), "{written:?}");
             assert!(matches!(store.expire().await, Err(Error::Unavailable(_))));
             let listed = store.list("default", "Counter", "", "", 1).await;
             assert!(matches!(listed, Err(Error::Unavailable(_))), "{listed:?}");
@@ -39,14 +41,35 @@ async fn an_outage_is_told_as_such_and_ends_with_the_same_data(kind: Kind) {
     store.close().await;
 }
 
-/// A restart between two requests causes no failure.
+/// A single-statement commit that is the first request to notice a crash cannot know whether the server received it.
+#[tokio::test]
+async fn a_commit_that_is_stalled_by_an_outage_names_the_cause() {
+    let server = Kind::Postgres.start();
+    let store = open_with(options(server.url())).await;
+    commit(&store, vec![turn("a", 0, b"1")]).await;
+    server.crash();
+    let committing = start_commit(&store, batch(vec![turn("a", 1, b"2")]));
+    let is_named = || {
+        store.stall_cause().is_some_and(|why| why.starts_with("no database host accepts writes:"))
+    };
+    until("the cause is named", is_named).await;
+    server.restart();
+    let answer = committing.await.expect("commit");
+    assert!(matches!(answer, Err(Error::Unavailable(_))), "{answer:?}");
+    assert_eq!(store.stall_cause(), None);
+    commit(&store, vec![turn("a", 1, b"2")]).await;
+}
+
+/// A restart between two requests causes no failure, except that a single-statement commit is retried once.
 async fn a_restart_that_nobody_was_waiting_for_goes_unnoticed(kind: Kind) {
     let server = kind.start();
     let store = open_with(options(server.url())).await;
     commit(&store, vec![turn("a", 0, b"1")]).await;
     server.halt();
     server.restart();
-    commit(&store, vec![turn("a", 1, b"2")]).await;
+    let (results, failures) = commit_with_retries(&store, &batch(vec![turn("a", 1, b"2")])).await;
+    assert_eq!(results, [CommitResult::Committed]);
+    assert!(failures <= u32::from(kind == Kind::Postgres), "{failures}");
     for _ in 0..options("").readers {
         assert_eq!(revision(&store, "a").await, 2);
     }

@@ -1,4 +1,4 @@
-//! A TCP proxy that recognises COMMIT statements and injects faults into them.
+//! A TCP proxy that injects faults into commits. A single-statement commit on PostgreSQL counts as a COMMIT too.
 
 use std::sync::{
     Arc,
@@ -11,7 +11,7 @@ use tokio::{
         TcpListener, TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
-    sync::watch,
+    sync::{Notify, watch},
 };
 
 /// The last bytes of a simple query that commits, for PostgreSQL and for MySQL.
@@ -31,6 +31,8 @@ pub(crate) enum Fault {
     CutAfter,
     /// The COMMIT is held back, with the connection open, until [`Proxy::release`].
     Hold,
+    /// The client's connection is cut, and the server receives the COMMIT only at [`Proxy::deliver`].
+    Delay,
 }
 
 /// A running proxy.
@@ -44,6 +46,9 @@ pub(crate) struct Proxy {
 struct Shared {
     next: AtomicU8,
     hit: AtomicUsize,
+    requests: AtomicUsize,
+    /// Changes whenever a response is withheld from the client.
+    swallowed: watch::Sender<()>,
     held: watch::Sender<bool>,
     cut: watch::Sender<u64>,
 }
@@ -59,6 +64,8 @@ impl Proxy {
         let shared = Arc::new(Shared {
             next: AtomicU8::new(Fault::None as u8),
             hit: AtomicUsize::new(0),
+            requests: AtomicUsize::new(0),
+            swallowed: watch::Sender::new(()),
             held: watch::Sender::new(false),
             cut: watch::Sender::new(0),
         });
@@ -93,6 +100,18 @@ impl Proxy {
         self.shared.held.send_replace(false);
     }
 
+    /// Forwards the delayed COMMIT, and waits for the server's response.
+    pub(crate) async fn deliver(&self) {
+        let mut swallowed = self.shared.swallowed.subscribe();
+        self.release();
+        swallowed.changed().await.expect("running");
+    }
+
+    /// Returns the number of requests since the last call. A request that exceeds one packet may count several times.
+    pub(crate) fn take_round_trips(&self) -> usize {
+        self.shared.requests.swap(0, Ordering::SeqCst)
+    }
+
     /// Cuts every connection.
     pub(crate) fn cut_all(&self) {
         self.shared.cut.send_modify(|count| *count += 1);
@@ -104,17 +123,47 @@ impl Proxy {
     }
 }
 
+/// How the requests of one connection control its responses.
+#[derive(Default)]
+struct Responses {
+    /// Whether the next response closes the connection instead of being forwarded.
+    swallow: AtomicBool,
+    cut_client: Notify,
+}
+
+/// Recognises the commits of one connection.
+#[derive(Default)]
+struct Commits {
+    /// The names of the prepared single-statement commits.
+    prepared: Vec<Vec<u8>>,
+}
+
+impl Commits {
+    fn is_commit(&mut self, request: &[u8]) -> bool {
+        // A PostgreSQL message has a type and a length. Parse and Bind continue with two strings.
+        let mut strings = request.get(5..).unwrap_or_default().split(|byte| *byte == 0);
+        match (request[0], strings.next(), strings.next()) {
+            (b'P', Some(name), Some(text)) if text.starts_with(b"WITH guard ") => {
+                self.prepared.push(name.to_vec());
+                false
+            }
+            (b'B', _, Some(name)) if self.prepared.iter().any(|known| known == name) => true,
+            _ => COMMIT.iter().any(|end| request.ends_with(end)),
+        }
+    }
+}
+
 async fn carry(client: TcpStream, server: TcpStream, shared: Arc<Shared>) {
     client.set_nodelay(true).expect("open");
     server.set_nodelay(true).expect("open");
     let (from_client, to_client) = client.into_split();
     let (from_server, to_server) = server.into_split();
     let mut cut = shared.cut.subscribe();
-    let swallow = AtomicBool::new(false);
+    let responses = Responses::default();
     // Both ends are dropped together, whichever direction ends first.
     tokio::select! {
-        () = requests(from_client, to_server, &shared, &swallow) => {}
-        () = answers(from_server, to_client, &swallow) => {}
+        () = requests(from_client, to_server, &shared, &responses) => {}
+        () = answers(from_server, to_client, &shared, &responses) => {}
         _ = cut.changed() => {}
     }
 }
@@ -123,13 +172,15 @@ async fn requests(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
     shared: &Shared,
-    swallow: &AtomicBool,
+    responses: &Responses,
 ) {
+    let mut commits = Commits::default();
     let mut buffer = vec![0; 64 * 1_024];
     loop {
         let Ok(count @ 1..) = from.read(&mut buffer).await else { return };
         let part = &buffer[..count];
-        let fault = match COMMIT.iter().any(|end| part.ends_with(end)) {
+        shared.requests.fetch_add(1, Ordering::SeqCst);
+        let fault = match commits.is_commit(part) {
             true => shared.next.swap(Fault::None as u8, Ordering::SeqCst),
             false => Fault::None as u8,
         };
@@ -137,24 +188,47 @@ async fn requests(
         if fault == Fault::CutBefore as u8 {
             return;
         }
-        if fault == Fault::Hold as u8 {
+        let is_delayed = fault == Fault::Delay as u8;
+        if fault == Fault::Hold as u8 || is_delayed {
             shared.held.send_replace(true);
+            if is_delayed {
+                responses.cut_client.notify_one();
+            }
             let mut held = shared.held.subscribe();
             let _gone = held.wait_for(|held| !*held).await;
         }
-        // For `CutAfter`, the next response closes the connection.
-        swallow.store(fault == Fault::CutAfter as u8, Ordering::SeqCst);
+        responses.swallow.store(fault == Fault::CutAfter as u8 || is_delayed, Ordering::SeqCst);
         if to.write_all(part).await.is_err() || fault == Fault::CutAtOnce as u8 {
             return;
+        }
+        if is_delayed {
+            // The client is gone, but the server's connection must stay open until it has responded.
+            return std::future::pending().await;
         }
     }
 }
 
-async fn answers(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, swallow: &AtomicBool) {
+async fn answers(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    shared: &Shared,
+    responses: &Responses,
+) {
     let mut buffer = vec![0; 64 * 1_024];
     loop {
-        let Ok(count @ 1..) = from.read(&mut buffer).await else { return };
-        if swallow.load(Ordering::SeqCst) || to.write_all(&buffer[..count]).await.is_err() {
+        let read = tokio::select! {
+            read = from.read(&mut buffer) => read,
+            () = responses.cut_client.notified() => {
+                let _gone = to.shutdown().await;
+                continue;
+            }
+        };
+        let Ok(count @ 1..) = read else { return };
+        if responses.swallow.load(Ordering::SeqCst) {
+            shared.swallowed.send_replace(());
+            return;
+        }
+        if to.write_all(&buffer[..count]).await.is_err() {
             return;
         }
     }

@@ -166,8 +166,13 @@ async fn a_stopped_owner_cannot_hold_its_fence_rows(kind: Kind) {
     assert_eq!(revision(&next, "a").await, 1);
     proxy.release();
     let zombie = committing.await.expect("commit");
-    assert!(matches!(zombie, Err(Error::Unavailable(_))), "{zombie:?}");
     let lost = CommitResult::FenceLost { stored: Epoch(2) };
+    if kind == Kind::Postgres {
+        // The whole commit was held back, so it had no locks to lose.
+        assert_eq!(zombie.expect("commit"), [lost]);
+    } else {
+        assert!(matches!(zombie, Err(Error::Unavailable(_))), "{zombie:?}");
+    }
     let again = stopped.commit(batch(vec![turn("a", 1, b"zombie")])).await;
     assert_eq!(again.expect("commit"), [lost]);
     let mut one = turn("a", 1, b"2");

@@ -1,10 +1,10 @@
-//! The writer of one write partition. It runs requests sequentially on one connection, and finishes each one even if
+//! A writer runs requests sequentially on one connection, and finishes each one even if
 //! its caller has stopped waiting.
 
 use std::sync::Arc;
 
 use callboard_migrations::tables::SPILL_TABLES;
-use callboard_statestore::Error;
+use callboard_statestore::{DeadLetterRow, Error};
 use callboard_types::Tick;
 
 use super::{
@@ -13,6 +13,7 @@ use super::{
     rows::Parameters,
     server::Server,
     sql::{self, Statement},
+    writes,
 };
 use crate::{
     columns::Columns,
@@ -22,9 +23,9 @@ use crate::{
     ring::Ring,
 };
 
-/// The connection and cached state of one write partition.
+/// The connection and cached state of one writer.
 #[derive(Debug)]
-pub(crate) struct PartitionWriter {
+pub(crate) struct Writer {
     pub(super) link: ReconnectingSession,
     pub(super) ring: Arc<Ring>,
     /// The upper bounds of the spill tables, as this writer last read them from `spill_slot`.
@@ -32,7 +33,7 @@ pub(crate) struct PartitionWriter {
     pub(super) health: Arc<Health>,
 }
 
-impl PartitionWriter {
+impl Writer {
     /// Connects to the database.
     pub(crate) async fn open(
         server: &Arc<Server>,
@@ -120,6 +121,29 @@ impl PartitionWriter {
                 Err(failure)
             }
         }
+    }
+
+    /// Inserts dead letters in a transaction of their own.
+    async fn insert_dead_letters(&mut self, dead_letters: &[DeadLetterRow]) -> Result<(), Failure> {
+        let inserted = async {
+            self.link.begin().await?;
+            let rows = writes::dead_letters(&dead_letters.iter().collect::<Vec<_>>());
+            self.link.write(Statement::InsertDeadLetters, rows).await
+        };
+        let inserted = inserted.await;
+        self.finish(inserted).await
+    }
+
+    /// Removes a dead letter.
+    async fn drop_dead_letter(&mut self, id: &str) -> Result<bool, Failure> {
+        let dropped = async {
+            self.link.begin().await?;
+            let rows = self.link.rows(sql::LOCK_DEAD_LETTER, Parameters::default().and(id)).await?;
+            self.link.rows(sql::DROP_DEAD_LETTER, Parameters::default().and(id)).await?;
+            Ok(!rows.is_empty())
+        };
+        let dropped = dropped.await;
+        self.finish(dropped).await
     }
 
     async fn bind_cluster(&mut self, cluster: &str) -> Result<(), Failure> {
