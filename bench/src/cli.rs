@@ -1,7 +1,7 @@
 //! The command line. `run` is the main command. The other subcommands are the processes that `run` starts; start one by
 //! hand to profile or debug it.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Parser, Subcommand, ValueEnum};
 
@@ -44,10 +44,10 @@ pub(crate) struct EchoArgs {
 /// Arguments of `run`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunArgs {
-    /// Use short durations and small counts, so that the table takes about two minutes. Do not publish these results.
+    /// Use short durations and small counts, to get the table sooner. Do not publish these results.
     #[arg(long)]
     pub(crate) quick: bool,
-    /// Measure only rows whose name contains this text, and their baselines; repeatable.
+    /// Measure only the row with this name or, if there is none, the rows whose name contains it; repeatable.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
     /// List the row names without measuring.
@@ -56,6 +56,12 @@ pub(crate) struct RunArgs {
     /// Path of the `callboard` binary. Default: next to this binary.
     #[arg(long, value_name = "PATH")]
     pub(crate) node_bin: Option<PathBuf>,
+    /// Another `callboard` binary to compare with; repeatable. Targets refer to the first.
+    #[arg(long, value_name = "BINARY")]
+    pub(crate) baseline: Vec<PathBuf>,
+    /// Number of rounds in the interleaved rows. Each round measures every variant once.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rounds: u32,
     /// Parent of the temporary data directories. Put it on the disk that you want to measure. Default: the system's
     /// temporary directory.
     #[arg(long, value_name = "DIR")]
@@ -66,12 +72,18 @@ pub(crate) struct RunArgs {
     /// Also write the table to this file as JSON.
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Override the duration of each throughput row.
-    #[arg(long, value_name = "SECONDS")]
+    /// Override the duration of each throughput row, and of each measurement in a round.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seconds: Option<u64>,
     /// Override the number of actors in the cold and idle rows, of pending schedules, and of events in a backlog.
     #[arg(long, value_name = "COUNT")]
     pub(crate) actors: Option<u64>,
+    /// Number of calls in the backlog of the fairness rows. Default: 100,000, or 20,000 with `--quick`.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) backlog: Option<u64>,
+    /// Number of actors in the large store of `stored-actors`. Default: ten million, or 100,000 with `--quick`.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) stored: Option<u64>,
 }
 
 /// Arguments of the servers.
@@ -88,7 +100,7 @@ pub(crate) struct ListenArgs {
 /// Arguments of `host`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HostArgs {
-    /// The node's address.
+    /// The addresses of the nodes, separated by commas.
     #[arg(long, env = "CALLBOARD_SERVER", default_value = "127.0.0.1:7070")]
     pub(crate) server: String,
     /// CA certificate for a node that uses TLS.
@@ -118,6 +130,8 @@ pub(crate) enum Mode {
     Unary,
     /// GatewayService.InvokeStream, batched.
     Stream,
+    /// HTTP/JSON to random keys, with one HTTP/1.1 connection for each call in flight.
+    Http,
     /// GatewayService.Invoke, once per client. All clients connect at the same time, each on its own connection.
     Returning,
 }
@@ -127,7 +141,7 @@ pub(crate) enum Mode {
 pub(crate) enum KeyOrder {
     /// Uniformly at random.
     Random,
-    /// Each key once, in order; then the load ends.
+    /// Each key once, in a scattered order; then the load ends.
     Once,
 }
 
@@ -149,12 +163,15 @@ pub(crate) struct LoadArgs {
     /// Number of calls in flight, across all streams.
     #[arg(long, default_value_t = 256)]
     pub(crate) concurrency: usize,
-    /// Number of InvokeStreams to spread the calls over.
+    /// Number of InvokeStreams to spread the calls over, each on its own connection.
     #[arg(long, default_value_t = 1)]
     pub(crate) streams: usize,
-    /// Warm-up time in seconds.
-    #[arg(long, default_value_t = 2)]
-    pub(crate) warmup: u64,
+    /// In stream mode, send every call to `--server` instead of the node that owns the actor.
+    #[arg(long)]
+    pub(crate) no_routing: bool,
+    /// Warm-up time in seconds, which may have a fraction.
+    #[arg(long, default_value = "2", value_parser = parse_seconds)]
+    pub(crate) warmup: Duration,
     /// Measurement time in seconds. With `--key-order once`, this is an upper limit.
     #[arg(long, default_value_t = 10)]
     pub(crate) seconds: u64,
@@ -220,6 +237,11 @@ pub(crate) struct StoreArgs {
     /// Number of actors.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) keys: u64,
+}
+
+fn parse_seconds(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    seconds.ok_or("expected a number of seconds, such as 0.5")
 }
 
 impl LoadArgs {

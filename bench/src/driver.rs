@@ -3,11 +3,15 @@
 
 mod cluster;
 mod counted;
+mod deployment;
 mod probe;
 mod process;
+mod relay;
+mod rounds;
 mod rows;
 mod sdk_hosts;
 mod table;
+mod thread_times;
 
 use std::{
     path::{Path, PathBuf},
@@ -20,6 +24,7 @@ use tempfile::TempDir;
 use crate::{
     cli::RunArgs,
     driver::{
+        deployment::Variant,
         process::{ChildProcess, Node},
         rows::GROUPS,
         table::Table,
@@ -40,7 +45,7 @@ struct Scale {
     seconds: u64,
     /// The duration of each baseline, in seconds.
     baseline: u64,
-    /// The duration of the durable throughput row, in seconds. A node deletes stored call results after ten minutes.
+    /// The duration of the sustained durable row, in seconds. A node deletes stored call results after ten minutes.
     /// Without `--quick`, the row runs for longer than that, so that it includes the full cost of those deletions.
     durable: u64,
     /// The duration of the fixed-rate row, in seconds.
@@ -49,6 +54,12 @@ struct Scale {
     actors: u64,
     /// The number of pending schedules, and of events in the backlog of a connector.
     pending: u64,
+    /// The duration of each measurement in a round of an interleaved row, in seconds.
+    round: u64,
+    /// The number of calls in the backlog of a fairness row.
+    backlog: u64,
+    /// The number of actors in a large store.
+    stored: u64,
 }
 
 impl Scale {
@@ -67,6 +78,9 @@ impl Scale {
                 paced: 5,
                 actors: 50_000,
                 pending: 100_000,
+                round: 1,
+                backlog: 20_000,
+                stored: 100_000,
             }
         } else {
             Self {
@@ -77,16 +91,22 @@ impl Scale {
                 paced: 30,
                 actors: 1_000_000,
                 pending: 1_000_000,
+                round: 3,
+                backlog: 100_000,
+                stored: 10_000_000,
             }
         };
         if let Some(seconds) = args.seconds {
             scale.seconds = seconds;
+            scale.round = seconds;
             scale.durable = seconds;
         }
         if let Some(actors) = args.actors {
             scale.actors = actors.max(500 * scale.paced);
             scale.pending = actors;
         }
+        scale.backlog = args.backlog.unwrap_or(scale.backlog);
+        scale.stored = args.stored.unwrap_or(scale.stored);
         scale
     }
 }
@@ -95,6 +115,9 @@ impl Scale {
 struct Bench {
     exe: PathBuf,
     node_bin: PathBuf,
+    /// The binaries of the interleaved rows: `node_bin`, then the baselines.
+    variants: Vec<Variant>,
+    rounds: u32,
     hosts: PathBuf,
     folder: TempDir,
     scale: Scale,
@@ -110,9 +133,15 @@ struct LoadResult {
 /// Measures the selected rows and prints the table. Fails if a row could not be measured or had failed calls. A missed
 /// target is not a failure.
 pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Error> {
-    let wanted = |row: &str| {
-        args.only.is_empty() || args.only.iter().any(|name| row.contains(name.as_str()))
+    let names = || GROUPS.iter().flat_map(|group| group.rows);
+    if let Some(name) = args.only.iter().find(|name| !names().any(|row| row.contains(*name))) {
+        return Err(Error::failed(format!("no row matches {name:?}; --list shows the row names")));
+    }
+    let selects = |name: &str, row: &str| {
+        if names().any(|row| *row == name) { row == name } else { row.contains(name) }
     };
+    let wanted =
+        |row: &str| args.only.is_empty() || args.only.iter().any(|name| selects(name, row));
     let groups = GROUPS.iter().filter(|group| group.rows.iter().any(|row| wanted(row)));
     if args.list {
         for group in groups {
@@ -126,10 +155,12 @@ pub(crate) async fn run(args: &RunArgs) -> Result<ExitCode, Error> {
     let mut table = Table::default();
     for group in groups {
         measure::print_stderr(format_args!("measuring: {}", group.rows.join(", ")));
+        let begun = measure::now();
         let measured = tokio::select! {
-            measured = group.measure(&bench, &wanted) => measured,
+            measured = Box::pin(group.measure(&bench, &wanted)) => measured,
             _ = tokio::signal::ctrl_c() => Err(Error::failed("interrupted")),
         };
+        measure::print_stderr(format_args!("  took {:.0?}", begun.elapsed()));
         match measured {
             Ok(rows) => table.extend(rows),
             Err(error) => {
@@ -160,13 +191,29 @@ impl Bench {
                 node_bin.display()
             )));
         }
+        let mut variants = vec![Variant { name: "current".into(), binary: node_bin.clone() }];
+        for path in &args.baseline {
+            let name = path.display().to_string();
+            let binary = path
+                .canonicalize()
+                .map_err(|error| Error::failed(format!("no baseline binary at {name}: {error}")))?;
+            variants.push(Variant { name, binary });
+        }
         let mut builder = tempfile::Builder::new();
         builder.prefix("callboard-bench-");
         let folder = match &args.data {
             Some(parent) => builder.tempdir_in(parent)?,
             None => builder.tempdir()?,
         };
-        Ok(Self { exe, node_bin, hosts: args.hosts.clone(), folder, scale: Scale::of(args) })
+        Ok(Self {
+            exe,
+            node_bin,
+            variants,
+            rounds: args.rounds,
+            hosts: args.hosts.clone(),
+            folder,
+            scale: Scale::of(args),
+        })
     }
 
     /// Returns the path of a named directory inside this run's temporary directory.
@@ -176,7 +223,12 @@ impl Bench {
 
     /// Starts a node on a data directory, and waits until it is ready and a bench host has registered.
     async fn fixture(&self, data: &Path) -> Result<Fixture, Error> {
-        let node = Node::start(&self.node_bin, data).await?;
+        self.fixture_of(&self.node_bin, data).await
+    }
+
+    /// Like `fixture`, but with the given node binary.
+    async fn fixture_of(&self, binary: &Path, data: &Path) -> Result<Fixture, Error> {
+        let node = Node::start(binary, data).await?;
         let host = self.host(node.address()).await?;
         Ok(Fixture { node, host })
     }
@@ -250,7 +302,7 @@ impl Bench {
         }
     }
 
-    /// Like `load`, but reads the CPU time from the `watched` function.
+    /// Like `load`, but reads the CPU time from the `watched` function, before and after the measurement.
     async fn load_with(
         &self,
         server: &str,

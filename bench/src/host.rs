@@ -9,7 +9,7 @@ use callboard_proto::{
     host::v1::{Register, host_service_client::HostServiceClient},
     types::v1::ActorTypeDefinition,
 };
-
+use futures::future::try_join_all;
 use tonic::transport::Channel;
 
 use crate::{
@@ -21,11 +21,14 @@ use crate::{
 
 /// Connects, registers, and runs turns until the node ends the session.
 pub(crate) async fn run(args: &HostArgs) -> Result<(), Error> {
-    let types = actors::definitions(args.idle_timeout_ms);
-    let channel = wire::connect_over(&args.server, args.ca.as_deref()).await?;
-    let session = join_over(channel, &args.system, args.credits, types).await?;
+    let sessions = try_join_all(args.server.split(',').map(async |server| {
+        let channel = wire::connect_over(server, args.ca.as_deref()).await?;
+        join_over(channel, &args.system, args.credits, actors::definitions(args.idle_timeout_ms))
+            .await
+    }))
+    .await?;
     measure::emit(&Event::Registered)?;
-    serve(session).await
+    try_join_all(sessions.into_iter().map(serve)).await.map(drop)
 }
 
 /// Connects as a new host, and returns once the node has registered the types.

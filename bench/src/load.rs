@@ -2,8 +2,10 @@
 //! is never retried, because retries would hide failures.
 
 mod calls;
+mod http_json;
 mod returning;
 mod streaming;
+mod streams;
 mod unary;
 
 use std::{
@@ -49,11 +51,12 @@ pub(crate) async fn run(args: &LoadArgs) -> Result<Report, Error> {
     let shared = Shared { recorder: Arc::new(Mutex::new(Recorder::new())) };
     match args.mode {
         Mode::Echo | Mode::Unary => unary::run(args, &channel, &shared).await?,
-        Mode::Stream => streaming::run(args, &channel, &shared).await?,
+        Mode::Stream => streaming::run(args, &shared).await?,
+        Mode::Http => http_json::run(args, &shared).await?,
         Mode::Returning => returning::run(args, &shared).await?,
     }
     let mut report = shared.recorder().report();
-    if report.calls == 0 && report.errors == 0 {
+    if args.seconds > 0 && report.calls == 0 && report.errors == 0 {
         report.errors = 1;
         report.error_kinds.insert("no call completed during the measurement".into(), 1);
     }
@@ -100,8 +103,8 @@ async fn mark_time(
     shared: &Shared,
     ended: impl Future<Output = ()>,
 ) -> Result<(), Error> {
-    if args.key_order == KeyOrder::Random {
-        tokio::time::sleep(Duration::from_secs(args.warmup)).await;
+    if args.key_order == KeyOrder::Random && !args.warmup.is_zero() {
+        tokio::time::sleep(args.warmup).await;
     }
     shared.recorder().start(measure::now())?;
     tokio::select! {

@@ -4,11 +4,12 @@
 
 mod producers;
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
-use callboard_statestore::{ClaimResult, CommitResult, ShardClaim, StateStore};
+use callboard_statestore::{ClaimResult, CommitBatch, CommitResult, ShardClaim, StateStore};
 use callboard_statestore_sql::{SqlStore, SqliteOptions};
 use callboard_types::{Epoch, NodeId, ShardId, limits};
+use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::{
     cli::StoreArgs,
@@ -23,6 +24,9 @@ const SYSTEM: &str = "default";
 
 /// The epoch under which everything is committed.
 const EPOCH: Epoch = Epoch(1);
+
+/// The number of actors in each transaction that fills a store.
+const FILL_ACTORS: u64 = 20_000;
 
 /// Commits batches for the configured time and returns the report.
 pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
@@ -43,14 +47,7 @@ pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
             measuring = true;
             recorder.start(started)?;
         }
-        let batch = producers.batch(args.concurrency);
-        let actors = batch.actors.len();
-        let results = store.commit(batch).await?;
-        if results.len() != actors
-            || results.iter().any(|result| *result != CommitResult::Committed)
-        {
-            return Err(Error::failed(format!("a commit was rejected: {results:?}")));
-        }
+        commit(&store, producers.batch(args.concurrency)).await?;
         let ended = measure::now();
         for _ in 0..args.concurrency {
             recorder.success(started, ended);
@@ -59,6 +56,31 @@ pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
     recorder.stop(measure::now())?;
     store.close().await;
     Ok(recorder.report())
+}
+
+/// Creates a store with `count` actors, using large transactions in key order.
+pub(crate) async fn fill(data: &Path, count: u64) -> Result<(), Error> {
+    let store = SqlStore::open_sqlite(SqliteOptions::new(data)).await?;
+    claim_shards(&store).await?;
+    // The next batch is built while one commits.
+    stream::iter((0..count).step_by(FILL_ACTORS as usize))
+        .map(|first| producers::new_actors(first..count.min(first + FILL_ACTORS)))
+        .try_for_each_concurrent(2, |batch| commit(&store, batch))
+        .await?;
+    // Remove the fences, so that a new node can claim the shards.
+    store.forget_shards(SYSTEM, actors::DURABLE).await?;
+    store.close().await;
+    Ok(())
+}
+
+async fn commit(store: &SqlStore, batch: CommitBatch) -> Result<(), Error> {
+    let actors = batch.actors.len();
+    let results = store.commit(batch).await?;
+    let rejected = results.iter().find(|result| **result != CommitResult::Committed);
+    if results.len() != actors || rejected.is_some() {
+        return Err(Error::failed(format!("a commit was rejected: {rejected:?}")));
+    }
+    Ok(())
 }
 
 async fn claim_shards(store: &SqlStore) -> Result<(), Error> {

@@ -1,17 +1,22 @@
 //! A loopback cluster whose nodes share a database, for the multi-node rows.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use callboard_proto::control::v1::{
     GetClusterStatusRequest, GetClusterStatusResponse, cluster_service_client::ClusterServiceClient,
 };
 use callboard_test_support::postgres::Postgres;
-use tokio::time::{Duration, sleep, timeout};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    time::{Duration, sleep, timeout},
+};
 
 use crate::{
     driver::{
         Bench,
         process::{ChildProcess, Node, free_port},
+        thread_times::ThreadTimes,
     },
     error::Error,
     wire,
@@ -26,7 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Nodes that share one store. Dropping the cluster kills all of them.
 pub(crate) struct Cluster {
     slots: Vec<Slot>,
-    database: String,
+    binary: PathBuf,
+    /// The settings that all nodes share.
+    settings: Vec<String>,
 }
 
 /// A node's ports and data directory, and its process if it is running.
@@ -57,15 +64,27 @@ impl Cluster {
         name: &str,
         count: usize,
     ) -> Result<Self, Error> {
+        let settings = vec![format!("store.url={database}")];
+        Self::start_with(&bench.node_bin, &bench.folder(name), count, settings).await
+    }
+
+    /// Starts nodes of a binary with the given settings, and with their data directories inside `folder`.
+    pub(crate) async fn start_with(
+        binary: &Path,
+        folder: &Path,
+        count: usize,
+        settings: Vec<String>,
+    ) -> Result<Self, Error> {
+        std::fs::create_dir_all(folder)?;
         let mut slots = Vec::new();
         for number in 1..=count {
-            let data = bench.folder(&format!("{name}-{number}"));
+            let data = folder.join(number.to_string());
             let (port, admin_port, peer_port) = (free_port()?, free_port()?, free_port()?);
             slots.push(Slot { port, admin_port, peer_port, data, node: None });
         }
-        let mut cluster = Self { slots, database };
+        let mut cluster = Self { slots, binary: binary.to_owned(), settings };
         for at in 0..count {
-            cluster.spawn(bench, at)?;
+            cluster.spawn(at)?;
         }
         for at in 0..count {
             cluster.until_ready(at).await?;
@@ -74,13 +93,13 @@ impl Cluster {
     }
 
     /// Starts or restarts the node in a slot.
-    pub(crate) fn spawn(&mut self, bench: &Bench, at: usize) -> Result<(), Error> {
+    pub(crate) fn spawn(&mut self, at: usize) -> Result<(), Error> {
         let slot = &self.slots[at];
         let mut settings = vec![
             format!("listen.gateway=127.0.0.1:{}", slot.port),
             format!("listen.admin=127.0.0.1:{}", slot.admin_port),
-            format!("store.url={}", self.database),
         ];
+        settings.extend_from_slice(&self.settings);
         if self.slots.len() > 1 {
             let peers: Vec<String> =
                 self.slots.iter().map(|slot| format!("127.0.0.1:{}", slot.peer_port)).collect();
@@ -89,7 +108,7 @@ impl Cluster {
             settings.push(format!("cluster.bootstrap_expect={}", self.slots.len()));
             settings.push("cluster.secret=a secret of the bench alone".to_owned());
         }
-        let node = Node::serve(&bench.node_bin, &slot.data, slot.port, &settings)?;
+        let node = Node::serve(&self.binary, &slot.data, slot.port, &settings)?;
         self.slots[at].node = Some(node);
         Ok(())
     }
@@ -115,6 +134,29 @@ impl Cluster {
     /// Returns the total CPU time of the running nodes.
     pub(crate) fn cpu(&self) -> Result<Duration, Error> {
         self.slots.iter().filter_map(|slot| slot.node.as_ref()).map(Node::cpu).sum()
+    }
+
+    /// Returns the CPU time of each thread of the running nodes.
+    pub(crate) fn thread_times(&self) -> Result<ThreadTimes, Error> {
+        let nodes = self.slots.iter().filter_map(|slot| slot.node.as_ref());
+        ThreadTimes::read(&nodes.map(|node| node.proc("task")).collect::<Result<Vec<_>, _>>()?)
+    }
+
+    /// Returns the sum of each named metric over all nodes and labels.
+    pub(crate) async fn metrics<const N: usize>(
+        &self,
+        names: [&str; N],
+    ) -> Result<[f64; N], Error> {
+        let mut text = String::new();
+        for slot in &self.slots {
+            let mut socket = TcpStream::connect(("127.0.0.1", slot.admin_port)).await?;
+            socket.write_all(b"GET /metrics HTTP/1.0\r\nhost: 127.0.0.1\r\n\r\n").await?;
+            socket.read_to_string(&mut text).await?;
+        }
+        Ok(names.map(|name| {
+            let lines = text.lines().filter(|line| line.split([' ', '{']).next() == Some(name));
+            lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        }))
     }
 
     /// Kills the node in a slot, simulating a crash.

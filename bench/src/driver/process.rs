@@ -5,6 +5,10 @@ use std::{
     net::TcpListener,
     path::{Path, PathBuf},
     process::Stdio,
+    sync::{
+        LazyLock,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -195,16 +199,20 @@ impl Node {
         Ok(())
     }
 
-    fn proc(&self, file: &str) -> Result<PathBuf, Error> {
+    /// Returns the path of one of the process's entries in `/proc`.
+    pub(crate) fn proc(&self, file: &str) -> Result<PathBuf, Error> {
         let pid = self.child.id().ok_or_else(|| Error::failed("the node has exited"))?;
         Ok(PathBuf::from(format!("/proc/{pid}/{file}")))
     }
 }
 
-/// Returns a loopback port that is currently free.
+/// Returns a loopback port that is currently free. Ports are tried in sequence from a random start, so that nodes that
+/// start together never get the same port.
 pub(crate) fn free_port() -> Result<u16, Error> {
+    static NEXT: LazyLock<AtomicUsize> =
+        LazyLock::new(|| rand::rng().random_range(0..PORTS.len()).into());
     (0..100)
-        .map(|_| rand::rng().random_range(PORTS))
+        .map(|_| PORTS.start + (NEXT.fetch_add(1, Ordering::Relaxed) % PORTS.len()) as u16)
         .find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok())
         .ok_or_else(|| Error::failed("no free port was found on loopback"))
 }

@@ -1,10 +1,12 @@
 //! The rows of the table, in groups that share processes. Each row's target is defined next to its measurement.
 
 mod cluster;
+mod compared;
 mod connectors;
 mod data;
 mod databases;
 mod durable;
+mod fairness;
 mod idle;
 mod insight;
 mod joins;
@@ -15,12 +17,16 @@ mod sdk;
 mod secure;
 mod services;
 mod start;
+mod stored;
+mod threads;
 mod volatile;
 
 use crate::{
     driver::{Bench, table::Row},
     error::Error,
 };
+use compared::Load;
+use fairness::{Backlog, Speed};
 
 /// Rows that are measured together.
 pub(crate) struct Group {
@@ -36,8 +42,15 @@ enum Kind {
     Secure,
     Services,
     Listeners,
-    DurableThroughput,
-    DurableLatency,
+    Sustained,
+    Commit,
+    Sqlite(Load),
+    Postgres(Load),
+    Fairness(Backlog, Speed),
+    IdleCpu { nodes: usize },
+    Threads { nodes: usize },
+    IdleDurable,
+    Stored,
     HotKey,
     Resting,
     Start,
@@ -69,13 +82,26 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["secure"], kind: Kind::Secure },
     Group { rows: &["services"], kind: Kind::Services },
     Group { rows: &["listeners"], kind: Kind::Listeners },
-    Group { rows: &["durable-latency-1"], kind: Kind::DurableLatency },
+    Group { rows: &["store-commit-1"], kind: Kind::Commit },
+    Group { rows: &["durable-latency-1"], kind: Kind::Sqlite(Load::Single) },
+    Group { rows: &["durable-stream-256"], kind: Kind::Sqlite(Load::Stream(256)) },
+    Group { rows: &["durable-http-256"], kind: Kind::Sqlite(Load::Http(256)) },
+    Group { rows: &["postgres-latency-1"], kind: Kind::Postgres(Load::Single) },
+    Group { rows: &["postgres-stream-64"], kind: Kind::Postgres(Load::Stream(64)) },
+    Group { rows: &["postgres-stream-256"], kind: Kind::Postgres(Load::Stream(256)) },
+    Group { rows: &["fairness-async"], kind: Kind::Fairness(Backlog::Async, Speed::INSTANT) },
+    Group { rows: &["fairness-async-slow"], kind: Kind::Fairness(Backlog::Async, Speed::SLOW) },
+    Group { rows: &["fairness-tells"], kind: Kind::Fairness(Backlog::Tells, Speed::INSTANT) },
+    Group { rows: &["fairness-tells-slow"], kind: Kind::Fairness(Backlog::Tells, Speed::SLOW) },
+    Group { rows: &["idle-cpu-single"], kind: Kind::IdleCpu { nodes: 1 } },
+    Group { rows: &["idle-cpu-cluster"], kind: Kind::IdleCpu { nodes: 3 } },
+    Group { rows: &["threads-single"], kind: Kind::Threads { nodes: 1 } },
+    Group { rows: &["threads-cluster"], kind: Kind::Threads { nodes: 3 } },
     Group { rows: &["durable-hot-key-64"], kind: Kind::HotKey },
-    Group {
-        rows: &["cold-256", "cold-paced-500", "idle-durable", "idle-volatile"],
-        kind: Kind::Resting,
-    },
-    Group { rows: &["durable-stream-256"], kind: Kind::DurableThroughput },
+    Group { rows: &["cold-256", "cold-paced-500", "idle-volatile"], kind: Kind::Resting },
+    Group { rows: &["idle-durable"], kind: Kind::IdleDurable },
+    Group { rows: &["stored-actors"], kind: Kind::Stored },
+    Group { rows: &["durable-sustained-256"], kind: Kind::Sustained },
     Group { rows: &["effects"], kind: Kind::Effects },
     Group { rows: &["pipe"], kind: Kind::Pipe },
     Group { rows: &["broadcast"], kind: Kind::Broadcast },
@@ -100,6 +126,7 @@ impl Group {
         bench: &Bench,
         wanted: &dyn Fn(&str) -> bool,
     ) -> Result<Vec<Row>, Error> {
+        let name = self.rows[0];
         match self.kind {
             Kind::Start => start::measure(bench).await,
             Kind::Router => volatile::measure_router(bench).await,
@@ -107,13 +134,20 @@ impl Group {
             Kind::Secure => secure::measure(bench).await,
             Kind::Services => services::measure(bench).await,
             Kind::Listeners => services::measure_listeners(bench).await,
-            Kind::DurableThroughput => durable::measure_throughput(bench).await,
-            Kind::DurableLatency => durable::measure_latency(bench).await,
+            Kind::Sustained => durable::measure_sustained(bench).await,
+            Kind::Commit => durable::measure_commit(bench).await,
+            Kind::Sqlite(load) => compared::on_sqlite(bench, name, load).await,
+            Kind::Postgres(load) => compared::on_postgres(bench, name, load).await,
+            Kind::Fairness(backlog, speed) => fairness::measure(bench, name, backlog, speed).await,
+            Kind::IdleCpu { nodes } => threads::idle(bench, name, nodes).await,
+            Kind::Threads { nodes } => threads::busy(bench, name, nodes).await,
+            Kind::IdleDurable => idle::measure_durable(bench).await,
+            Kind::Stored => stored::measure(bench).await,
             Kind::HotKey => durable::measure_hot_key(bench).await,
             Kind::Resting => idle::measure(bench).await,
             Kind::Sdk => sdk::measure(bench).await,
             Kind::Forwarding => cluster::measure_forwarding(bench).await,
-            Kind::ClusterDurable => cluster::measure_durable(bench).await,
+            Kind::ClusterDurable => compared::cluster(bench).await,
             Kind::Databases => databases::measure(bench).await,
             Kind::Effects => messaging::measure_effects(bench).await,
             Kind::Pipe => messaging::measure_pipe(bench).await,

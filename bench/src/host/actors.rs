@@ -5,6 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use callboard_host::{Context, Done};
 use callboard_proto::{
+    gateway::v1::{InvokeRequest, invoke_request::Argument},
     host::v1::{Effect, NextCall, Turn, Workflow, workflow::Next},
     types::v1::{
         ActorId, ActorTypeDefinition, CallError, ChannelSubscription, Deliver, Durability, Payload,
@@ -30,6 +31,9 @@ pub(crate) const ECHO: &str = "Echo";
 
 /// The action that increments the counter and returns the state.
 pub(crate) const ADD: &str = "Add";
+
+/// The action that increments the counter and returns its argument, so that a JSON call has a JSON reply.
+const ADD_ECHO: &str = "AddEcho";
 
 /// The read-only action that returns the state.
 pub(crate) const PEEK: &str = "Peek";
@@ -63,7 +67,7 @@ const MAILBOX_LIMIT: u32 = 8_192;
 /// Returns the actor types that the host registers.
 pub(crate) fn definitions(idle_timeout_ms: u64) -> Vec<ActorTypeDefinition> {
     let (peek, tally) = (format!("{PEEK}?"), format!("{TALLY}?"));
-    let actions = [ECHO, ADD, &peek, COUNT, &tally, TELL, PIPE, PIPE_ON];
+    let actions = [ECHO, ADD, ADD_ECHO, &peek, COUNT, &tally, TELL, PIPE, PIPE_ON];
     let definition = |name, durability| ActorTypeDefinition {
         idle_timeout_ms,
         mailbox_limit: MAILBOX_LIMIT,
@@ -84,6 +88,21 @@ pub(crate) fn definitions(idle_timeout_ms: u64) -> Vec<ActorTypeDefinition> {
     ]
 }
 
+/// Returns the id of an actor in the default system.
+pub(crate) fn id(actor_type: &str, key: u64) -> ActorId {
+    ActorId { system: String::new(), r#type: actor_type.into(), key: payload::key(key) }
+}
+
+/// Returns a call with the standard payload and no request id.
+pub(crate) fn call(actor_type: &str, key: u64, action: &str) -> InvokeRequest {
+    InvokeRequest {
+        actor: Some(id(actor_type, key)),
+        action: action.into(),
+        argument: Some(Argument::Payload(payload::counter(1))),
+        ..InvokeRequest::default()
+    }
+}
+
 /// Runs a turn.
 pub(crate) fn act(turn: Turn, context: Context<'_>) -> Done {
     match turn.action.as_str() {
@@ -95,6 +114,10 @@ pub(crate) fn act(turn: Turn, context: Context<'_>) -> Done {
             }
             let workflow = workflow(&turn, &next);
             Done { state: Some(next.clone()), workflow, ..Done::reply(next) }
+        }
+        ADD_ECHO => {
+            let next = payload::counter(context.state.map_or(0, payload::read_counter) + 1);
+            Done { state: Some(next), ..Done::reply(turn.payload.unwrap_or_default()) }
         }
         PEEK => Done::reply(context.state.cloned().unwrap_or_default()),
         TALLY => Done::reply(tally::reply()),
@@ -136,11 +159,7 @@ fn workflow(turn: &Turn, reply: &Payload) -> Option<Workflow> {
 fn other(turn: &Turn, start: u64) -> ActorId {
     let mut hasher = DefaultHasher::new();
     turn.request_id.hash(&mut hasher);
-    ActorId {
-        system: String::new(),
-        r#type: DURABLE.into(),
-        key: payload::key(start + hasher.finish() % OTHERS),
-    }
+    id(DURABLE, start + hasher.finish() % OTHERS)
 }
 
 #[cfg(test)]

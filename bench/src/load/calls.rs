@@ -28,6 +28,8 @@ pub(crate) struct Calls {
     /// The difference between consecutive key numbers with `--key-order once`. A large step keeps consecutive calls
     /// from using adjacent rows in the store.
     stride: u64,
+    /// The first key number with `--key-order once`, which depends on the seed.
+    first: u64,
     taken: u64,
 }
 
@@ -56,6 +58,7 @@ impl Calls {
             delay_ms: args.delay_ms.unwrap_or(0),
             due_at_ms: args.due_at_ms.unwrap_or(0),
             stride: stride(args.keys),
+            first: args.seed % args.keys.max(1),
             taken: 0,
         }
     }
@@ -65,7 +68,9 @@ impl Calls {
         let offset = match self.order {
             _ if self.taken >= self.most => return None,
             KeyOrder::Random => self.ids.below(self.keys),
-            KeyOrder::Once if self.taken < self.keys => self.taken * self.stride % self.keys,
+            KeyOrder::Once if self.taken < self.keys => {
+                (self.first + self.taken * self.stride) % self.keys
+            }
             KeyOrder::Once => return None,
         };
         self.taken += 1;

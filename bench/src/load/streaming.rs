@@ -3,23 +3,18 @@
 use std::time::{Duration, Instant};
 
 use callboard_proto::gateway::v1::{
-    InvokeStreamRequest, InvokeStreamResponse, StreamCall, StreamReply, stream_reply::Outcome,
+    InvokeStreamResponse, StreamCall, StreamReply, stream_reply::Outcome,
 };
 use futures::FutureExt;
-use tokio::{sync::mpsc, task::JoinSet};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tonic::{Streaming, transport::Channel};
 
 use crate::{
     cli::LoadArgs,
     error::Error,
-    load::{DRAIN, Shared, calls::Calls, gateway, mark_time},
+    load::{DRAIN, Shared, calls::Calls, mark_time, streams::Streams},
     measure, payload,
 };
-
-/// The capacity of the send buffer, in messages. One message may contain all in-flight calls.
-const SEND_BUFFER_MESSAGES: usize = 16;
 
 /// The maximum number of reply messages that are read before new calls are sent.
 const INBOX_MESSAGES_MAX: usize = 64;
@@ -28,7 +23,7 @@ const INBOX_MESSAGES_MAX: usize = 64;
 const PACE_TICK: Duration = Duration::from_millis(1);
 
 /// Runs the streams that the arguments describe, each with its share of the calls in flight.
-pub(crate) async fn run(args: &LoadArgs, channel: &Channel, shared: &Shared) -> Result<(), Error> {
+pub(crate) async fn run(args: &LoadArgs, shared: &Shared) -> Result<(), Error> {
     let stop = CancellationToken::new();
     let mut streams = JoinSet::new();
     let count = args.streams.clamp(1, args.concurrency.max(1));
@@ -40,9 +35,9 @@ pub(crate) async fn run(args: &LoadArgs, channel: &Channel, shared: &Shared) -> 
             .calls
             .map(|calls| calls / count as u64 + u64::from((index as u64) < calls % count as u64));
         share.rate = args.rate.map(|rate| rate / count as u64);
-        let (channel, shared, stop) = (channel.clone(), shared.clone(), stop.clone());
+        let (shared, stop) = (shared.clone(), stop.clone());
         streams.spawn(async move {
-            let outcome = Caller::open(&share, &channel, shared.clone()).await;
+            let outcome = Caller::open(&share, shared.clone()).await;
             let outcome = match outcome {
                 Ok(caller) => caller.run(stop).await,
                 Err(error) => Err(error),
@@ -65,13 +60,12 @@ async fn join(streams: &mut JoinSet<()>) {
     while streams.join_next().await.is_some() {}
 }
 
-/// One stream and the calls in flight on it. Each call occupies a slot in `started`, and uses the slot's index as its
+/// One client and its calls in flight. Each call occupies a slot in `started`, and uses the slot's index as its
 /// stream id.
 struct Caller {
     calls: Calls,
     shared: Shared,
-    send_buffer: mpsc::Sender<InvokeStreamRequest>,
-    inbox: Streaming<InvokeStreamResponse>,
+    streams: Streams,
     started: Vec<Option<Instant>>,
     free: Vec<usize>,
     rate: Option<u64>,
@@ -80,17 +74,11 @@ struct Caller {
 }
 
 impl Caller {
-    async fn open(args: &LoadArgs, channel: &Channel, shared: Shared) -> Result<Self, Error> {
-        let (send_buffer, requests) = mpsc::channel(SEND_BUFFER_MESSAGES);
-        let inbox = gateway(args, channel)?
-            .invoke_stream(ReceiverStream::new(requests))
-            .await?
-            .into_inner();
+    async fn open(args: &LoadArgs, shared: Shared) -> Result<Self, Error> {
         Ok(Self {
             calls: Calls::new(args),
             shared,
-            send_buffer,
-            inbox,
+            streams: Streams::open(args).await?,
             started: vec![None; args.concurrency],
             free: (0..args.concurrency).collect(),
             rate: args.rate,
@@ -130,15 +118,16 @@ impl Caller {
         while !stop.is_cancelled() && !self.exhausted {
             tokio::select! {
                 _ = tick.tick() => {
-                    let due_until = (begin.elapsed().as_secs_f64() * rate as f64) as u64;
+                    // The first call is due at time zero.
+                    let due_until = (begin.elapsed().as_secs_f64() * rate as f64) as u64 + u64::from(rate > 0);
                     let count = due_until.saturating_sub(sent).min(self.free.len() as u64);
                     let due = (sent..sent + count)
                         .map(|call| begin + Duration::from_secs_f64(call as f64 / rate as f64));
                     sent += count;
                     self.send(due).await?;
                 }
-                message = self.inbox.message() => {
-                    self.take_message(message?)?;
+                message = self.streams.next() => {
+                    self.take_message(message?).await?;
                 }
             }
         }
@@ -149,10 +138,9 @@ impl Caller {
         self.started.len() - self.free.len()
     }
 
-    /// Sends one call for each item of `due`, all in one message. A call's latency is measured from its time in `due`.
+    /// Sends one call for each item of `due`, in one message per node. Latency is measured from the time in `due`.
     async fn send(&mut self, due: impl Iterator<Item = Instant>) -> Result<(), Error> {
         let now_ms = payload::now_ms();
-        let mut message = InvokeStreamRequest::default();
         for started in due {
             let Some(call) = self.calls.next(now_ms) else {
                 self.exhausted = true;
@@ -160,32 +148,26 @@ impl Caller {
             };
             let slot = self.free.pop().expect("the caller asks for no more than are free");
             self.started[slot] = Some(started);
-            message.calls.push(StreamCall { stream_id: slot as u64, call: Some(call) });
+            self.streams.push(StreamCall { stream_id: slot as u64, call: Some(call) });
         }
-        if message.calls.is_empty() {
-            return Ok(());
-        }
-        self.send_buffer
-            .send(message)
-            .await
-            .map_err(|_| Error::failed("the stream was closed while calls were in flight"))
+        self.streams.flush().await
     }
 
     /// Waits for a reply message, then processes it and any others that have already arrived.
     async fn take_replies(&mut self) -> Result<(), Error> {
-        let mut message = self.inbox.message().await?;
+        let mut message = self.streams.next().await?;
         for _ in 0..INBOX_MESSAGES_MAX {
-            self.take_message(message)?;
-            match self.inbox.message().now_or_never() {
+            self.take_message(message).await?;
+            match self.streams.next().now_or_never() {
                 Some(next) => message = next?,
                 None => return Ok(()),
             }
         }
-        self.take_message(message)
+        self.take_message(message).await
     }
 
-    fn take_message(&mut self, message: Option<InvokeStreamResponse>) -> Result<(), Error> {
-        let message = message.ok_or_else(|| Error::failed("the server ended the stream"))?;
+    async fn take_message(&mut self, message: InvokeStreamResponse) -> Result<(), Error> {
+        self.streams.apply_routes(&message).await?;
         let now = measure::now();
         for reply in message.replies {
             self.take_reply(reply, now)?;

@@ -3,7 +3,7 @@
 //! A transaction writes one row for each changed actor, which includes the actor's latest outcomes (call results). When
 //! the row is full, its outcomes move to a separate record, called a pack.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 use callboard_statestore::{ActorCommit, ActorRecord, CommitBatch, SpillPack, StateBlob};
@@ -41,18 +41,7 @@ struct Actor {
 impl Producers {
     /// Creates `keys` actors that are not in the store yet.
     pub(crate) fn new(keys: u64) -> Result<Self, Error> {
-        let actors = (0..keys.max(1)).map(|number| {
-            let key = payload::key(number);
-            let id = ActorId::parse(SYSTEM, actors::DURABLE, &key)
-                .map_err(|error| Error::failed(error.to_string()))?;
-            Ok(Actor {
-                id,
-                shard: shard_of(&key, limits::SHARDS_DEFAULT),
-                revision: Revision::ZERO,
-                inline: 0,
-                spilled_until: Millis(0),
-            })
-        });
+        let actors = (0..keys.max(1)).map(Actor::new);
         Ok(Self { actors: actors.collect::<Result<_, Error>>()?, ids: Ids::new(SEED) })
     }
 
@@ -69,7 +58,26 @@ impl Producers {
     }
 }
 
+/// Returns a batch that creates actors with a counter of 1 and no outcomes, like imported actors.
+pub(crate) fn new_actors(keys: Range<u64>) -> Result<CommitBatch, Error> {
+    let (mut batch, now) = (CommitBatch::default(), Millis::now());
+    for number in keys {
+        let mut commit = Actor::new(number)?.commit(1, now);
+        commit.record.outcomes = Bytes::new();
+        batch.actors.push(commit);
+    }
+    Ok(batch)
+}
+
 impl Actor {
+    fn new(number: u64) -> Result<Self, Error> {
+        let key = payload::key(number);
+        let id = ActorId::parse(SYSTEM, actors::DURABLE, &key)
+            .map_err(|error| Error::failed(error.to_string()))?;
+        let shard = shard_of(&key, limits::SHARDS_DEFAULT);
+        Ok(Self { id, shard, revision: Revision::ZERO, inline: 0, spilled_until: Millis(0) })
+    }
+
     fn commit(&mut self, adds: usize, now: Millis) -> ActorCommit {
         let previous = self.revision;
         let mut leaving = 0;

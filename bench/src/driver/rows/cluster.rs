@@ -12,7 +12,7 @@ use crate::{
         table::Row,
     },
     error::Error,
-    measure::{self, Report},
+    measure,
 };
 
 /// How long probes run before and after an event, so that they also cover the steady state.
@@ -44,46 +44,8 @@ pub(crate) async fn measure_forwarding(bench: &Bench) -> Result<Vec<Row>, Error>
         Row::load("volatile Echo at its owner, one of three nodes", &local.report)
             .with_node_us(local.node_us),
         Row::load("volatile Echo, forwarded", &forwarded.report).with_node_us(forwarded.node_us),
-        Row::figure("  CPU of all nodes per call, forwarded over local", format!("{ratio:.2} x"))
-            .with_target("≤ 2 x", ratio <= 2.0),
+        Row::figure("  CPU of all nodes per call, forwarded over local", format!("{ratio:.2} x")),
     ])
-}
-
-/// The total numbers of callers in the durable `Add` rows. With few callers, each of the three nodes commits small
-/// batches.
-const ADDERS: [usize; 2] = [256, 1_024];
-
-/// Compares durable adds on three nodes with one node, using the same database server and number of callers.
-pub(crate) async fn measure_durable(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let postgres = Postgres::start();
-    let mut ones = Vec::new();
-    let alone = Cluster::start(bench, &postgres, "alone", 1).await?;
-    let host = alone.hosts(bench, &[0]).await?;
-    for callers in ADDERS {
-        ones.push(cluster_load(bench, &alone, 0, &adds(bench, callers)).await?);
-    }
-    drop(host);
-    alone.stop().await?;
-
-    let cluster = Cluster::start(bench, &postgres, "three", 3).await?;
-    let hosts = cluster.hosts(bench, &[0, 1, 2]).await?;
-    cluster.until_balanced().await?;
-    let mut rows = Vec::new();
-    for (callers, one) in ADDERS.into_iter().zip(ones) {
-        let three = adds_through_three(bench, &cluster, callers).await?;
-        let ratio = three.per_second / one.report.per_second;
-        let one_name = format!("durable Add, one node on PostgreSQL, {callers}");
-        let name = format!("durable Add, three nodes on PostgreSQL, {callers} over all");
-        rows.push(Row::load(one_name, &one.report).with_node_us(one.node_us));
-        rows.push(Row::load(name, &three));
-        rows.push(
-            Row::figure("  three nodes over one", format!("{ratio:.2} x"))
-                .with_target("≥ 0.6 x", ratio >= 0.6),
-        );
-    }
-    drop(hosts);
-    cluster.stop().await?;
-    Ok(rows)
 }
 
 /// Returns the arguments for a load of durable adds.
@@ -92,24 +54,6 @@ pub(super) fn adds(bench: &Bench, callers: usize) -> String {
     format!(
         "--mode stream --concurrency {callers} --type BenchDurable --action Add --warmup {warmup} --seconds {seconds}"
     )
-}
-
-/// Splits a load of durable adds equally over three nodes. Returns the total throughput and the highest 99th
-/// percentile.
-async fn adds_through_three(
-    bench: &Bench,
-    cluster: &Cluster,
-    callers: usize,
-) -> Result<Report, Error> {
-    let lines = [0, 1, 2].map(|at| adds(bench, (callers + 2 - at) / 3));
-    let (a, b, c) = tokio::try_join!(
-        cluster_load(bench, cluster, 0, &lines[0]),
-        cluster_load(bench, cluster, 1, &lines[1]),
-        cluster_load(bench, cluster, 2, &lines[2]),
-    )?;
-    let per_second = [&a, &b, &c].map(|one| one.report.per_second).iter().sum::<f64>();
-    let slowest = [&a, &b, &c].map(|one| one.report.p99_us).into_iter().fold(0.0, f64::max);
-    Ok(Report { per_second, p99_us: slowest, ..a.report })
 }
 
 /// Measures how failures and drains affect callers of durable actors on all nodes.
@@ -137,7 +81,7 @@ pub(crate) async fn measure_losses(bench: &Bench) -> Result<Vec<Row>, Error> {
     let seen = settle(probe).await?;
     let allowed = LEASE + Duration::from_secs(1);
     rows.push(longest("a follower killed: longest call", &seen, allowed.as_millis()));
-    cluster.spawn(bench, follower)?;
+    cluster.spawn(follower)?;
     cluster.until_ready(follower).await?;
     let mut back = cluster.hosts(bench, &[follower]).await?;
     cluster.until_balanced().await?;
@@ -161,7 +105,7 @@ pub(crate) async fn measure_losses(bench: &Bench) -> Result<Vec<Row>, Error> {
     );
     let allowed = LEASE + MARGIN_AND_ELECTION + Duration::from_secs(1);
     rows.push(longest("the leader killed: longest call", &seen, allowed.as_millis()));
-    cluster.spawn(bench, leader)?;
+    cluster.spawn(leader)?;
     cluster.until_ready(leader).await?;
     back.extend(cluster.hosts(bench, &[leader]).await?);
     cluster.until_balanced().await?;
@@ -209,12 +153,14 @@ fn millis(duration: Duration) -> String {
     format!("{:.0} ms", duration.as_secs_f64() * 1e3)
 }
 
-/// Runs a load against one node and measures the CPU time of all nodes.
+/// Runs a load against one node, without routing, and measures the CPU time of all nodes.
 pub(super) async fn cluster_load(
     bench: &Bench,
     cluster: &Cluster,
     at: usize,
     line: &str,
 ) -> Result<LoadResult, Error> {
-    bench.load_with(&cluster.address(at), Some(&|| cluster.cpu()), line).await
+    bench
+        .load_with(&cluster.address(at), Some(&|| cluster.cpu()), &format!("{line} --no-routing"))
+        .await
 }

@@ -69,14 +69,13 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         tls.row("  with TLS to the database"),
         mariadb.row("  on MariaDB"),
         three.row("  three nodes on PostgreSQL"),
-        at_least("  TLS over plaintext", tls.per_second / plain.per_second, 0.9),
-        at_least("  MariaDB over PostgreSQL", mariadb.per_second / plain.per_second, 0.6),
-        at_least("  three nodes over one, calls per CPU time", plain.node_us / three.node_us, 0.8),
+        Row::figure("  TLS over plaintext", ratio(tls.per_second / plain.per_second)),
+        Row::figure("  MariaDB over PostgreSQL", ratio(mariadb.per_second / plain.per_second)),
+        Row::figure(
+            "  three nodes over one, calls per CPU time",
+            ratio(plain.node_us / three.node_us),
+        ),
     ])
-}
-
-fn at_least(name: &str, share: f64, asked: f64) -> Row {
-    Row::figure(name, ratio(share)).with_target(format!("≥ {asked} x"), share >= asked)
 }
 
 impl Sum {

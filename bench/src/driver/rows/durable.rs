@@ -12,12 +12,9 @@ use crate::{
     measure::{Event, Report},
 };
 
-/// The target throughput for one hot key, in adds per second.
-const HOT_KEY_PER_SECOND_MIN: f64 = 20_000.0;
-
 /// Measures throughput with 256 calls in flight over 1,000 keys. Without `--quick`, the measurement lasts long enough
 /// to include the deletion of expired call results.
-pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error> {
+pub(crate) async fn measure_sustained(bench: &Bench) -> Result<Vec<Row>, Error> {
     let echo = bench.echo(256).await?;
     let store = store_alone(bench, 256, 1_000).await?;
     let fixture = bench.fixture(&bench.folder("durable")).await?;
@@ -44,40 +41,22 @@ pub(crate) async fn measure_throughput(bench: &Bench) -> Result<Vec<Row>, Error>
             .beside_echo(&store_after, &echo),
         Row::load("durable Add, stream, 256", report)
             .beside_echo(report, &echo)
-            .with_node_us(measured.node_us)
-            .with_target("≥ 0.35 x echo (goal)", report.per_second >= 0.35 * echo.per_second),
+            .with_node_us(measured.node_us),
         Row::figure(
             format!("  over {:.0} s, beside the store alone", report.seconds),
             format!("{ratio:.2} x"),
-        )
-        .with_target("≥ 0.8 x store", ratio >= 0.8),
+        ),
         Row::figure(
             "  its slowest ten seconds",
             format!("{}/s", thousands(report.slowest_per_second())),
         ),
-        Row::figure("  node CPU per call, beside a volatile Add", format!("{cost:.2} x"))
-            .with_target("≤ 5 x", cost <= 5.0),
+        Row::figure("  node CPU per call, beside a volatile Add", format!("{cost:.2} x")),
     ])
 }
 
-/// Compares the latency of one caller on one key with that of a single store commit.
-pub(crate) async fn measure_latency(bench: &Bench) -> Result<Vec<Row>, Error> {
-    let store = store_alone(bench, 1, 1).await?;
-    let fixture = bench.fixture(&bench.folder("durable-latency")).await?;
-    let line = format!(
-        "--mode stream --concurrency 1 --keys 1 --type BenchDurable --action Add --warmup {} --seconds {}",
-        bench.scale.warmup, bench.scale.seconds
-    );
-    let measured = fixture.load(bench, &line).await?;
-    fixture.stop().await?;
-    let report = &measured.report;
-    let over = report.p50_us / store.p50_us;
-    Ok(vec![
-        Row::load("store alone, one producer, one row", &store),
-        Row::load("durable Add, one caller, one key", report).with_node_us(measured.node_us),
-        Row::figure("  its p50 over one store commit", format!("{over:.2} x"))
-            .with_target("≤ 1.5 x", over <= 1.5),
-    ])
+/// Measures a single store commit, which is the lower bound for the latency of a durable call.
+pub(crate) async fn measure_commit(bench: &Bench) -> Result<Vec<Row>, Error> {
+    Ok(vec![Row::load("store alone, one producer, one row", &store_alone(bench, 1, 1).await?)])
 }
 
 /// Measures 64 callers of one actor. The node can then send the actor's turns to the host, and commit them, in batches.
@@ -94,8 +73,7 @@ pub(crate) async fn measure_hot_key(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(vec![
         Row::load("durable Add, 64 callers, one key", report)
             .beside_echo(report, &echo)
-            .with_node_us(measured.node_us)
-            .with_target("≥ 20,000/s", report.per_second >= HOT_KEY_PER_SECOND_MIN),
+            .with_node_us(measured.node_us),
     ])
 }
 

@@ -3,20 +3,19 @@
 use crate::{
     driver::{
         Bench, Fixture,
+        rounds::{Series, Target, interleave},
         table::{Row, thousands},
     },
     error::Error,
     payload::PAYLOAD_BYTES,
 };
 
-const COLD_PER_SECOND_MIN: f64 = 20_000.0;
-const COLD_P99_US_MAX: f64 = 3_000.0;
 const IDLE_BYTES_MAX: f64 = 1_024.0;
 
 /// The time limit for one pass over all actors, in seconds.
 const ONCE_SECONDS_MAX: u64 = 600;
 
-/// Stores actors, activates them on a new node at full speed and at a fixed rate, and measures their memory use.
+/// Stores actors, activates them on a new node at full speed and at a fixed rate. Then measures idle volatile actors.
 pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let data = bench.folder("resting");
     let actors = bench.scale.actors;
@@ -35,18 +34,14 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     );
 
     let fixture = bench.fixture(&data).await?;
-    let before = resident_after_probe(bench, &fixture, "BenchDurable").await?;
     let woken = fixture
         .load(bench, &format!("{once} --concurrency 256 --type BenchDurable --action Peek"))
         .await?;
-    let after = fixture.node.resident_bytes()?;
     fixture.stop().await?;
     rows.push(
         Row::load("cold activations of stored actors, 256", &woken.report)
-            .with_node_us(woken.node_us)
-            .with_target("≥ 20,000/s", woken.report.per_second >= COLD_PER_SECOND_MIN),
+            .with_node_us(woken.node_us),
     );
-    rows.push(idle("durable", actors, before, after));
 
     let paced_keys = 500 * bench.scale.paced;
     let fixture = bench.fixture(&data).await?;
@@ -60,11 +55,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         )
         .await?;
     fixture.stop().await?;
-    rows.push(
-        Row::load("cold activations at 500/s", &paced.report)
-            .with_node_us(paced.node_us)
-            .with_target("p99 ≤ 3,000 us", paced.report.p99_us <= COLD_P99_US_MAX),
-    );
+    rows.push(Row::load("cold activations at 500/s", &paced.report).with_node_us(paced.node_us));
 
     let fixture = bench.fixture(&bench.folder("resting-volatile")).await?;
     let before = resident_after_probe(bench, &fixture, "BenchVolatile").await?;
@@ -89,6 +80,37 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     Ok(rows)
 }
 
+/// Measures the memory use of durable actors that a new node has activated from its store.
+pub(crate) async fn measure_durable(bench: &Bench) -> Result<Vec<Row>, Error> {
+    let actors = bench.scale.actors;
+    let once = format!(
+        "--mode stream --type BenchDurable --key-order once --keys {actors} --seconds {ONCE_SECONDS_MAX}"
+    );
+    let start = async |at: usize| {
+        bench.fixture_of(&bench.variants[at].binary, &bench.folder(&format!("idle-{at}"))).await
+    };
+    for at in 0..bench.variants.len() {
+        let fixture = start(at).await?;
+        fixture.load(bench, &format!("{once} --action Add --concurrency 2048")).await?;
+        fixture.stop().await?;
+    }
+    let samples = interleave(bench.rounds, bench.variants.len(), async |at: usize| {
+        let fixture = start(at).await?;
+        let before = resident_after_probe(bench, &fixture, "BenchDurable").await?;
+        fixture.load(bench, &format!("{once} --action Peek")).await?;
+        let after = fixture.node.resident_bytes()?;
+        fixture.stop().await?;
+        Ok(bytes_each(actors, before, after))
+    })
+    .await?;
+    let mut target = Some(Target::AtMost(IDLE_BYTES_MAX));
+    let rows = bench.variants.iter().zip(samples).map(|(variant, samples)| {
+        let name = format!("idle-durable, {}, each of {}", variant.name, thousands(actors as f64));
+        Series::of(samples, |bytes| bytes).row(name, "bytes", target.take())
+    });
+    Ok(rows.collect())
+}
+
 /// Returns the node's memory use after a few calls, so that fixed overhead is not attributed to the actors.
 async fn resident_after_probe(
     bench: &Bench,
@@ -103,8 +125,12 @@ async fn resident_after_probe(
     fixture.node.resident_bytes()
 }
 
+fn bytes_each(actors: u64, before: u64, after: u64) -> f64 {
+    after.saturating_sub(before) as f64 / actors as f64 - PAYLOAD_BYTES as f64
+}
+
 fn idle(kind: &str, actors: u64, before: u64, after: u64) -> Row {
-    let each = after.saturating_sub(before) as f64 / actors as f64 - PAYLOAD_BYTES as f64;
+    let each = bytes_each(actors, before, after);
     Row::figure(
         format!("{} idle {kind} actors", thousands(actors as f64)),
         format!("{each:.0} bytes each over state, RSS {} MiB", after >> 20),

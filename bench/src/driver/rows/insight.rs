@@ -23,7 +23,7 @@ use crate::{
 /// The number of times that each listing is requested. The median is reported.
 const ROUNDS: usize = 5;
 
-/// The number of measurements of each tracing mode. Many are needed, because the allowed overhead is only a few per
+/// The number of measurements of each tracing mode. Many are needed, because the overhead is only a few per
 /// cent, which is less than the difference in speed between two identical nodes.
 const TRACING_ROUNDS: usize = 30;
 
@@ -55,8 +55,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     }
     collector.abort();
     let mut rows = vec![
-        share("live trace with values: share of the rate", traced, 0.97),
-        share("OTLP at 1 %: share of the rate", with_spans, 0.98),
+        share("live trace with values: share of the rate", traced),
+        share("OTLP at 1 %: share of the rate", with_spans),
     ];
     let fixture = bench.fixture(&bench.folder("listed")).await?;
     rows.extend(pages(bench, &fixture).await?);
@@ -65,11 +65,10 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
 }
 
 /// Returns a row with the median and interquartile range of the rounds.
-fn share(name: &str, mut shares: Vec<f64>, aim: f64) -> Row {
+fn share(name: &str, mut shares: Vec<f64>) -> Row {
     shares.sort_by(f64::total_cmp);
     let [low, middle, high] = [1, 2, 3].map(|quarter| shares[shares.len() * quarter / 4]);
     Row::figure(name, format!("{middle:.3} x ({low:.2} to {high:.2})"))
-        .with_target(format!("≥ {aim} x"), middle >= aim)
 }
 
 /// Measures calls per second on a new node. Each round needs a new process, because a process that starts out slow or

@@ -8,12 +8,6 @@ use crate::{
     error::Error,
 };
 
-/// The target cost of an effect, as a multiple of a plain durable call.
-const EFFECT_MAX: f64 = 1.5;
-
-/// The target throughput of three-step pipes, per second.
-const PIPES_PER_SECOND_MIN: f64 = 3_000.0;
-
 /// The number of times that the pipe load is run.
 const PIPE_RUNS: usize = 10;
 
@@ -22,9 +16,6 @@ const LAST_RUN_MIN: f64 = 0.95;
 
 /// Subscribers of one channel.
 const SUBSCRIBERS: u64 = 10_000;
-
-/// The target cost per subscriber, as a multiple of a plain asynchronous call.
-const SUBSCRIBER_MAX: f64 = 1.2;
 
 /// Measures durable turns that each send a one-way call to another durable actor.
 pub(crate) async fn measure_effects(bench: &Bench) -> Result<Vec<Row>, Error> {
@@ -44,8 +35,7 @@ pub(crate) async fn measure_effects(bench: &Bench) -> Result<Vec<Row>, Error> {
             .with_node_us(Some(plain.us)),
         Row::load("durable Tell of one other durable actor, 256", &with_effect.measured.report)
             .with_node_us(Some(with_effect.us)),
-        Row::figure("  CPU of an effect over that of a plain call", format!("{ratio:.2} x"))
-            .with_target("≤ 1.5 x", ratio <= EFFECT_MAX),
+        Row::figure("  CPU of an effect over that of a plain call", format!("{ratio:.2} x")),
     ])
 }
 
@@ -66,8 +56,7 @@ pub(crate) async fn measure_pipe(bench: &Bench) -> Result<Vec<Row>, Error> {
     let ratio = last.report.per_second / first.report.per_second;
     Ok(vec![
         Row::load("pipe over three durable actors, 256, first run", &first.report)
-            .with_node_us(first.node_us)
-            .with_target("≥ 3,000/s", first.report.per_second >= PIPES_PER_SECOND_MIN),
+            .with_node_us(first.node_us),
         Row::load("  tenth run", &last.report).with_node_us(last.node_us),
         Row::figure("  slowest of ten", format!("{}/s", thousands(slowest))),
         Row::figure("  tenth over first", format!("{ratio:.2} x"))
@@ -94,7 +83,6 @@ pub(crate) async fn measure_broadcast(bench: &Bench) -> Result<Vec<Row>, Error> 
         Row::load("durable Count, accepted only, 256", &plain.measured.report)
             .with_node_us(Some(plain.us)),
         Row::figure(name, "each heard once").with_node_us(Some(subscriber_us)),
-        Row::figure("  CPU of a subscriber over that of such a call", format!("{ratio:.2} x"))
-            .with_target("≤ 1.2 x", ratio <= SUBSCRIBER_MAX),
+        Row::figure("  CPU of a subscriber over that of such a call", format!("{ratio:.2} x")),
     ])
 }

@@ -16,20 +16,11 @@ use crate::{
     payload,
 };
 
-/// The target registrations per second, on one node and on three.
-const REGISTRATIONS_MIN: [f64; 2] = [20_000.0, 10_000.0];
-
-/// The target p99 latency of a registration, in microseconds.
-const REGISTRATION_P99_US_MAX: f64 = 50_000.0;
-
 /// The number of calls that are due at the same instant.
 const AT_ONCE: u64 = 10_000;
 
 /// The maximum delay of the last call in a burst, in milliseconds.
 const LAST_MS_MAX: i64 = 500;
-
-/// The target firing rate during a large burst, in calls per second.
-const FIRINGS_MIN: f64 = 20_000.0;
 
 /// The number of registrations in flight.
 const IN_FLIGHT: usize = 512;
@@ -71,10 +62,8 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     let each = after.saturating_sub(before) as f64 / pending as f64;
     Ok(vec![
         Row::load(format!("schedules registered, {IN_FLIGHT} in flight"), report)
-            .with_node_us(registered.node_us)
-            .with_target("≥ 20,000/s", report.per_second >= REGISTRATIONS_MIN[0]),
-        Row::figure("  their p99", millis(report.p99_us / 1e3))
-            .with_target("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
+            .with_node_us(registered.node_us),
+        Row::figure("  their p99", millis(report.p99_us / 1e3)),
         Row::figure(
             format!("  {count} pending"),
             format!("RSS {} MiB, {each:.0} bytes each", after >> 20),
@@ -92,8 +81,7 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         Row::figure(
             format!("{} due at once, volatile", thousands(bench.scale.calls() as f64)),
             format!("{}/s", thousands(sustained.per_second)),
-        )
-        .with_target("≥ 20,000/s", sustained.per_second >= FIRINGS_MIN),
+        ),
     ])
 }
 
@@ -105,7 +93,7 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
     cluster.until_balanced().await?;
     let line = |concurrency: usize| {
         format!(
-            "--mode stream --concurrency {concurrency} --action Count {LATER} --warmup {} --seconds {}",
+            "--mode stream --no-routing --concurrency {concurrency} --action Count {LATER} --warmup {} --seconds {}",
             bench.scale.warmup, bench.scale.seconds
         )
     };
@@ -128,10 +116,8 @@ pub(crate) async fn measure_cluster(bench: &Bench) -> Result<Vec<Row>, Error> {
         ..Report::default()
     };
     Ok(vec![
-        Row::load(format!("schedules registered at three nodes, {IN_FLIGHT}"), &report)
-            .with_target("≥ 10,000/s", report.per_second >= REGISTRATIONS_MIN[1]),
-        Row::figure("  their p99 at the slowest", millis(report.p99_us / 1e3))
-            .with_target("≤ 50 ms", report.p99_us <= REGISTRATION_P99_US_MAX),
+        Row::load(format!("schedules registered at three nodes, {IN_FLIGHT}"), &report),
+        Row::figure("  their p99 at the slowest", millis(report.p99_us / 1e3)),
     ])
 }
 

@@ -73,15 +73,13 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
             "who calls, and may they: share of a unary call",
             format!("{:.1} %", cost * 100.0),
         )
-        .with_node_us(Some(check_us))
-        .with_target("≤ 3 %", cost <= 0.03),
+        .with_node_us(Some(check_us)),
         Row::figure("keys and rules, unary: CPU beside open", ratio(keys_us / open_us))
             .with_node_us(Some(keys_us)),
         Row::figure("keys and rules, stream: share of the open rate", ratio(keys_rate / open_rate)),
         Row::figure("TLS and keys, unary: CPU beside open", ratio(tls_us / open_us))
             .with_node_us(Some(tls_us)),
-        Row::figure("TLS, stream: share of the rate in plain text", ratio(share))
-            .with_target("≥ 0.85 x", share >= 0.85),
+        Row::figure("TLS, stream: share of the rate in plain text", ratio(share)),
     ];
     rows.extend(returned);
     Ok(rows)

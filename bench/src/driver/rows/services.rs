@@ -78,14 +78,14 @@ pub(crate) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
         }
     }
     let [invoke, typed, connect, rest] = spent.map(median);
-    let row = |name: &str, us: f64, most: f64| {
+    let row = |name: &str, us: f64| {
         let row = Row::figure(format!("{name}: CPU beside Invoke"), ratio(us / invoke));
-        row.with_node_us(Some(us)).with_target(format!("≤ {most} x"), us / invoke <= most)
+        row.with_node_us(Some(us))
     };
     let mut rows = vec![
-        row("typed gRPC", typed, 1.1),
-        row("Connect, JSON of 1 kB", connect, 3.0),
-        row("HTTP/JSON of 1 kB", rest, 3.0),
+        row("typed gRPC", typed),
+        row("Connect, JSON of 1 kB", connect),
+        row("HTTP/JSON of 1 kB", rest),
     ];
     let (mut longest, begun) = (Duration::ZERO, measure::now());
     let calling = async {

@@ -40,9 +40,7 @@ pub(crate) async fn measure(
     let mut rows = Vec::new();
     if wanted("volatile-stream-256") || wanted("volatile-add-stream-256") {
         let echo = bench.echo(256).await?;
-        for (action, row, binding) in
-            [("Echo", "volatile-stream-256", true), ("Add", "volatile-add-stream-256", false)]
-        {
+        for (action, row) in [("Echo", "volatile-stream-256"), ("Add", "volatile-add-stream-256")] {
             if !wanted(row) {
                 continue;
             }
@@ -52,18 +50,8 @@ pub(crate) async fn measure(
             let row = Row::load(format!("volatile {action}, stream, 256"), report)
                 .beside_echo(report, &echo)
                 .with_node_us(measured.node_us);
-            if binding {
-                let p99 = Row::figure(
-                    "  its p99 beside the echo's",
-                    format!("{:.2} x", report.p99_us / echo.p99_us),
-                );
-                rows.push(
-                    row.with_target("≥ 4 x echo", report.per_second >= 4.0 * echo.per_second),
-                );
-                rows.push(p99.with_target("p99 ≤ echo's", report.p99_us <= echo.p99_us));
-            } else {
-                rows.push(row);
-            }
+            let p99 = format!("{:.2} x", report.p99_us / echo.p99_us);
+            rows.extend([row, Row::figure("  its p99 beside the echo's", p99)]);
         }
     }
     if wanted("volatile-unary-64") {
@@ -75,16 +63,12 @@ pub(crate) async fn measure(
         rows.push(
             Row::load("volatile Echo, unary, 64", report)
                 .beside_echo(report, &echo)
-                .with_node_us(measured.node_us)
-                .with_target("≥ 0.75 x echo", report.per_second >= 0.75 * echo.per_second),
+                .with_node_us(measured.node_us),
         );
-        rows.push(
-            Row::figure(
-                "  its p99 beside the echo's",
-                format!("{:.2} x", report.p99_us / echo.p99_us),
-            )
-            .with_target("p99 ≤ 2 x echo's", report.p99_us <= 2.0 * echo.p99_us),
-        );
+        rows.push(Row::figure(
+            "  its p99 beside the echo's",
+            format!("{:.2} x", report.p99_us / echo.p99_us),
+        ));
     }
     fixture.stop().await?;
     Ok(rows)

@@ -1,0 +1,100 @@
+//! Nodes of one binary with a bench host, which stay up for all rounds of a comparison.
+
+use std::path::{Path, PathBuf};
+
+use tempfile::TempDir;
+
+use crate::{
+    driver::{
+        Bench,
+        cluster::Cluster,
+        process::ChildProcess,
+        rounds::Series,
+        table::{Row, thousands},
+    },
+    error::Error,
+    measure::Report,
+};
+
+/// The load arguments for durable adds on a stream.
+pub(super) const ADDS: &str = "--mode stream --type BenchDurable --action Add";
+
+/// The warm-up time of each round, in seconds. The nodes are already warm, so it only covers connecting.
+const ROUND_WARMUP: f64 = 0.25;
+
+/// A node binary to measure.
+pub(super) struct Variant {
+    pub(super) name: String,
+    pub(super) binary: PathBuf,
+}
+
+/// Running nodes and their host. Dropping this value kills them.
+pub(super) struct Deployment {
+    host: ChildProcess,
+    pub(super) cluster: Cluster,
+    _data: TempDir,
+}
+
+/// The result of one round.
+pub(super) struct Sample {
+    pub(super) report: Report,
+    /// The CPU time of all nodes per call, in microseconds.
+    pub(super) node_us: f64,
+    actors_per_commit: f64,
+}
+
+impl Deployment {
+    /// Starts nodes, on SQLite unless the settings name another store. Like an SDK's host, the one host process connects
+    /// to every node.
+    pub(super) async fn start(
+        bench: &Bench,
+        binary: &Path,
+        nodes: usize,
+        settings: Vec<String>,
+    ) -> Result<Self, Error> {
+        let data = tempfile::tempdir_in(bench.folder.path())?;
+        let cluster = Cluster::start_with(binary, data.path(), nodes, settings).await?;
+        let host = bench.host(&cluster.addresses().join(",")).await?;
+        cluster.until_balanced().await?;
+        Ok(Self { host, cluster, _data: data })
+    }
+
+    /// Runs a load without measuring it, so that shards are claimed and actors are active.
+    pub(super) async fn warm_up(&self, bench: &Bench, load: &str) -> Result<(), Error> {
+        let line = format!("{load} --warmup 1 --seconds 0");
+        bench.load(&self.cluster.address(0), None, &line).await.map(drop)
+    }
+
+    /// Measures one round of a load.
+    pub(super) async fn sample(&self, bench: &Bench, load: &str) -> Result<Sample, Error> {
+        let line = format!("{load} --warmup {ROUND_WARMUP} --seconds {}", bench.scale.round);
+        let names = ["callboard_commit_actors_sum", "callboard_commit_actors_count"];
+        let before = self.cluster.metrics(names).await?;
+        let cpu = || self.cluster.cpu();
+        let measured = bench.load_with(&self.cluster.address(0), Some(&cpu), &line).await?;
+        let after = self.cluster.metrics(names).await?;
+        Ok(Sample {
+            report: measured.report,
+            node_us: measured.node_us.unwrap_or(f64::NAN),
+            actors_per_commit: (after[0] - before[0]) / (after[1] - before[1]),
+        })
+    }
+
+    pub(super) async fn stop(self) -> Result<(), Error> {
+        self.host.stop().await?;
+        self.cluster.stop().await
+    }
+}
+
+/// Returns a row with the median of each figure.
+pub(super) fn medians(name: String, samples: &[Sample]) -> Row {
+    let median = |figure: fn(&Sample) -> f64| Series::of(samples, figure).median();
+    let rate = thousands(median(|it| it.report.per_second));
+    let actors = median(|it| it.actors_per_commit);
+    Row {
+        p50_us: Some(median(|it| it.report.p50_us)),
+        p99_us: Some(median(|it| it.report.p99_us)),
+        node_us: Some(median(|it| it.node_us)),
+        ..Row::figure(name, format!("{rate}/s, {actors:.1} actors per commit"))
+    }
+}

@@ -1,0 +1,113 @@
+//! HTTP/JSON callers, each on its own HTTP/1.1 connection. They use the socket directly, because an HTTP library would
+//! take much of the CPU time that the generator shares with the node.
+
+use std::io::Write as _;
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    task::JoinSet,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    cli::LoadArgs,
+    error::Error,
+    load::{DRAIN, Shared, mark_time},
+    measure,
+    payload::{self, Ids, PAYLOAD_BYTES},
+};
+
+/// The maximum size of a response, with its headers.
+const RESPONSE_BYTES_MAX: usize = 8 * 1024;
+
+/// Runs `--concurrency` callers.
+pub(crate) async fn run(args: &LoadArgs, shared: &Shared) -> Result<(), Error> {
+    if args.ca.is_some() || args.token.is_some() {
+        return Err(Error::failed("--mode http does not support --ca or --token"));
+    }
+    let mut sockets = Vec::new();
+    for _ in 0..args.concurrency {
+        let socket = TcpStream::connect(&args.server).await?;
+        socket.set_nodelay(true)?;
+        sockets.push(socket);
+    }
+    let stop = CancellationToken::new();
+    let mut callers = JoinSet::new();
+    for (number, socket) in sockets.into_iter().enumerate() {
+        let (args, shared, stop) = (args.of(number), shared.clone(), stop.clone());
+        callers.spawn(async move {
+            if let Err(error) = call_until(&args, socket, &shared, &stop).await {
+                shared.recorder().failure(error);
+            }
+        });
+    }
+    mark_time(args, shared, std::future::pending()).await?;
+    stop.cancel();
+    if tokio::time::timeout(DRAIN, callers.join_all()).await.is_err() {
+        shared.recorder().failure("calls were still unanswered at the end");
+    }
+    Ok(())
+}
+
+async fn call_until(
+    args: &LoadArgs,
+    mut socket: TcpStream,
+    shared: &Shared,
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    let system = if args.system.is_empty() { "default" } else { &args.system };
+    let body = args.json.clone().unwrap_or_else(|| format!("{:?}", "x".repeat(PAYLOAD_BYTES - 2)));
+    let before_key = format!("POST /v1/{system}/{}/", args.actor_type);
+    let after_key = format!(
+        "/{} HTTP/1.1\r\nhost: {}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+        args.action,
+        args.server,
+        body.len()
+    );
+    let mut ids = Ids::new(args.seed);
+    let (mut request, mut response) = (Vec::new(), vec![0; RESPONSE_BYTES_MAX]);
+    while !stop.is_cancelled() {
+        let key = payload::key(args.key_start + ids.below(args.keys));
+        request.clear();
+        write!(request, "{before_key}{key}{after_key}")?;
+        let started = measure::now();
+        socket.write_all(&request).await?;
+        let mut received = 0;
+        while !is_complete(&response[..received])? {
+            match socket.read(&mut response[received..]).await? {
+                0 => return Err(Error::failed("an HTTP response is cut off or too large")),
+                bytes => received += bytes,
+            }
+        }
+        shared.recorder().success(started, measure::now());
+    }
+    Ok(())
+}
+
+/// Returns true once the whole response has arrived. Fails if its status is not 200.
+fn is_complete(response: &[u8]) -> Result<bool, Error> {
+    let Some(head) = response.windows(4).position(|bytes| bytes == b"\r\n\r\n") else {
+        return Ok(false);
+    };
+    let mut lines = str::from_utf8(&response[..head]).unwrap_or_default().lines();
+    match lines.find_map(|line| line.strip_prefix("content-length: ")?.parse::<usize>().ok()) {
+        Some(body) if response.len() < head + 4 + body => Ok(false),
+        Some(_) if response.starts_with(b"HTTP/1.1 200") => Ok(true),
+        _ => Err(Error::failed(format!("unexpected HTTP response: {}", response.escape_ascii()))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_whole_successful_response_counts() {
+        let response = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
+        for end in 0..=response.len() {
+            assert_eq!(is_complete(&response[..end]).unwrap(), end == response.len());
+        }
+        assert!(is_complete(b"HTTP/1.1 503 Busy\r\ncontent-length: 2\r\n\r\n{}").is_err());
+    }
+}
