@@ -26,6 +26,14 @@ public class CallboardException : Exception
     /// <summary>The key of the client's failed call. Repeat the call with it if the outcome is unknown.</summary>
     public string? IdempotencyKey { get; internal set; }
 
+    /// <inheritdoc/>
+    public override string Message => EarlierAttemptMayHaveRun
+        ? $"An earlier attempt may have run, so a retry needs the same idempotency key. The last attempt failed: {base.Message}"
+        : base.Message;
+
+    /// <summary>Corrects the message of a refusal, which describes only the last attempt.</summary>
+    internal bool EarlierAttemptMayHaveRun { get; set; }
+
     /// <summary>The error as it was received, so that an action can propagate it unchanged.</summary>
     internal Failure? Origin { get; set; }
 }

@@ -26,6 +26,16 @@ internal static class ClientTests
         Equal(5, await link.Client.Actor<Account>("once").CallAsync(a => a.Add(5), new() { Timeout = TimeSpan.FromSeconds(90) }));
     }
 
+    public static async Task ARefusalDoesNotHideAnAttemptThatMayHaveRun(TestNode node)
+    {
+        using var link = new Link(node, loseResponses: false);
+        var account = link.Client.Actor<Account>("refused");
+        var refusal = await Throws<CallboardException>("", () => account.SendAsync("missing", 1));
+        Equal(false, refusal.Message.Contains("may have run", StringComparison.Ordinal));
+        link.Break();
+        await Throws<CallboardException>("may have run", () => account.SendAsync("missing", 1));
+    }
+
     public static async Task AnIdempotencyKeyDeduplicates(TestNode node)
     {
         var account = node.Client.Actor<Account>("keyed");

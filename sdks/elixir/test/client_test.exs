@@ -36,6 +36,19 @@ defmodule Callboard.ClientTest do
     assert id =~ ~r/^\w{8}-\w{4}-7\w{3}-[89ab]\w{3}-\w{12}$/
   end
 
+  test "a refusal does not hide an attempt that may have run", %{node: client} do
+    for {first, warns} <- [{"CONNECTION_LOST", true}, {"NO_HOST", false}] do
+      for {reason, pause} <- [{first, 0}, {"NO_HOST", 0}, {"NO_HOST", 3_600_000}] do
+        opts = [retry: true, retry_after: pause]
+        send(self(), {:error, Callboard.Error.platform(:unavailable, reason, "not run", opts)})
+      end
+
+      attempt = fn _node -> assert_received({:error, _}) end
+      {:error, error} = Callboard.Retry.run(client, Callboard.HTTP.deadline(60_000), attempt)
+      assert String.contains?(error.message, "may have run") == warns
+    end
+  end
+
   test "invalid input is rejected before it is sent", %{a: a} do
     for opts <- [
           [metadata: [a: "b\r\nc: d"]],

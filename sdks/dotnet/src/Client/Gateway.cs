@@ -31,6 +31,7 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
         ArgumentOutOfRangeException.ThrowIfLessThanOrEqual(limit, TimeSpan.Zero, nameof(timeout));
         using var deadline = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         deadline.CancelAfter(limit + DeadlineGrace);
+        var mayHaveRun = false;
         for (var pauseMs = PauseMsMin; ; pauseMs = Math.Min(2 * pauseMs, PauseMsMax))
         {
             var node = Volatile.Read(ref _current);
@@ -47,8 +48,10 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
                 var pause = error.RetryAfter + TimeSpan.FromMilliseconds(Random.Shared.Next(pauseMs / 2, pauseMs));
                 if (!error.Retryable || clock.Elapsed + pause >= limit || clock.Elapsed + pause >= RetryWindow)
                 {
+                    error.EarlierAttemptMayHaveRun = mayHaveRun && error is not ActorException;
                     throw;
                 }
+                mayHaveRun |= body is not null && HasUnknownOutcome(error);
                 await Task.Delay(pause, cancellationToken).ConfigureAwait(false);
             }
         }
@@ -65,6 +68,10 @@ internal sealed class Gateway(ClientOptions options) : IDisposable
     }
 
     public void Dispose() => _http.Dispose();
+
+    private static bool HasUnknownOutcome(CallboardException error) => error is not ActorException
+        && error.Reason is "CONNECTION_LOST" or "BAD_RESPONSE" or "CANCELLED" or "DEADLINE_EXCEEDED" or "INTERNAL"
+            or "LEASE_LOST" or "OUTCOME_UNKNOWN" or "STORE_UNAVAILABLE";
 
     private static HttpRequestMessage Request(string url, byte[]? body, Metadata headers, TimeSpan remaining)
     {

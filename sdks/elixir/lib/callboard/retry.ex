@@ -9,16 +9,19 @@ defmodule Callboard.Retry do
   # A node deduplicates for 10 minutes, so a later retry could apply a call twice.
   @retry_window :timer.minutes(9)
   @node_failures ~w(CONNECTION_LOST TLS_FAILED SHUTTING_DOWN LEASE_LOST NOT_OWNER STORE_UNAVAILABLE)
+  @unknown_outcomes ~w(CONNECTION_LOST CANCELLED DEADLINE_EXCEEDED INTERNAL LEASE_LOST
+                       OUTCOME_UNKNOWN STORE_UNAVAILABLE)
+  @earlier_attempt "an earlier attempt may have run, so a retry needs the same idempotency key"
 
   @doc "Calls `attempt` with a node until it succeeds. Only a request without effects may omit the deadline."
   @spec run(Client.t(), HTTP.deadline(), (HTTP.origin() -> Callboard.result())) ::
           Callboard.result()
-  def run(client, :infinity, attempt), do: run(client, :infinity, attempt, @first_pause)
+  def run(client, :infinity, attempt), do: run(client, :infinity, attempt, @first_pause, false)
 
   def run(client, deadline, attempt),
-    do: run(client, min(deadline, HTTP.deadline(@retry_window)), attempt, @first_pause)
+    do: run(client, min(deadline, HTTP.deadline(@retry_window)), attempt, @first_pause, false)
 
-  defp run(client, deadline, attempt, backoff) do
+  defp run(client, deadline, attempt, backoff, may_have_run) do
     index = :atomics.get(client.current, 1)
 
     with {:error, error} <- attempt.(Enum.at(client.origins, index)) do
@@ -36,15 +39,22 @@ defmodule Callboard.Retry do
 
       if error.retry and pause < HTTP.remaining(deadline) do
         Process.sleep(pause)
-        run(client, deadline, attempt, min(backoff * 2, @max_pause))
+        may_have_run = may_have_run or unknown_outcome?(error)
+        run(client, deadline, attempt, min(backoff * 2, @max_pause), may_have_run)
       else
-        {:error, final(error)}
+        {:error, final(error, may_have_run)}
       end
     end
   end
 
-  defp final(%Error{kind: :platform, reason: "CONNECTION_LOST"} = error),
+  defp unknown_outcome?(error), do: error.kind == :platform and error.reason in @unknown_outcomes
+
+  defp final(%Error{kind: :platform, reason: "CONNECTION_LOST"} = error, _may_have_run),
     do: %{error | code: :deadline_exceeded, reason: "DEADLINE_EXCEEDED"}
 
-  defp final(error), do: error
+  # A refusal says that the call was not run, which is true only of the last attempt.
+  defp final(%Error{kind: :platform} = error, true),
+    do: %{error | message: "#{@earlier_attempt}; the last attempt failed: #{error.message}"}
+
+  defp final(error, _may_have_run), do: error
 end
