@@ -1,9 +1,11 @@
 //! The SQLite backend, which runs inside a single node's process and stores its files in the data directory.
 //!
-//! It has one writer task (`writer.rs`), two reader tasks (`reader.rs`) and a checkpointer (`checkpoint.rs`), each with
-//! its own connection (`connection.rs`). The data directory is locked (`data_dir.rs`), and commits check the writer
-//! epoch and the shard fences. Weak durability settings are rejected, and the settings in effect are read back
-//! (`connect.rs`).
+//! It has one writer (`writer.rs`), two readers (`reader.rs`) and a checkpointer (`checkpoint.rs`). Each is a thread that
+//! calls SQLite synchronously on its own connection (`connection.rs`). Only migrations and dumps use sqlx, which links the
+//! same SQLite library.
+//!
+//! The data directory is locked (`data_dir.rs`), and commits check the writer epoch and the shard fences. Weak durability
+//! settings are rejected, and the settings in effect are read back (`connect.rs`).
 
 mod checkpoint;
 mod classify;

@@ -1,143 +1,227 @@
 //! Copies committed pages from the write-ahead log into the database, concurrently with commits.
 //!
 //! By default SQLite checkpoints inside a commit once the log has grown, which delays that commit by about ten
-//! milliseconds. Here a second connection runs passive checkpoints instead, which do not block commits.
+//! milliseconds. Here a separate thread runs passive checkpoints instead, which do not block commits. The writer decides
+//! when a checkpoint is due (`checkpoint/schedule.rs`), and wakes that thread only then.
 //!
-//! SQLite reuses the log from its start only after all of it has been copied. Under continuous commits, passive
-//! checkpoints never catch up, so the log keeps growing. When it reaches its size limit, the writer therefore copies
-//! the small remainder itself, between two commits.
+//! SQLite restarts the log from its beginning only after all of it has been copied. Under continuous commits, passive
+//! checkpoints never catch up, so the writer copies the small remainder itself, between two commits. Restarts also make
+//! commits faster, because a file that is overwritten syncs faster than a file that grows.
 
 use std::{
     path::PathBuf,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
+    sync::{
+        Arc,
+        mpsc::{Receiver, SyncSender, TryRecvError, sync_channel},
+    },
+    task::Waker,
 };
 
 use callboard_statestore::Error;
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    time::{sleep, timeout},
-};
+use callboard_types::Tick;
 
-use crate::{
-    health::Health,
-    requests::WriteRequest,
-    sqlite::{connection::StoreConnection, writer::WriteVolume},
-};
+use crate::{columns::Columns, health::Health, sqlite::connection::StoreConnection};
+
+mod schedule;
+
+use schedule::Schedule;
 
 /// Copies as much of the log as possible without waiting for other connections.
-pub(crate) const PASSIVE_CHECKPOINT: &str = "PRAGMA wal_checkpoint(PASSIVE)";
-/// The number of written bytes that triggers a checkpoint.
-pub(crate) const START_BYTES: u64 = 4 * 1_024 * 1_024;
-/// The idle time after which a checkpoint runs, even if little was written.
-const QUIET: Duration = Duration::from_secs(1);
-/// The minimum time between checkpoints, each of which syncs two files.
-const PAUSE: Duration = Duration::from_millis(50);
+const PASSIVE: &str = "PRAGMA wal_checkpoint(PASSIVE)";
+/// Reports the progress without copying anything.
+const STATUS: &str = "PRAGMA wal_checkpoint(NOOP)";
+/// The maximum number of additional passes, each of which copies the commits made during the previous pass.
+const CATCH_UP_PASSES_MAX: usize = 4;
+/// The number of frames that is small enough to leave to the writer.
+const REMAINDER_FRAMES: u64 = 256;
+/// The bytes that the log adds to each page.
+const FRAME_HEADER_BYTES: u64 = 24;
+/// The offset of SQLite's lock-byte page in the database file.
+const LOCK_PAGE_OFFSET: u64 = 1 << 30;
 
-/// The state of the checkpoint task.
+/// How many frames of the log are in the database file, and how many are not.
+#[derive(Clone, Copy, Debug, Default)]
+struct Progress {
+    copied: u64,
+    remaining: u64,
+}
+
+fn checkpoint(connection: &StoreConnection, mode: &'static str) -> Result<Progress, Error> {
+    let progress = connection.prepare(mode)?.row((), |row| {
+        let (frames, copied) = (row.counter(1)?, row.counter(2)?);
+        Ok(Progress { copied, remaining: frames.saturating_sub(copied) })
+    });
+    progress.map(Option::unwrap_or_default)
+}
+
+/// The result of a checkpoint's background part.
+#[derive(Clone, Copy, Debug)]
+enum Background {
+    /// The writer can copy the remainder, if there is one.
+    Copied,
+    /// A long read, such as a backup, still needs the old pages of the database file.
+    Blocked,
+    Failed,
+}
+
+/// The state of the checkpoint thread.
 #[derive(Debug)]
 pub(crate) struct Checkpointer {
-    pub(crate) connection: StoreConnection,
-    pub(crate) log: PathBuf,
-    pub(crate) wal_limit: u64,
-    /// The smallest size of the log since the last checkpoint began.
-    pub(crate) log_bytes_min: u64,
-    pub(crate) written: Arc<WriteVolume>,
-    pub(crate) writer: mpsc::WeakSender<WriteRequest>,
-    pub(crate) health: Arc<Health>,
+    connection: StoreConnection,
+    log: PathBuf,
+    health: Arc<Health>,
+    starts: Receiver<Waker>,
+    results: SyncSender<Background>,
 }
 
 impl Checkpointer {
-    /// Copies an oversized log that a killed process left, so that the next commit reuses the log from its start.
-    /// Otherwise, a node that always crashes before its first checkpoint would grow the log until the disk is full.
-    pub(crate) async fn at_startup(&mut self) -> Result<(), Error> {
-        if self.log_bytes() <= self.wal_limit {
-            return Ok(());
-        }
-        match self.connection.run_static(PASSIVE_CHECKPOINT).await {
-            // The disk may be full. The log still holds every commit, and `run` retries.
-            Err(error @ Error::Unavailable(_)) => {
-                tracing::warn!(%error, "failed to checkpoint the write-ahead log at startup");
-                Ok(())
+    /// Returns the thread's state and the writer's handle to it.
+    pub(crate) fn open(
+        connection: StoreConnection,
+        log: PathBuf,
+        wal_limit: u64,
+        health: Arc<Health>,
+    ) -> Result<(Self, Checkpoints), Error> {
+        // Only one checkpoint runs at a time, so sending never blocks.
+        let (start, starts) = sync_channel(1);
+        let (results, result) = sync_channel(1);
+        let page_bytes = connection.counter("PRAGMA page_size", ())?;
+        let handle = Checkpoints { schedule: Schedule::new(wal_limit), page_bytes, start, result };
+        let checkpointer = Self { connection, log, health, starts, results };
+        // Copy an oversized log that a killed process left, so that the next commit restarts it. Otherwise, a node that
+        // always crashes before its first checkpoint would grow the log until the disk is full.
+        if checkpointer.measure_log() > wal_limit {
+            match checkpoint(&checkpointer.connection, PASSIVE) {
+                Ok(_) => {}
+                // The disk may be full. The log still holds every commit, and a later checkpoint copies it.
+                Err(error @ Error::Unavailable(_)) => {
+                    tracing::warn!(%error, "failed to checkpoint the write-ahead log at startup");
+                }
+                Err(error) => return Err(error),
             }
-            done => done.map(drop),
         }
+        Ok((checkpointer, handle))
     }
 
-    /// Runs until `stop` is set, and returns the connection.
-    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) -> StoreConnection {
-        let mut failing = false;
-        loop {
-            // Stopping interrupts only the waits. A statement always runs to completion.
-            tokio::select! {
-                () = self.due() => {}
-                _ = stop.wait_for(|stop| *stop) => return self.connection,
-            }
-            let done = self.checkpoint().await;
+    /// Runs until the writer drops its handle, and returns the connection.
+    pub(crate) fn run(self) -> StoreConnection {
+        let mut is_failing = false;
+        for writer in &self.starts {
+            let done = self.copy();
             if let Err(error) = &done {
                 self.health.record_error(error);
-                self.written.bytes.fetch_add(1, Ordering::Relaxed);
-                if !failing {
+                if !is_failing {
                     tracing::warn!(%error, "checkpoint failed; the write-ahead log grows until one succeeds");
                 }
             }
-            failing = done.is_err();
-            tokio::select! {
-                () = sleep(if failing { QUIET } else { PAUSE }) => {}
-                _ = stop.wait_for(|stop| *stop) => return self.connection,
+            is_failing = done.is_err();
+            let _closing = self.results.send(done.unwrap_or(Background::Failed));
+            writer.wake();
+            self.measure_log();
+        }
+        self.connection
+    }
+
+    fn copy(&self) -> Result<Background, Error> {
+        let mut result = Background::Blocked;
+        let mut before = checkpoint(&self.connection, STATUS)?;
+        for _ in 0..=CATCH_UP_PASSES_MAX {
+            let pass = checkpoint(&self.connection, PASSIVE)?;
+            if pass.remaining > 0 && pass.copied == before.copied {
+                break;
+            }
+            result = Background::Copied;
+            // SQLite syncs the database file only in a pass that reaches the end of the log. Without this sync, the writer's
+            // pass would have to flush the pages of all passes.
+            if checkpoint(&self.connection, STATUS)?.remaining > 0 {
+                self.connection.sync_database()?;
+            }
+            before = checkpoint(&self.connection, STATUS)?;
+            if before.remaining <= REMAINDER_FRAMES {
+                break;
             }
         }
+        Ok(result)
     }
 
-    /// Waits until [`START_BYTES`] were written, the log has outgrown its limit, or the store has been idle for
-    /// [`QUIET`] after a write.
-    async fn due(&mut self) {
-        loop {
-            let written = self.written.bytes.load(Ordering::Relaxed);
-            // `written` is an estimate that can be far too low, for example for large channel messages.
-            if written >= START_BYTES || self.has_outgrown_limit() {
-                return;
+    /// Returns the size of the log's file, and updates its metric.
+    fn measure_log(&self) -> u64 {
+        let bytes = self.log.metadata().map_or(0, |log| log.len());
+        metrics::gauge!(crate::metric_names::LOG_BYTES).set(bytes as f64);
+        bytes
+    }
+}
+
+/// The writer's handle to the checkpoint thread.
+#[derive(Debug)]
+pub(crate) struct Checkpoints {
+    schedule: Schedule,
+    page_bytes: u64,
+    start: SyncSender<Waker>,
+    result: Receiver<Background>,
+}
+
+impl Checkpoints {
+    /// Records a commit, after which the log has `frames` frames.
+    pub(crate) fn on_commit(&mut self, frames: u64, now: Tick) {
+        self.schedule.on_commit(frames * (self.page_bytes + FRAME_HEADER_BYTES), now);
+    }
+
+    /// Asks for a checkpoint regardless of how much was written.
+    pub(crate) fn request(&mut self) {
+        self.schedule.request();
+    }
+
+    /// Returns when [`advance`](Self::advance) must be called, if no commit or wake-up comes first.
+    pub(crate) fn due(&self) -> Tick {
+        self.schedule.due()
+    }
+
+    /// Finishes a checkpoint on the writer's connection, or starts one that is due. `waker` is woken when the background
+    /// part has ended.
+    pub(crate) fn advance(
+        &mut self,
+        writer: &StoreConnection,
+        waker: &Waker,
+        now: Tick,
+    ) -> Result<(), Error> {
+        let stopped = || Error::Fatal("the checkpoint thread stopped; see the log".into());
+        if !self.schedule.is_running() {
+            if self.due() <= now {
+                self.schedule.on_start();
+                self.start.send(waker.clone()).map_err(|_| stopped())?;
             }
-            let more = self.written.more.notified();
-            if written == 0 {
-                more.await;
-            } else if timeout(QUIET, more).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    /// Returns true if the log is above its limit and has grown by [`START_BYTES`]. Size alone is not enough: during a
-    /// backup the log cannot shrink, so every commit would trigger a checkpoint.
-    fn has_outgrown_limit(&mut self) -> bool {
-        let size = self.log_bytes();
-        self.log_bytes_min = self.log_bytes_min.min(size);
-        size > self.wal_limit && size - self.log_bytes_min >= START_BYTES
-    }
-
-    fn log_bytes(&self) -> u64 {
-        std::fs::metadata(&self.log).map_or(0, |log| log.len())
-    }
-
-    async fn checkpoint(&mut self) -> Result<(), Error> {
-        self.written.bytes.store(0, Ordering::Relaxed);
-        self.log_bytes_min = self.log_bytes();
-        self.connection.run_static(PASSIVE_CHECKPOINT).await?;
-        let size = self.log_bytes();
-        metrics::gauge!(crate::metric_names::LOG_BYTES).set(size as f64);
-        if size <= self.wal_limit {
             return Ok(());
         }
-        // A second pass copies the commits made during the first, which leaves little for the writer to copy.
-        self.connection.run_static(PASSIVE_CHECKPOINT).await?;
-        let Some(writer) = self.writer.upgrade() else {
-            return Ok(());
+        let background = match self.result.try_recv() {
+            Ok(background) => background,
+            Err(TryRecvError::Empty) if !self.schedule.must_pause_commits() => return Ok(()),
+            Err(_) => self.result.recv().map_err(|_| stopped())?,
         };
-        let (reply, done) = oneshot::channel();
-        if writer.send(WriteRequest::FinishCheckpoint(reply)).await.is_ok() {
-            // A closing store does not respond, but closing checkpoints the log anyway.
-            done.await.unwrap_or(Ok(()))?;
+        let is_complete = match background {
+            Background::Copied if !self.schedule.has_restarted() => self.finish(writer),
+            Background::Copied | Background::Blocked => Ok(false),
+            Background::Failed => {
+                self.schedule.on_failure(Tick::now());
+                return Ok(());
+            }
+        };
+        match is_complete {
+            Ok(is_complete) => self.schedule.on_end(is_complete, Tick::now()),
+            Err(_) => self.schedule.on_failure(Tick::now()),
         }
-        Ok(())
+        is_complete.map(drop)
+    }
+
+    /// Copies the remainder of the log. Returns false if a reader prevented that.
+    fn finish(&self, writer: &StoreConnection) -> Result<bool, Error> {
+        let progress = checkpoint(writer, PASSIVE)?;
+        // When SQLite rebalances a B-tree, it briefly gives a page the number of the lock-byte page. If the database ends
+        // before that page, the commit then scans the whole page cache. The cache mostly holds spilled outcomes that the
+        // writer never reads again, so reloading the useful pages costs less than scanning the others in every commit.
+        if writer.counter("PRAGMA page_count", ())? * self.page_bytes < LOCK_PAGE_OFFSET {
+            writer.run_once("PRAGMA shrink_memory")?;
+        }
+        Ok(progress.remaining == 0)
     }
 }

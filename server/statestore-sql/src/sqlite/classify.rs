@@ -41,11 +41,21 @@ pub(crate) fn db(error: DbErr) -> Error {
     }
 }
 
-/// Classifies an error from the driver.
+/// Classifies an error from rusqlite.
 ///
 /// If a statement or COMMIT fails before the log is synced, the transaction is always rolled back, by SQLite or by the
 /// store. [`Error::Unavailable`] is therefore safe for every error that does not concern the file itself.
-pub(crate) fn driver(error: &sqlx::Error) -> Error {
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
+pub(crate) fn native(error: rusqlite::Error) -> Error {
+    match error.sqlite_error().map(|inner| inner.extended_code) {
+        Some(code) => sqlite(code, format!("(code: {code}) {error}")),
+        // A value could not be converted, or the statement is invalid.
+        None => Error::Rejected(error.to_string()),
+    }
+}
+
+/// Classifies an error from sqlx.
+fn driver(error: &sqlx::Error) -> Error {
     match error {
         sqlx::Error::Database(inner) => {
             let text = inner.to_string();

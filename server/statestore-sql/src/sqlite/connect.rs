@@ -1,6 +1,6 @@
 //! Opens the database: sets and verifies pragmas, migrates the schema and increments the writer epoch.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use async_recursion::async_recursion as boxed;
 use callboard_migrations::{MigrateError, SCHEMA_VERSION, migrate};
@@ -14,21 +14,14 @@ use sqlx::{
 use crate::{
     SqliteOptions,
     columns::Columns,
-    counter::unsigned,
     sqlite::{
         classify,
-        connection::{Parameters, StoreConnection},
+        connection::{BUSY_TIMEOUT, StoreConnection},
         data_dir::DataDir,
     },
 };
 
-/// How long a connection waits for a lock held by another connection of this process. Only commits and the end of a
-/// checkpoint hold locks, and only briefly.
-const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The size of each connection's prepared statement cache. Each spill table has its own statements, so the set in use
-/// changes over time. The cache holds all statements that `sql.rs` builds during one table's period (see `ring.rs`).
-const STATEMENTS: usize = 512;
-/// The pool size, which covers the writer, the readers and the checkpointer.
+/// The size of the pools for migrations and dumps.
 const CONNECTIONS_MAX: u32 = 8;
 
 /// Opens the connection pool and migrates the schema. The caller must hold the data directory's lock.
@@ -38,7 +31,7 @@ pub(crate) async fn open(
 ) -> Result<DatabaseConnection, Error> {
     let database = data_dir.database();
     refuse_foreign_file(&database)?;
-    let settings = pragmas(SqliteConnectOptions::new().filename(&database), options);
+    let settings = pool_settings(data_dir, options);
     // `auto_vacuum` takes effect only before the first table is created, and setting it causes a commit. So set it only
     // on a new database.
     let is_new = !database.metadata().is_ok_and(|file| file.len() > 0);
@@ -73,10 +66,10 @@ pub(crate) async fn pool(settings: SqliteConnectOptions) -> Result<DatabaseConne
 }
 
 /// Returns the connection settings for backups and restores. The row buffer and statement cache are small, because the
-/// rows and statements are large. Automatic checkpoints are on, because the checkpointer task is not notified of these
+/// rows and statements are large. Automatic checkpoints are on, because the checkpointer is not notified of these
 /// writes.
 pub(crate) fn for_dumps(data_dir: &DataDir, options: &SqliteOptions) -> SqliteConnectOptions {
-    pragmas(SqliteConnectOptions::new().filename(data_dir.database()), options)
+    pool_settings(data_dir, options)
         .row_buffer_size(16)
         .statement_cache_capacity(2)
         .pragma("cache_size", format!("-{}", options.cache_kib))
@@ -100,54 +93,74 @@ pub async fn vacuum(path: &Path) -> Result<(u64, u64), Error> {
     let before = size()?;
     let (data_dir, options) = (DataDir::lock(path)?, SqliteOptions::new(path));
     let pool = open(&data_dir, &options).await?;
-    let mut connection = connection(&pool, options.cache_kib).await?;
+    let connection = connection(&data_dir, &options, options.cache_kib)?;
     pool.close().await.map_err(classify::db)?;
-    // Uses a temporary file, because the copy may not fit in memory.
-    connection.run_static("PRAGMA temp_store = FILE; PRAGMA auto_vacuum = INCREMENTAL; VACUUM; PRAGMA wal_checkpoint(TRUNCATE)").await?;
-    connection.close().await?;
+    let rewrite = tokio::task::spawn_blocking(move || {
+        // The directory stays locked until the work ends, even if the caller stops waiting.
+        let _locked = data_dir;
+        // Uses a temporary file, because the copy may not fit in memory.
+        let steps = [
+            "PRAGMA temp_store = FILE",
+            "PRAGMA auto_vacuum = INCREMENTAL",
+            "VACUUM",
+            "PRAGMA wal_checkpoint(TRUNCATE)",
+        ];
+        let done = steps.into_iter().try_for_each(|step| connection.run_once(step));
+        done.and(connection.close())
+    });
+    rewrite
+        .await
+        .map_err(|error| Error::Fatal(format!("the vacuum did not finish: {error}")))??;
     Ok((before, size()?))
 }
 
-fn pragmas(base: SqliteConnectOptions, options: &SqliteOptions) -> SqliteConnectOptions {
-    let mut connect = base
+fn pool_settings(data_dir: &DataDir, options: &SqliteOptions) -> SqliteConnectOptions {
+    let base = SqliteConnectOptions::new()
+        .filename(data_dir.database())
         .create_if_missing(true)
         .busy_timeout(BUSY_TIMEOUT)
-        .statement_cache_capacity(STATEMENTS)
-        .row_buffer_size(512)
         .thread_name(|number| format!("store-sql-{number}"))
-        .page_size(options.page_size)
-        .pragma("journal_mode", options.journal_mode.clone())
-        .pragma("synchronous", options.synchronous.clone())
-        // On systems where fsync leaves data in the drive's cache, these pragmas force a full flush. Elsewhere they
-        // have no effect.
-        .pragma("fullfsync", "1")
-        .pragma("checkpoint_fullfsync", "1")
-        // Turn off automatic checkpoints, which would add ten milliseconds to a commit. A separate connection runs
-        // them.
-        .pragma("wal_autocheckpoint", "0")
-        .pragma("journal_size_limit", options.wal_limit.to_string())
-        .pragma("temp_store", "MEMORY");
-    if options.max_pages > 0 {
-        connect = connect.pragma("max_page_count", options.max_pages.to_string());
-    }
-    connect
+        .page_size(options.page_size);
+    pragmas(options).into_iter().fold(base, |settings, (name, value)| settings.pragma(name, value))
 }
 
-/// Detaches a connection from the pool, sets its page cache size, and verifies that its commits survive a power
-/// failure.
-pub(crate) async fn connection(
-    pool: &DatabaseConnection,
+/// Returns the pragmas of every connection, for both drivers.
+fn pragmas(options: &SqliteOptions) -> Vec<(&'static str, String)> {
+    let mut pragmas = vec![
+        ("journal_mode", options.journal_mode.clone()),
+        ("synchronous", options.synchronous.clone()),
+        // On systems where fsync leaves data in the drive's cache, these pragmas force a full flush. Elsewhere they
+        // have no effect.
+        ("fullfsync", "1".into()),
+        ("checkpoint_fullfsync", "1".into()),
+        // Turn off automatic checkpoints, which would add ten milliseconds to a commit. A separate connection runs
+        // them.
+        ("wal_autocheckpoint", "0".into()),
+        ("journal_size_limit", options.wal_limit.to_string()),
+        ("temp_store", "MEMORY".into()),
+    ];
+    if options.max_pages > 0 {
+        pragmas.push(("max_page_count", options.max_pages.to_string()));
+    }
+    pragmas
+}
+
+/// Connects to a database that [`open`] has prepared, and verifies that the connection's commits survive a power failure.
+pub(crate) fn connection(
+    data_dir: &DataDir,
+    options: &SqliteOptions,
     cache_kib: u32,
 ) -> Result<StoreConnection, Error> {
-    let connection = pool.get_sqlite_connection_pool().acquire().await;
-    let connection = connection.map_err(|error| classify::driver(&error))?;
-    let mut connection = StoreConnection::new(connection.detach());
-    let cache = format!("PRAGMA cache_size = -{cache_kib}");
-    connection.rows(cache.into(), Parameters::default()).await?;
-    let mode = connection.run_static("PRAGMA journal_mode").await?;
-    let mode = mode.first().map_or(Ok(""), |row| row.text(0))?;
-    let level = connection.run_static("PRAGMA synchronous").await?;
-    let level = level.first().map_or(Ok(0), |row| row.number(0))?;
+    let connection = StoreConnection::open(&data_dir.database())?;
+    for (name, value) in pragmas(options) {
+        connection.run_once(&format!("PRAGMA {name} = {value}"))?;
+    }
+    connection.run_once(&format!("PRAGMA cache_size = -{cache_kib}"))?;
+    let mode = connection
+        .prepare("PRAGMA journal_mode")?
+        .row((), |row| row.text(0).map(ToOwned::to_owned))?
+        .unwrap_or_default();
+    let level = connection.counter("PRAGMA synchronous", ())?;
     if !mode.eq_ignore_ascii_case("wal") || level < 2 {
         return Err(Error::Refused(format!(
             "the database runs with journal_mode={mode}, synchronous={level}; commits are only safe with \
@@ -160,18 +173,15 @@ pub(crate) async fn connection(
 
 /// Increments the writer epoch. Commits from a process that opened the store earlier then fail, even if the file lock
 /// did not exclude it.
-pub(crate) async fn raise_epoch(connection: &mut StoreConnection) -> Result<u64, Error> {
-    let rows = connection
-        .run_static(
-            "UPDATE \"writer_epoch\" SET \"epoch\" = \"epoch\" + 1 WHERE \"id\" = 1 RETURNING \"epoch\"",
-        )
-        .await?;
-    let row = rows.first().ok_or_else(|| {
+pub(crate) fn raise_epoch(connection: &StoreConnection) -> Result<u64, Error> {
+    let mut raise = connection.prepare(
+        "UPDATE \"writer_epoch\" SET \"epoch\" = \"epoch\" + 1 WHERE \"id\" = 1 RETURNING \"epoch\"",
+    )?;
+    raise.row((), |row| row.counter(0))?.ok_or_else(|| {
         Error::Fatal(
             "the writer_epoch row is missing; restore the data directory from a backup".into(),
         )
-    })?;
-    row.number(0).map(unsigned)
+    })
 }
 
 /// Rejects an existing file that is not a SQLite database, without modifying it.

@@ -1,123 +1,209 @@
-//! A SQLite connection that is owned by one task, and the parameters of its statements.
+//! A synchronous SQLite connection that is owned by one thread, and its cache of prepared statements.
 
-use std::sync::Arc;
+use std::{cell::Cell, path::Path, ptr, time::Duration};
 
 use bytes::Bytes;
 use callboard_statestore::Error;
-use sqlx::{
-    Arguments, AssertSqlSafe, Connection, Row, SqliteConnection,
-    sqlite::{SqliteArguments, SqliteRow},
+use rusqlite::{
+    CachedStatement, Connection, OpenFlags, Params, Row, config::DbConfig, ffi, types::ValueRef,
 };
 
-use crate::{columns::Columns, sqlite::classify};
+use crate::{
+    columns::Columns,
+    sqlite::{
+        classify,
+        sql::{Sql, Texts},
+    },
+};
 
-/// A connection. Its statements run sequentially on the owning task, which a request cannot cancel.
+/// How long a connection waits for a lock held by another connection of this process. Only commits and the end of a
+/// checkpoint hold locks, and only briefly.
+pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The size of the prepared statement cache. It holds all statements that a connection uses, including one per spill table.
+const STATEMENTS_MAX: usize = 256;
+
+thread_local! {
+    /// The log's length after this thread's latest commit. rusqlite's hook is a plain function, so it cannot capture state.
+    static LOG_FRAMES: Cell<Option<u64>> = const { Cell::new(None) };
+}
+
+/// A connection. Its statements block the owning thread, so a request cannot cancel them.
 #[derive(Debug)]
-pub(crate) struct StoreConnection(SqliteConnection);
+pub(crate) struct StoreConnection {
+    connection: Connection,
+    texts: Texts,
+}
 
 impl StoreConnection {
-    pub(crate) fn new(connection: SqliteConnection) -> Self {
-        Self(connection)
+    /// Opens an existing database.
+    pub(crate) fn open(database: &Path) -> Result<Self, Error> {
+        let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let connection = Connection::open_with_flags(database, flags).map_err(classify::native)?;
+        connection.busy_timeout(BUSY_TIMEOUT).map_err(classify::native)?;
+        connection.set_prepared_statement_cache_capacity(STATEMENTS_MAX);
+        // Without stable query plans, SQLite compiles a statement again whenever a parameter such as its LIMIT is bound.
+        let stable_plans = DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG;
+        connection.set_db_config(stable_plans, true).map_err(classify::native)?;
+        Ok(Self { connection, texts: Texts::default() })
     }
 
-    /// Runs one or more statements, and returns all rows.
-    pub(crate) async fn rows(
-        &mut self,
-        text: Arc<str>,
-        parameters: Parameters,
-    ) -> Result<Vec<SqliteRow>, Error> {
-        // All SQL text comes from `sql.rs`, and values are always bound as parameters.
-        sqlx::query_with(AssertSqlSafe(text), parameters.0)
-            .fetch_all(&mut self.0)
-            .await
-            .map_err(|error| classify::driver(&error))
+    /// Returns a prepared statement from the cache.
+    pub(crate) fn prepare(&self, sql: impl Into<Sql>) -> Result<Statement<'_>, Error> {
+        let prepared = match sql.into() {
+            Sql::Text(text) => self.connection.prepare_cached(text),
+            Sql::Built(shape) => self.connection.prepare_cached(&self.texts.get(shape)),
+        };
+        prepared.map(Statement).map_err(classify::native)
     }
 
-    /// Runs a single statement and returns how many rows it changed.
-    pub(crate) async fn execute(
-        &mut self,
-        text: Arc<str>,
-        parameters: Parameters,
-    ) -> Result<u64, Error> {
-        sqlx::query_with(AssertSqlSafe(text), parameters.0)
-            .execute(&mut self.0)
-            .await
-            .map(|done| done.rows_affected())
-            .map_err(|error| classify::driver(&error))
+    /// Runs a statement that returns no rows. Returns how many rows it changed.
+    pub(crate) fn execute(&self, sql: impl Into<Sql>, values: impl Params) -> Result<usize, Error> {
+        self.prepare(sql)?.execute(values)
     }
 
-    /// Runs static SQL without parameters.
-    pub(crate) async fn run_static(&mut self, text: &'static str) -> Result<Vec<SqliteRow>, Error> {
-        sqlx::query(text).fetch_all(&mut self.0).await.map_err(|error| classify::driver(&error))
+    /// Runs a statement once for each list of values.
+    pub(crate) fn execute_each(
+        &self,
+        sql: impl Into<Sql>,
+        mut rows: impl ExactSizeIterator<Item: Params>,
+    ) -> Result<(), Error> {
+        if rows.len() == 0 {
+            return Ok(());
+        }
+        let mut statement = self.prepare(sql)?;
+        rows.try_for_each(|values| statement.execute(values).map(drop))
+    }
+
+    /// Runs a query for a single number. Returns 0 if there is no row.
+    pub(crate) fn counter(&self, sql: impl Into<Sql>, values: impl Params) -> Result<u64, Error> {
+        Ok(self.prepare(sql)?.row(values, |row| row.counter(0))?.unwrap_or(0))
+    }
+
+    /// Runs a statement to its end without caching it, and ignores its rows.
+    pub(crate) fn run_once(&self, text: &str) -> Result<(), Error> {
+        let mut statement = self.connection.prepare(text).map_err(classify::native)?;
+        let mut rows = statement.raw_query();
+        while rows.next().map_err(classify::native)?.is_some() {}
+        Ok(())
+    }
+
+    /// Runs `work` in a transaction that the statement `begin` opens. After an error, no part of the transaction remains.
+    pub(crate) fn transaction<T>(
+        &self,
+        begin: &'static str,
+        work: impl FnOnce() -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let done = self.execute(begin, ()).and_then(|_| work());
+        let done = done.and_then(|value| self.execute("COMMIT", ()).map(|_| value));
+        // SQLite rolls back by itself after some errors. If the rollback fails, the next BEGIN returns a fatal error.
+        if !self.connection.is_autocommit()
+            && let Err(error) = self.execute("ROLLBACK", ())
+        {
+            tracing::warn!(%error, "failed to roll back a transaction");
+        }
+        done
+    }
+
+    /// Makes this connection's commits visible to [`take_log_frames`].
+    pub(crate) fn report_log_frames(&self) {
+        self.connection.wal_hook(Some(|_, frames| {
+            LOG_FRAMES.set(u64::try_from(frames).ok());
+            Ok(())
+        }));
+    }
+
+    /// Syncs the database file through SQLite's own file descriptor. A second descriptor would be dangerous, because
+    /// closing it releases all POSIX locks that the process holds on the file.
+    #[expect(unsafe_code, reason = "rusqlite has no API for the file of a connection")]
+    pub(crate) fn sync_database(&self) -> Result<(), Error> {
+        let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
+        // SAFETY: The connection is open and is not `Sync`, so no other thread uses it or its file. FILE_POINTER stores a
+        // pointer that stays valid until the connection closes. Both pointers are checked for null before they are used.
+        let code = unsafe {
+            ffi::sqlite3_file_control(
+                self.connection.handle(),
+                c"main".as_ptr(),
+                ffi::SQLITE_FCNTL_FILE_POINTER,
+                (&raw mut file).cast(),
+            );
+            let sync = file.as_ref().and_then(|file| file.pMethods.as_ref()?.xSync);
+            sync.map_or(ffi::SQLITE_MISUSE, |sync| sync(file, ffi::SQLITE_SYNC_NORMAL))
+        };
+        match code {
+            ffi::SQLITE_OK => Ok(()),
+            _ => Err(classify::native(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None))),
+        }
     }
 
     /// Closes the connection. Closing the last connection also checkpoints and removes the write-ahead log.
-    pub(crate) async fn close(self) -> Result<(), Error> {
-        self.0.close().await.map_err(|error| classify::driver(&error))
+    pub(crate) fn close(self) -> Result<(), Error> {
+        self.connection.close().map_err(|(_, error)| classify::native(error))
     }
 }
 
-/// The values of a statement's placeholders, in order.
-#[derive(Debug, Default)]
-pub(crate) struct Parameters(SqliteArguments);
+/// Returns the number of frames (pages) in the write-ahead log, if this thread has committed since the previous call.
+pub(crate) fn take_log_frames() -> Option<u64> {
+    LOG_FRAMES.take()
+}
 
-impl Parameters {
-    /// Creates an empty list with capacity for `values` parameters.
-    pub(crate) fn with_capacity(values: usize) -> Self {
-        let mut parameters = Self::default();
-        parameters.0.reserve(values, 0);
-        parameters
+/// A prepared statement, which returns to its connection's cache when it is dropped.
+pub(crate) struct Statement<'a>(CachedStatement<'a>);
+
+impl Statement<'_> {
+    /// Runs a statement that returns no rows. Returns how many rows it changed.
+    pub(crate) fn execute(&mut self, values: impl Params) -> Result<usize, Error> {
+        self.0.execute(values).map_err(classify::native)
     }
 
-    pub(crate) fn text(&mut self, value: &Arc<str>) -> &mut Self {
-        self.add(Arc::clone(value))
+    /// Runs a query and decodes all of its rows.
+    pub(crate) fn rows<T>(
+        &mut self,
+        values: impl Params,
+        mut decode: impl FnMut(&Row<'_>) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let mut rows = self.0.query(values).map_err(classify::native)?;
+        let mut decoded = vec![];
+        while let Some(row) = rows.next().map_err(classify::native)? {
+            decoded.push(decode(row)?);
+        }
+        Ok(decoded)
     }
 
-    pub(crate) fn string(&mut self, value: String) -> &mut Self {
-        self.add(value)
-    }
-
-    pub(crate) fn bytes(&mut self, value: &Bytes) -> &mut Self {
-        self.add(value.to_vec())
-    }
-
-    pub(crate) fn number(&mut self, value: i64) -> &mut Self {
-        self.add(value)
-    }
-
-    pub(crate) fn null(&mut self) -> &mut Self {
-        self.add(None::<i64>)
-    }
-
-    fn add<'q, T>(&mut self, value: T) -> &mut Self
-    where
-        T: sqlx::Encode<'q, sqlx::Sqlite> + sqlx::Type<sqlx::Sqlite>,
-    {
-        let added = self.0.add(value);
-        added.expect("text, bytes and numbers always encode");
-        self
+    /// Runs a query that has at most one row. It runs to its end, so that an error after the row is reported too.
+    pub(crate) fn row<T>(
+        &mut self,
+        values: impl Params,
+        decode: impl FnMut(&Row<'_>) -> Result<T, Error>,
+    ) -> Result<Option<T>, Error> {
+        Ok(self.rows(values, decode)?.pop())
     }
 }
 
-impl Columns for SqliteRow {
+impl Columns for Row<'_> {
     fn number(&self, index: usize) -> Result<i64, Error> {
-        self.try_get(index).map_err(|error| classify::driver(&error))
+        self.get(index).map_err(classify::native)
     }
 
     fn nullable_number(&self, index: usize) -> Result<Option<i64>, Error> {
-        self.try_get(index).map_err(|error| classify::driver(&error))
+        self.get(index).map_err(classify::native)
     }
 
     fn text(&self, index: usize) -> Result<&str, Error> {
-        self.try_get(index).map_err(|error| classify::driver(&error))
+        let text = self.get_ref(index).map_err(classify::native)?.as_str();
+        text.map_err(|error| Error::Rejected(format!("column {index} is not text: {error}")))
     }
 
     fn bytes(&self, index: usize) -> Result<Bytes, Error> {
-        let bytes: &[u8] = self.try_get(index).map_err(|error| classify::driver(&error))?;
-        Ok(Bytes::copy_from_slice(bytes))
+        match self.get_ref(index).map_err(classify::native)? {
+            ValueRef::Blob(bytes) | ValueRef::Text(bytes) => Ok(Bytes::copy_from_slice(bytes)),
+            ValueRef::Null => Ok(Bytes::new()),
+            ValueRef::Integer(_) | ValueRef::Real(_) => {
+                Err(Error::Rejected(format!("column {index} holds a number instead of bytes")))
+            }
+        }
     }
 
     fn untrusted_text(&self, index: usize) -> Result<Option<String>, Error> {
-        self.try_get(index).map_err(|error| classify::driver(&error))
+        self.get(index).map_err(classify::native)
     }
 }

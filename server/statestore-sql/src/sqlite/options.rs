@@ -17,7 +17,8 @@ pub struct SqliteOptions {
     /// The page cache size of the write connection, in KiB. Each of the two read connections gets a quarter of this
     /// size.
     pub cache_kib: u32,
-    /// The size of the write-ahead log, in bytes, above which commits pause until a checkpoint finishes.
+    /// The size of the write-ahead log, in bytes, above which commits pause until a checkpoint finishes. A checkpoint
+    /// starts at half of this size at the latest.
     pub wal_limit: u64,
     /// The maximum size of the database in pages, or 0 for no limit. At the limit, commits fail as if the disk were
     /// full.

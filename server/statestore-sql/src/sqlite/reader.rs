@@ -1,24 +1,25 @@
-//! The reader tasks. Each has its own connection, so a read never waits for a commit.
+//! The reader threads. Each has its own connection, so a read never waits for a commit.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::BTreeMap, slice, sync::Arc};
 
 use bytes::Bytes;
-use callboard_statestore::{ActorRecord, ActorSummary, Error, InboxRow};
+use callboard_statestore::{ActorRecord, ActorSummary, Error};
 use callboard_types::{ActorId, Millis, ShardId, shard::key_hash};
-use sqlx::sqlite::{SqliteConnectOptions, SqliteRow};
-use tokio::sync::mpsc;
+use rusqlite::{Row, ToSql};
+use sqlx::sqlite::SqliteConnectOptions;
+use tokio::{runtime, sync::mpsc};
 
 use crate::{
     columns::{self, Columns},
-    counter::{signed, unsigned},
+    counter::signed,
     health,
     requests::{Listing, ReadRequest, Reply},
     ring::{self, Ring},
     sqlite::{
         connect,
-        connection::{Parameters, StoreConnection},
+        connection::StoreConnection,
         fences,
-        sql::{Shape, Statements, padded},
+        sql::{Flow, Shape, Sql},
         writer::cluster_id,
     },
 };
@@ -26,99 +27,73 @@ use crate::{
 mod workflow;
 
 const SIZE: &str = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
-/// The maximum number of keys per statement.
-const KEYS_MAX: usize = 256;
-/// The maximum number of spill lookups per statement. Each is one term of a compound SELECT, and SQLite allows 500
-/// terms.
-const QUERIES_MAX: usize = 32;
+/// The maximum number of lookups per read transaction. Sharing a transaction saves the system calls for its lock, but the
+/// write-ahead log cannot restart while the transaction is open.
+const LOOKUPS_MAX: usize = 256;
 
 /// A reader and its connection.
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) connection: StoreConnection,
     pub(crate) ring: Arc<Ring>,
-    pub(crate) statements: Statements,
     pub(crate) for_dumps: SqliteConnectOptions,
+    /// The store's runtime, which opens the connection pools for dumps.
+    pub(crate) runtime: runtime::Handle,
 }
 
 impl Reader {
-    /// Serves requests until the store is closed or all senders are dropped.
-    pub(crate) async fn run(
-        mut self,
-        mut requests: mpsc::Receiver<ReadRequest>,
-    ) -> StoreConnection {
-        while let Some(request) = requests.recv().await {
+    /// Serves requests until the store is closed or all senders are dropped, and returns the connection.
+    pub(crate) fn run(self, mut requests: mpsc::Receiver<ReadRequest>) -> StoreConnection {
+        let connection = &self.connection;
+        while let Some(request) = requests.blocking_recv() {
             match request {
-                ReadRequest::Load(ids, reply) => {
-                    let rows = self.load(&ids).await;
-                    self.respond(reply, rows);
-                }
-                ReadRequest::Spilled(queries, reply) => {
-                    let packs = self.spilled(&queries).await;
-                    self.respond(reply, packs);
-                }
+                ReadRequest::Load(ids, reply) => respond(reply, self.load(&ids)),
+                ReadRequest::Spilled(queries, reply) => respond(reply, self.spilled(&queries)),
                 ReadRequest::Inbox(shard, after, limit, reply) => {
-                    let rows = self.inbox(&shard, after, limit).await;
-                    self.respond(reply, rows);
+                    let decode = |row: &Row<'_>| columns::call(&shard, row);
+                    respond(reply, self.page(Shape::Inbox, &shard, signed(after), limit, decode));
                 }
                 ReadRequest::InboxIndex(shard, after, limit, reply) => {
-                    let rows = self.inbox_range(Shape::InboxIndex, &shard, after, limit).await;
-                    let entries = rows.and_then(|rows| rows.iter().map(columns::entry).collect());
-                    self.respond(reply, entries);
+                    let decode = |row: &Row<'_>| columns::entry(row);
+                    let rows = self.page(Shape::InboxIndex, &shard, signed(after), limit, decode);
+                    respond(reply, rows);
                 }
-                ReadRequest::List(listing, reply) => {
-                    let rows = self.list(&listing).await;
-                    self.respond(reply, rows);
-                }
-                ReadRequest::Outbox(deliveries, reply) => {
-                    let rows = self.outbox(&deliveries).await;
-                    self.respond(reply, rows);
+                ReadRequest::List(listing, reply) => respond(reply, self.list(&listing)),
+                ReadRequest::Outbox(query, reply) => {
+                    respond(reply, workflow::outbox(connection, &query))
                 }
                 ReadRequest::OutboxOf(shard, key, limit, reply) => {
-                    let rows = self.outbox_of(&shard, &key, limit).await;
-                    self.respond(reply, rows);
+                    let decode = |row: &Row<'_>| columns::delivery(row);
+                    respond(reply, self.page(Flow::OfActor, &shard, key, limit, decode));
                 }
                 ReadRequest::OutboxBounds(shard, after, reply) => {
-                    let ends = self.outbox_bounds(&shard, after).await;
-                    self.respond(reply, ends);
+                    respond(reply, workflow::outbox_bounds(connection, &shard, after));
                 }
                 ReadRequest::Broadcasts(shard, after, limit, reply) => {
-                    let rows = self.broadcasts(&shard, after, limit).await;
-                    self.respond(reply, rows);
+                    let decode = |row: &Row<'_>| columns::broadcast(row);
+                    let rows = self.page(Flow::Broadcasts, &shard, signed(after), limit, decode);
+                    respond(reply, rows);
                 }
                 ReadRequest::Keys(shard, after, limit, reply) => {
-                    let keys = self.keys(&shard, after, limit).await;
-                    self.respond(reply, keys);
+                    let decode = |row: &Row<'_>| row.text(0).map(ToOwned::to_owned);
+                    respond(reply, self.page(Flow::Keys, &shard, after, limit, decode));
                 }
                 ReadRequest::History(id, at, limit, reply) => {
-                    let rows = self.history(&id, at, limit).await;
-                    self.respond(reply, rows);
+                    respond(reply, workflow::history(connection, &id, at, limit));
                 }
                 ReadRequest::DeadLetters(query, reply) => {
-                    let rows = self.dead_letters(query).await;
-                    self.respond(reply, rows);
+                    respond(reply, workflow::dead_letters(connection, &query));
                 }
                 ReadRequest::DeadLetter(id, reply) => {
-                    let row = self.dead_letter(id).await;
-                    self.respond(reply, row);
+                    respond(reply, workflow::dead_letter(connection, &id));
                 }
-                ReadRequest::Cluster(reply) => {
-                    let id = cluster_id(&mut self.connection).await;
-                    self.respond(reply, id);
-                }
-                ReadRequest::Size(reply) => {
-                    let rows = self.connection.run_static(SIZE).await;
-                    let size =
-                        rows.and_then(|rows| rows.first().map_or(Ok(0), |row| row.number(0)));
-                    self.respond(reply, size.map(unsigned));
-                }
+                ReadRequest::Cluster(reply) => respond(reply, cluster_id(connection)),
+                ReadRequest::Size(reply) => respond(reply, connection.counter(SIZE, ())),
                 ReadRequest::Epochs(reply) => {
-                    let fences = fences::read(&mut self.connection).await;
-                    self.respond(reply, fences.map(|fences| fences.epochs()));
+                    respond(reply, fences::read(connection).map(|fences| fences.epochs()));
                 }
                 ReadRequest::Orm(reply) => {
-                    let pool = connect::pool(self.for_dumps.clone()).await;
-                    self.respond(reply, pool);
+                    respond(reply, self.runtime.block_on(connect::pool(self.for_dumps.clone())));
                 }
                 ReadRequest::Close => break,
             }
@@ -126,127 +101,88 @@ impl Reader {
         self.connection
     }
 
-    fn respond<T>(&self, reply: Reply<T>, answer: Result<T, Error>) {
-        let _gone = reply.send(answer.map_err(health::read_error));
-    }
-
-    async fn load(&mut self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error> {
-        let mut found = vec![None; ids.len()];
-        let mut by_type: HashMap<_, HashMap<&str, Vec<usize>>> = HashMap::new();
-        for (at, id) in ids.iter().enumerate() {
-            let keys = by_type.entry((&id.system, &id.actor_type)).or_default();
-            keys.entry(&id.key).or_default().push(at);
-        }
-        for ((system, actor_type), wanted) in by_type {
-            // Queries each distinct key once, using its first position.
-            let places: Vec<usize> = wanted.values().map(|places| places[0]).collect();
-            for part in places.chunks(KEYS_MAX) {
-                let keys = padded(part.len());
-                let mut parameters = Parameters::with_capacity(keys + 2);
-                parameters.text(system).text(actor_type);
-                for at in 0..keys {
-                    parameters.text(&ids[part[at.min(part.len() - 1)]].key);
-                }
-                let text = self.statements.get(Shape::Load { keys });
-                for row in self.connection.rows(text, parameters).await? {
-                    let record = columns::actor(&row)?;
-                    let places = wanted.get(row.text(0)?).map_or(&[][..], Vec::as_slice);
-                    for at in places {
-                        found[*at] = Some(record.clone());
-                    }
-                }
-            }
-        }
+    fn load(&self, ids: &[ActorId]) -> Result<Vec<Option<ActorRecord>>, Error> {
+        let mut found = Vec::with_capacity(ids.len());
+        let mut statement = self.connection.prepare(Shape::Load)?;
+        self.look_up(ids, |id| {
+            let key = (&*id.system, &*id.actor_type, &*id.key);
+            found.push(statement.row(key, |row| columns::actor(row))?);
+            Ok(())
+        })?;
         Ok(found)
     }
 
-    async fn spilled(&mut self, queries: &[(ActorId, Millis)]) -> Result<Vec<Vec<Bytes>>, Error> {
+    fn spilled(&self, queries: &[(ActorId, Millis)]) -> Result<Vec<Vec<Bytes>>, Error> {
         let mut found = vec![vec![]; queries.len()];
-        let mut by_slot: HashMap<usize, Vec<usize>> = HashMap::new();
+        let mut by_slot: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (at, (_, created)) in queries.iter().enumerate() {
             for slot in self.ring.candidates(*created) {
                 by_slot.entry(slot).or_default().push(at);
             }
         }
-        for (slot, members) in by_slot {
-            for part in members.chunks(QUERIES_MAX) {
-                let count = padded(part.len());
-                let mut parameters = Parameters::with_capacity(count * 10);
-                for at in 0..count {
-                    // Pad the statement to its size with queries that match nothing. Repeating a real query would
-                    // duplicate its results.
-                    let place = part.get(at).copied();
-                    let (id, created) = &queries[place.unwrap_or(part[0])];
-                    let hash = key_hash(&id.key).cast_signed();
-                    let known = created.0 != 0;
-                    let narrow_end = match place {
-                        Some(_) if known => ring::narrow_end(*created),
-                        Some(_) => i64::MAX,
-                        None => i64::MIN,
-                    };
-                    let from_max = if known { created.0 } else { i64::MAX };
-                    let wide_from = if place.is_some() { created.0 } else { i64::MAX };
-                    parameters
-                        .number(place.map_or(-1, |place| signed(place as u64)))
-                        .number(hash)
-                        .number(created.0)
-                        .number(narrow_end)
-                        .number(hash)
-                        .number(wide_from)
-                        .number(from_max)
-                        .text(&id.system)
-                        .text(&id.actor_type)
-                        .text(&id.key);
-                }
-                let text = self.statements.get(Shape::FindPacks { slot, queries: count });
-                for row in self.connection.rows(text, parameters).await? {
-                    let place = usize::try_from(row.number(0)?).ok();
-                    if let Some(packs) = place.and_then(|place| found.get_mut(place)) {
-                        packs.push(row.bytes(1)?);
-                    }
-                }
-            }
+        for (slot, positions) in by_slot {
+            let mut statement = self.connection.prepare(Shape::FindPacks { slot })?;
+            self.look_up(&positions, |&at| {
+                let (id, created) = &queries[at];
+                let hash = key_hash(&id.key).cast_signed();
+                let (narrow_end, from_max) = match created.0 {
+                    // The creation time is unknown, so any pack may hold the outcome.
+                    0 => (i64::MAX, i64::MAX),
+                    known => (ring::narrow_end(*created), known),
+                };
+                let values = (
+                    hash,
+                    created.0,
+                    narrow_end,
+                    hash,
+                    created.0,
+                    from_max,
+                    &*id.system,
+                    &*id.actor_type,
+                    &*id.key,
+                );
+                found[at].extend(statement.rows(values, |row| row.bytes(0))?);
+                Ok(())
+            })?;
         }
         Ok(found)
     }
 
-    async fn inbox(
-        &mut self,
-        shard: &ShardId,
-        after: u64,
-        limit: usize,
-    ) -> Result<Vec<InboxRow>, Error> {
-        let rows = self.inbox_range(Shape::Inbox, shard, after, limit).await?;
-        rows.iter().map(|row| columns::call(shard, row)).collect()
+    /// Runs `lookup` for each item, in as few read transactions as [`LOOKUPS_MAX`] allows.
+    fn look_up<T>(
+        &self,
+        items: &[T],
+        mut lookup: impl FnMut(&T) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        items.chunks(LOOKUPS_MAX).try_for_each(|part| {
+            self.connection.transaction("BEGIN", || part.iter().try_for_each(&mut lookup))
+        })
     }
 
-    async fn inbox_range(
-        &mut self,
-        shape: Shape,
+    /// Runs a query whose parameters are a shard, one more value and a row limit.
+    fn page<T>(
+        &self,
+        sql: impl Into<Sql>,
         shard: &ShardId,
-        after: u64,
+        value: impl ToSql,
         limit: usize,
-    ) -> Result<Vec<SqliteRow>, Error> {
-        let mut parameters = Parameters::with_capacity(5);
-        parameters
-            .text(&shard.system)
-            .text(&shard.actor_type)
-            .number(i64::from(shard.number))
-            .number(signed(after))
-            .number(signed(limit as u64));
-        let text = self.statements.get(shape);
-        self.connection.rows(text, parameters).await
+        decode: impl FnMut(&Row<'_>) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let values =
+            (&*shard.system, &*shard.actor_type, shard.number, value, signed(limit as u64));
+        self.connection.prepare(sql)?.rows(values, decode)
     }
 
-    async fn list(&mut self, listing: &Listing) -> Result<Vec<ActorSummary>, Error> {
+    fn list(&self, listing: &Listing) -> Result<Vec<ActorSummary>, Error> {
         let (start, after_is_excluded) = listing.start();
-        let mut parameters = Parameters::with_capacity(4);
-        parameters
-            .text(&listing.system)
-            .text(&listing.actor_type)
-            .string(start.clone())
-            .number(signed(listing.limit as u64));
-        let text = self.statements.get(Shape::List { after_is_excluded });
-        columns::summaries(listing, &self.connection.rows(text, parameters).await?)
+        let values = (&*listing.system, &*listing.actor_type, start, signed(listing.limit as u64));
+        let mut statement = self.connection.prepare(Shape::List { after_is_excluded })?;
+        let rows =
+            statement.rows(values, |row| columns::summaries(listing, slice::from_ref(row)))?;
+        Ok(rows.into_iter().flatten().collect())
     }
+}
+
+fn respond<T>(reply: Reply<T>, result: Result<T, Error>) {
+    let _gone = reply.send(result.map_err(health::read_error));
 }

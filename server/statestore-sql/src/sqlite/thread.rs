@@ -1,80 +1,71 @@
-//! The store's thread, which opens the database, runs the tasks and shuts them down in order.
+//! The store's thread, which opens the database, starts the threads that run SQL, and closes the database after them.
+//! Requests do not pass through it.
 
-use std::sync::{Arc, atomic::AtomicUsize};
+use std::{
+    sync::{Arc, atomic::AtomicUsize},
+    thread,
+};
 
-use callboard_migrations::tables::SPILL_TABLES;
 use callboard_statestore::Error;
 use tokio::{
+    runtime,
     sync::{mpsc, oneshot, watch},
-    task::JoinHandle,
 };
 
 use crate::{
     QUEUE_CAPACITY, SqlStore, SqliteOptions,
-    columns::Columns,
-    counter::unsigned,
     health::Health,
     own_thread,
-    requests::{ReadRequest, WriteRequest},
     ring::Ring,
     sqlite::{
-        self,
         checkpoint::Checkpointer,
-        connect,
+        classify, connect,
         connection::StoreConnection,
         data_dir::DataDir,
         reader::Reader,
-        sql::Statements,
-        writer::{WriteVolume, Writer},
+        writer::{Database, Writer},
     },
 };
 
 /// The number of read connections. With two, a long listing does not delay activations.
 const READERS: usize = 2;
-const SLOTS: &str = "SELECT \"slot\", \"holds_until\" FROM \"spill_slot\"";
 
 /// Starts the thread and waits until the database is open.
 pub(crate) async fn start(options: SqliteOptions) -> Result<SqlStore, Error> {
     own_thread::start(move |opened| run(options, opened)).await
 }
 
-/// Opens the store and runs its tasks until they stop.
+/// Opens the store and waits until its threads stop.
 async fn run(options: SqliteOptions, opened: oneshot::Sender<Result<SqlStore, Error>>) {
-    let (tasks, store) = match open(&options).await {
+    let (threads, store) = match open(&options).await {
         Ok(parts) => parts,
         Err(error) => {
             let _gone = opened.send(Err(error));
             return;
         }
     };
-    // If the caller has stopped waiting, the handle is dropped here and the tasks stop immediately.
+    // If the caller has stopped waiting, the handle is dropped here and the threads stop immediately.
     let _gone = opened.send(Ok(store));
-    tasks.finish().await;
+    threads.finish().await;
 }
 
-/// The running tasks, and the resources that must outlive them.
-struct Tasks {
-    writer: JoinHandle<StoreConnection>,
-    readers: Vec<JoinHandle<StoreConnection>>,
-    checkpointer: JoinHandle<StoreConnection>,
-    stop: watch::Sender<bool>,
+/// The running threads, and the resources that must outlive them.
+struct Threads {
+    running: Vec<Running>,
     data_dir: DataDir,
     ended: watch::Sender<bool>,
 }
 
-impl Tasks {
-    /// Waits for the tasks and closes their connections. The writer's connection is closed last. Closing the last
+impl Threads {
+    /// Waits for the threads and closes their connections. The writer's connection is closed last. Closing the last
     /// connection removes the write-ahead log.
     async fn finish(self) {
         let mut connections = vec![];
-        let writer = self.writer.await;
-        self.stop.send_replace(true);
-        for task in self.readers.into_iter().chain([self.checkpointer]) {
-            connections.extend(task.await);
+        for thread in self.running {
+            connections.extend(thread.await);
         }
-        connections.extend(writer);
         for connection in connections {
-            if let Err(error) = connection.close().await {
+            if let Err(error) = connection.close() {
                 tracing::warn!(%error, "a connection of the store did not close cleanly");
             }
         }
@@ -83,69 +74,44 @@ impl Tasks {
     }
 }
 
-async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
+async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
     let data_dir = DataDir::lock(&options.data_dir)?;
     let pool = connect::open(&data_dir, options).await?;
-    let mut writer_connection = connect::connection(&pool, options.cache_kib).await?;
-    let mut reader_connections = Vec::with_capacity(READERS);
-    for _ in 0..READERS {
-        reader_connections.push(connect::connection(&pool, options.cache_kib / 4).await?);
-    }
+    let connect = |cache_kib| connect::connection(&data_dir, options, cache_kib);
+    let writer_connection = connect(options.cache_kib)?;
+    let reader_connections: Vec<_> =
+        (0..READERS).map(|_| connect(options.cache_kib / 4)).collect::<Result<_, _>>()?;
     // Checkpoints copy from file to file, so a small cache is enough.
-    let checkpoint_connection = connect::connection(&pool, 64).await?;
-    pool.close().await.map_err(crate::sqlite::classify::db)?;
+    let checkpoint_connection = connect(64)?;
+    pool.close().await.map_err(classify::db)?;
 
-    let epoch = connect::raise_epoch(&mut writer_connection).await?;
-    let fences = sqlite::fences::read(&mut writer_connection).await?;
     let ring = Arc::new(Ring::new(options.outcome_window));
-    let slots = read_slots(&mut writer_connection, &ring).await?;
     let health = Arc::new(Health::default());
-    let written = Arc::new(WriteVolume::default());
-    let (jobs, job_queue) = mpsc::channel::<WriteRequest>(QUEUE_CAPACITY);
-    let (stop, stopped) = watch::channel(false);
-    let (ended, has_ended) = watch::channel(false);
-
-    let mut checkpointer = Checkpointer {
-        connection: checkpoint_connection,
-        log: data_dir.log(),
-        wal_limit: options.wal_limit,
-        log_bytes_min: 0,
-        written: Arc::clone(&written),
-        writer: jobs.downgrade(),
-        health: Arc::clone(&health),
-    };
-    checkpointer.at_startup().await?;
-    let writer = Writer {
-        connection: writer_connection,
-        epoch,
-        fences,
-        ring: Arc::clone(&ring),
-        slots,
-        statements: Statements::default(),
-        health: Arc::clone(&health),
-        written,
-    };
+    let database = Database::open(writer_connection, Arc::clone(&ring))?;
+    let (checkpointer, checkpoints) = Checkpointer::open(
+        checkpoint_connection,
+        data_dir.log(),
+        options.wal_limit,
+        Arc::clone(&health),
+    )?;
+    let mut running = vec![spawn("store-wal", move || checkpointer.run())?];
     let mut read_queues = vec![];
-    let mut readers = vec![];
-    for connection in reader_connections {
-        let (ask, asked) = mpsc::channel::<ReadRequest>(QUEUE_CAPACITY);
+    for (number, connection) in reader_connections.into_iter().enumerate() {
+        let (queue, requests) = mpsc::channel(QUEUE_CAPACITY);
         let reader = Reader {
             connection,
             ring: Arc::clone(&ring),
-            statements: Statements::default(),
             for_dumps: connect::for_dumps(&data_dir, options),
+            runtime: runtime::Handle::current(),
         };
-        read_queues.push(ask);
-        readers.push(tokio::spawn(reader.run(asked)));
+        read_queues.push(queue);
+        running.push(spawn(&format!("store-reader-{number}"), move || reader.run(requests))?);
     }
-    let tasks = Tasks {
-        writer: tokio::spawn(writer.run(job_queue)),
-        readers,
-        checkpointer: tokio::spawn(checkpointer.run(stopped)),
-        stop,
-        data_dir,
-        ended,
-    };
+    let (jobs, requests) = mpsc::channel(QUEUE_CAPACITY);
+    let writer = Writer::new(database, checkpoints, Arc::clone(&health));
+    running.push(spawn("store-writer", move || writer.run(requests))?);
+    let (ended, has_ended) = watch::channel(false);
+    let threads = Threads { running, data_dir, ended };
     let store = SqlStore {
         writer: jobs,
         write_partitions: 1,
@@ -154,24 +120,20 @@ async fn open(options: &SqliteOptions) -> Result<(Tasks, SqlStore), Error> {
         health,
         ended: has_ended,
     };
-    Ok((tasks, store))
+    Ok((threads, store))
 }
 
-async fn read_slots(
-    connection: &mut StoreConnection,
-    ring: &Ring,
-) -> Result<[i64; SPILL_TABLES], Error> {
-    let mut slots = [0; SPILL_TABLES];
-    for row in connection.run_static(SLOTS).await? {
-        let slot = usize::try_from(unsigned(row.number(0)?)).unwrap_or(usize::MAX);
-        let end = row.number(1)?;
-        let Some(place) = slots.get_mut(slot) else {
-            return Err(Error::Fatal(format!(
-                "the spill_slot table refers to spill table {slot}, which does not exist"
-            )));
-        };
-        *place = end;
-        ring.extend(slot, end);
-    }
-    Ok(slots)
+/// Receives a thread's connection when the thread ends, or an error if it panicked.
+type Running = oneshot::Receiver<StoreConnection>;
+
+fn spawn(
+    name: &str,
+    run: impl FnOnce() -> StoreConnection + Send + 'static,
+) -> Result<Running, Error> {
+    let (ended, running) = oneshot::channel();
+    let spawned = thread::Builder::new().name(name.into()).spawn(move || {
+        let _gone = ended.send(run());
+    });
+    spawned.map_err(|error| Error::Refused(format!("the thread {name} did not start: {error}")))?;
+    Ok(running)
 }

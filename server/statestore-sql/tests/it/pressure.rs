@@ -111,11 +111,29 @@ async fn the_log_stays_bounded_while_large_channel_messages_are_recorded() {
 }
 
 #[tokio::test]
+async fn a_long_read_does_not_block_commits_and_the_log_shrinks_after_it() {
+    const LIMIT: u64 = 1_024 * 1_024;
+    let dir = TempDir::new().expect("a directory");
+    let store = open_with_log_limit(dir.path(), LIMIT).await;
+    let log_bytes = || fs::metadata(dir.path().join("store.db-wal")).expect("a log").len();
+    let mut turns = (0..5_000).map(|n: u64| turn("a", n, &n.to_le_bytes().repeat(10_000)));
+    let backup = rusqlite::Connection::open(dir.path().join("store.db")).expect("connect");
+    backup.execute_batch("BEGIN; SELECT * FROM actors").expect("take a snapshot");
+    while log_bytes() < 4 * LIMIT {
+        commit(&store, vec![turns.next().expect("the log grows during the read")]).await;
+    }
+    drop(backup);
+    while log_bytes() > LIMIT {
+        commit(&store, vec![turns.next().expect("the log shrinks after the read")]).await;
+    }
+}
+
+#[tokio::test]
 async fn the_log_does_not_grow_in_a_crash_loop() {
     let mut dir = TempDir::new().expect("a directory");
     for crashes in 0..10 {
         let store = open_with_log_limit(dir.path(), 1_500_000).await;
-        // This is too little data to trigger a checkpoint.
+        // Only a further commit could restart the log.
         commit(&store, vec![turn("a", crashes.into(), &vec![crashes; 1_000_000])]).await;
         // Closing the store would remove the log. A copy of its open files is what a killed process leaves.
         let crashed = TempDir::new().expect("a directory");

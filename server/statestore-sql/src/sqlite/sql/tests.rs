@@ -1,25 +1,6 @@
-//! Tests the text of the statements and their query plans.
+//! Tests the query plans of the statements.
 
 use super::*;
-use crate::{columns::Columns, sqlite::connection::Parameters};
-
-#[test]
-fn any_number_of_rows_is_split_without_rest() {
-    for count in 0..1_000 {
-        let parts: Vec<usize> = chunks(count, 256).collect();
-        assert_eq!(parts.iter().sum::<usize>(), count);
-        assert!(parts.iter().all(|part| (1..=256).contains(part)));
-        assert!(parts.len() <= count / 256 + 2);
-    }
-}
-
-#[test]
-fn the_upsert_expects_the_previous_revision_and_does_not_keep_it() {
-    let text = build(Shape::Upsert { rows: 2, begin: false });
-    assert!(text.contains(r#"WHERE "actors"."revision" = "excluded"."prev_revision""#), "{text}");
-    assert!(text.contains(r#""prev_revision" = 0"#), "{text}");
-    assert_eq!(text.matches('?').count(), 2 * ACTOR_COLUMNS.len());
-}
 
 /// Returns a statement's query plan in a new database.
 async fn plan(shape: Shape) -> Vec<String> {
@@ -27,30 +8,31 @@ async fn plan(shape: Shape) -> Vec<String> {
     let options = crate::SqliteOptions::new(dir.path());
     let dir = crate::sqlite::data_dir::DataDir::lock(dir.path()).expect("hold");
     let pool = crate::sqlite::connect::open(&dir, &options).await.expect("open");
-    let mut connection = crate::sqlite::connect::connection(&pool, 64).await.expect("connect");
+    pool.close().await.expect("close");
+    let connection = rusqlite::Connection::open(dir.database()).expect("connect");
     let text = format!("EXPLAIN QUERY PLAN {}", build(shape));
-    let rows = connection.rows(text.into(), Parameters::default()).await.expect("plan");
-    rows.iter().map(|row| row.text(3).expect("a step").to_owned()).collect()
+    let mut statement = connection.prepare(&text).expect("prepare");
+    statement.raw_query().mapped(|row| row.get(3)).collect::<Result<_, _>>().expect("plan")
 }
 
 #[tokio::test]
 async fn no_statement_reads_a_whole_table_or_sorts() {
     for shape in [
-        Shape::UpdateOne,
-        Shape::Load { keys: 32 },
-        Shape::Revisions { keys: 32 },
-        Shape::DeleteInbox { sequences: 8 },
+        Shape::UpdateActor,
+        Shape::Load,
+        Shape::Revision,
+        Shape::DeleteInbox,
         Shape::Inbox,
-        Shape::FindPacks { slot: 3, queries: 2 },
+        Shape::FindPacks { slot: 3 },
         Shape::List { after_is_excluded: true },
         Shape::List { after_is_excluded: false },
-        Shape::Flow(Flow::Tombstones { rows: 32, deleted: true }),
-        Shape::Flow(Flow::DeleteOutbox { rows: 128 }),
+        Shape::Flow(Flow::Tombstone),
+        Shape::Flow(Flow::DeleteOutbox),
         Shape::Flow(Flow::AdvanceBroadcast),
-        Shape::Flow(Flow::FinishBroadcast { rows: 32 }),
-        Shape::Flow(Flow::DeleteBroadcast { rows: 32 }),
-        Shape::Flow(Flow::PruneHistoryByRevision { rows: 128 }),
-        Shape::Flow(Flow::PruneHistoryByTime { rows: 32 }),
+        Shape::Flow(Flow::FinishBroadcast),
+        Shape::Flow(Flow::DeleteBroadcast),
+        Shape::Flow(Flow::PruneHistoryByRevision),
+        Shape::Flow(Flow::PruneHistoryByTime),
         Shape::Flow(Flow::Immediate),
         Shape::Flow(Flow::Delayed),
         Shape::Flow(Flow::OutboxBounds),
@@ -72,7 +54,7 @@ async fn no_statement_reads_a_whole_table_or_sorts() {
         };
         assert!(!plan.iter().any(whole), "{shape:?}: {plan:#?}");
     }
-    let spilled = plan(Shape::FindPacks { slot: 3, queries: 1 }).await;
+    let spilled = plan(Shape::FindPacks { slot: 3 }).await;
     let by_time = |step: &&String| step.contains("wide=? AND until_ms");
     assert_eq!(spilled.iter().filter(by_time).count(), 2, "{spilled:#?}");
 }
@@ -84,15 +66,4 @@ async fn keys_of_a_shard_are_read_from_its_own_index() {
         plan[0].contains("actors_shard (shard=? AND system=? AND type=? AND key>?)"),
         "{plan:?}"
     );
-}
-
-#[test]
-fn power_of_two_chunks_have_few_distinct_sizes() {
-    let mut sizes = std::collections::BTreeSet::new();
-    for count in 0..1_000 {
-        let parts: Vec<usize> = power_of_two_chunks(count, 128).collect();
-        assert_eq!(parts.iter().sum::<usize>(), count);
-        sizes.extend(parts);
-    }
-    assert_eq!(sizes.into_iter().collect::<Vec<_>>(), [1, 2, 4, 8, 16, 32, 64, 128]);
 }

@@ -1,7 +1,4 @@
 //! Statements that write and read the outbox, broadcasts, history and dead letters.
-//!
-//! A statement selects several rows with one condition on the full key of each, as in
-//! `(a = ? AND b = ?) OR (a = ? AND b = ?)`. Each row then costs one index lookup.
 
 use callboard_migrations::tables::{Actors, Broadcast, BroadcastDone, DeadLetter, History, Outbox};
 use callboard_types::limits;
@@ -9,7 +6,7 @@ use sea_orm::sea_query::{
     Condition, Expr, ExprTrait, Func, IntoIden, OnConflict, Order, Query, SelectStatement,
 };
 
-use super::{bound, insert, text};
+use super::{ACTOR_KEY, bound, delete, equal, insert, text};
 
 /// Parameters of an outbox row.
 const OUTBOX: [Outbox; 7] = [
@@ -48,31 +45,31 @@ const PAST: [History; 9] = [
 const MESSAGE: [Broadcast; 4] =
     [Broadcast::System, Broadcast::Type, Broadcast::Shard, Broadcast::Id];
 
-/// A statement and its number of rows.
+/// A statement of this module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Flow {
-    /// Marks actor rows as deleted, or clears that mark.
-    Tombstones { rows: usize, deleted: bool },
-    /// Inserts outbox rows.
-    InsertOutbox { rows: usize },
-    /// Removes outbox rows.
-    DeleteOutbox { rows: usize },
-    /// Inserts dead letters, skipping existing ids.
-    InsertDeadLetters { rows: usize },
-    /// Inserts broadcast messages, skipping any that exist or are done.
-    RecordBroadcast { rows: usize },
+    /// Marks an actor's row as deleted, or clears that mark.
+    Tombstone,
+    /// Inserts an outbox row.
+    InsertOutbox,
+    /// Removes an outbox row.
+    DeleteOutbox,
+    /// Inserts a dead letter, unless its id exists.
+    InsertDeadLetter,
+    /// Inserts a broadcast message, unless it exists or is done.
+    RecordBroadcast,
     /// Updates a message's delivery cursor.
     AdvanceBroadcast,
-    /// Records the ids of messages as done.
-    FinishBroadcast { rows: usize },
-    /// Removes messages.
-    DeleteBroadcast { rows: usize },
-    /// Inserts past states.
-    InsertHistory { rows: usize },
+    /// Records a message's id as done.
+    FinishBroadcast,
+    /// Removes a message.
+    DeleteBroadcast,
+    /// Inserts a past state.
+    InsertHistory,
     /// Removes past states below a revision.
-    PruneHistoryByRevision { rows: usize },
+    PruneHistoryByRevision,
     /// Removes past states older than a time.
-    PruneHistoryByTime { rows: usize },
+    PruneHistoryByTime,
     /// Reads a shard's outbox rows that are due immediately.
     Immediate,
     /// Reads a shard's delayed outbox rows that are due.
@@ -105,27 +102,27 @@ pub(crate) enum Flow {
 
 pub(super) fn build(flow: Flow) -> String {
     match flow {
-        Flow::Tombstones { rows, deleted } => tombstones(rows, deleted),
-        Flow::InsertOutbox { rows } => text(&insert(Outbox::Table, OUTBOX, rows)),
-        Flow::DeleteOutbox { rows } => {
+        Flow::Tombstone => tombstone(),
+        Flow::InsertOutbox => text(&insert(Outbox::Table, OUTBOX)),
+        Flow::DeleteOutbox => {
             let key = [Outbox::System, Outbox::Type, Outbox::Shard, Outbox::Sequence];
-            delete(Outbox::Table, any_of(key, rows))
+            delete(Outbox::Table, equal(key))
         }
-        Flow::InsertDeadLetters { rows } => {
+        Flow::InsertDeadLetter => {
             let known = OnConflict::column(DeadLetter::Id).do_nothing().to_owned();
-            text(insert(DeadLetter::Table, DEAD_LETTER, rows).on_conflict(known))
+            text(insert(DeadLetter::Table, DEAD_LETTER).on_conflict(known))
         }
-        Flow::RecordBroadcast { rows } => record(rows),
+        Flow::RecordBroadcast => RECORD.to_owned(),
         Flow::AdvanceBroadcast => advance(),
-        Flow::FinishBroadcast { rows } => finish(rows),
-        Flow::DeleteBroadcast { rows } => delete(Broadcast::Table, any_of(MESSAGE, rows)),
-        Flow::InsertHistory { rows } => {
+        Flow::FinishBroadcast => finish(),
+        Flow::DeleteBroadcast => delete(Broadcast::Table, equal(MESSAGE)),
+        Flow::InsertHistory => {
             let key = [History::System, History::Type, History::Key, History::Revision];
             let known = OnConflict::columns(key).do_nothing().to_owned();
-            text(insert(History::Table, PAST, rows).on_conflict(known))
+            text(insert(History::Table, PAST).on_conflict(known))
         }
-        Flow::PruneHistoryByRevision { rows } => prune_history(History::Revision, rows),
-        Flow::PruneHistoryByTime { rows } => prune_history(History::SettledAt, rows),
+        Flow::PruneHistoryByRevision => prune_history(History::Revision),
+        Flow::PruneHistoryByTime => prune_history(History::SettledAt),
         Flow::Immediate => immediate(),
         Flow::Delayed => delayed(),
         Flow::OfActor => of_actor(),
@@ -164,19 +161,6 @@ pub(super) fn build(flow: Flow) -> String {
     }
 }
 
-/// Builds a condition that matches any of `rows` keys.
-fn any_of<C: IntoIden + Copy, const N: usize>(key: [C; N], rows: usize) -> Condition {
-    let one = || {
-        let equal = key.iter().map(|column| Expr::col(*column).eq(bound()));
-        equal.fold(Condition::all(), Condition::add)
-    };
-    (0..rows).map(|_| one()).fold(Condition::any(), Condition::add)
-}
-
-fn delete(table: impl IntoIden, rows: Condition) -> String {
-    text(&Query::delete().from_table(table.into_iden()).cond_where(rows).take())
-}
-
 /// Builds a query for one page. The page ends at the row limit (the last parameter), or with the row that reaches
 /// [`limits::PAGE_BYTES`]. Sizes are computed without reading the blobs.
 fn page<C: IntoIden + Copy>(rows: &SelectStatement, item: C, order: &[C]) -> String {
@@ -207,49 +191,42 @@ fn limited(mut select: SelectStatement) -> SelectStatement {
     select.limit(1).take()
 }
 
-/// Parameters of each row: system, type, key.
-fn tombstones(rows: usize, deleted: bool) -> String {
-    let value = if deleted { "\"revision\" + 1" } else { "0" };
+/// Parameters: whether the actor is deleted, system, type, key.
+fn tombstone() -> String {
+    let value = Expr::case(bound(), Expr::cust("\"revision\" + 1")).finally(Expr::cust("0"));
     let update = Query::update()
         .table(Actors::Table)
-        .value(Actors::Deleted, Expr::cust(value))
+        .value(Actors::Deleted, value)
         // Removing a state can leave pages nearly empty, and SQLite merges such pages only when a row is deleted.
         // Assigning the rowid to itself makes SQLite delete and reinsert the row.
         .value("rowid", Expr::cust("rowid"))
-        .cond_where(any_of([Actors::System, Actors::Type, Actors::Key], rows))
+        .cond_where(equal(ACTOR_KEY))
         .take();
     text(&update)
 }
 
-/// Parameters of each row: system, type, shard, id, sequence, arrival time, message.
-fn record(rows: usize) -> String {
-    // Written by hand, because sea-query cannot name the columns of a VALUES list in this position.
-    let values = vec!["(?, ?, ?, ?, ?, ?, '', ?)"; rows].join(", ");
-    format!(
-        "WITH w(s, t, h, i, q, c, k, m) AS (VALUES {values}) INSERT INTO \"broadcast\" (\"system\", \"type\", \
-         \"shard\", \"id\", \"sequence\", \"came_at\", \"cursor\", \"item\") SELECT * FROM w WHERE NOT EXISTS \
-         (SELECT 1 FROM \"broadcast_done\" d WHERE d.\"system\" = s AND d.\"type\" = t AND d.\"shard\" = h \
-         AND d.\"id\" = i) ON CONFLICT DO NOTHING"
-    )
-}
+/// Parameters: system, type, shard, id, sequence, arrival time, message.
+const RECORD: &str = "INSERT INTO \"broadcast\" (\"system\", \"type\", \"shard\", \"id\", \"sequence\", \"came_at\", \
+    \"cursor\", \"item\") SELECT ?1, ?2, ?3, ?4, ?5, ?6, '', ?7 WHERE NOT EXISTS (SELECT 1 FROM \"broadcast_done\" \
+    WHERE \"system\" = ?1 AND \"type\" = ?2 AND \"shard\" = ?3 AND \"id\" = ?4) ON CONFLICT DO NOTHING";
 
 /// Parameters: cursor, system, type, shard, id.
 fn advance() -> String {
     let update = Query::update()
         .table(Broadcast::Table)
         .value(Broadcast::Cursor, bound())
-        .cond_where(any_of(MESSAGE, 1))
+        .cond_where(equal(MESSAGE))
         .take();
     text(&update)
 }
 
-/// Parameters of each row: system, type, shard, id.
-fn finish(rows: usize) -> String {
+/// Parameters: system, type, shard, id.
+fn finish() -> String {
     let came = Query::select()
         .columns(MESSAGE)
         .column(Broadcast::CameAt)
         .from(Broadcast::Table)
-        .cond_where(any_of(MESSAGE, rows))
+        .cond_where(equal(MESSAGE))
         .take();
     let columns = [
         BroadcastDone::System,
@@ -263,17 +240,10 @@ fn finish(rows: usize) -> String {
     text(noted.on_conflict(OnConflict::new().do_nothing().to_owned()))
 }
 
-/// Parameters of each row: system, type, key, cutoff.
-fn prune_history(column: History, rows: usize) -> String {
-    let one = || {
-        Condition::all()
-            .add(Expr::col(History::System).eq(bound()))
-            .add(Expr::col(History::Type).eq(bound()))
-            .add(Expr::col(History::Key).eq(bound()))
-            .add(Expr::col(column).lt(bound()))
-    };
-    let any = (0..rows).map(|_| one()).fold(Condition::any(), Condition::add);
-    delete(History::Table, any)
+/// Parameters: system, type, key, cutoff.
+fn prune_history(column: History) -> String {
+    let actor = equal([History::System, History::Type, History::Key]);
+    delete(History::Table, actor.add(Expr::col(column).lt(bound())))
 }
 
 /// Reads immediate rows by primary key. Parameters: system, type, shard, the sequence to start after, limit.
@@ -281,7 +251,7 @@ fn immediate() -> String {
     let select = Query::select()
         .columns(DELIVERY)
         .from(Outbox::Table)
-        .cond_where(any_of([Outbox::System, Outbox::Type, Outbox::Shard], 1))
+        .cond_where(equal([Outbox::System, Outbox::Type, Outbox::Shard]))
         .and_where(Expr::col(Outbox::DueAt).lte(Expr::cust("0")))
         .and_where(Expr::col(Outbox::Sequence).gt(bound()))
         .order_by(Outbox::Sequence, Order::Asc)
@@ -296,7 +266,7 @@ fn delayed() -> String {
     let select = Query::select()
         .columns(DELIVERY)
         .from(Outbox::Table)
-        .cond_where(any_of([Outbox::System, Outbox::Type, Outbox::Shard], 1))
+        .cond_where(equal([Outbox::System, Outbox::Type, Outbox::Shard]))
         .and_where(Expr::col(Outbox::DueAt).gt(Expr::cust("0")))
         .and_where(place.gt(Expr::tuple([bound(), bound()])))
         .and_where(Expr::col(Outbox::DueAt).lte(bound()))
@@ -310,7 +280,7 @@ fn of_actor() -> String {
     let select = Query::select()
         .columns(DELIVERY)
         .from(Outbox::Table)
-        .cond_where(any_of([Outbox::System, Outbox::Type, Outbox::Shard, Outbox::Key], 1))
+        .cond_where(equal([Outbox::System, Outbox::Type, Outbox::Shard, Outbox::Key]))
         .order_by(Outbox::DueAt, Order::Asc)
         .order_by(Outbox::Sequence, Order::Asc)
         .take();
@@ -323,7 +293,7 @@ fn outbox_bounds() -> String {
         Query::select()
             .expr(end)
             .from(Outbox::Table)
-            .cond_where(any_of([Outbox::System, Outbox::Type, Outbox::Shard], 1))
+            .cond_where(equal([Outbox::System, Outbox::Type, Outbox::Shard]))
             .take()
     };
     let mut due = of(Func::min(Expr::col(Outbox::DueAt)).into());
@@ -340,7 +310,7 @@ fn broadcasts() -> String {
     let select = Query::select()
         .columns([Broadcast::Id, Broadcast::Sequence, Broadcast::Cursor, Broadcast::Item])
         .from(Broadcast::Table)
-        .cond_where(any_of([Broadcast::System, Broadcast::Type, Broadcast::Shard], 1))
+        .cond_where(equal([Broadcast::System, Broadcast::Type, Broadcast::Shard]))
         .and_where(Expr::col(Broadcast::Sequence).gt(bound()))
         .order_by(Broadcast::Sequence, Order::Asc)
         .take();
@@ -357,7 +327,7 @@ fn keys() -> String {
     let select = Query::select()
         .column(Actors::Key)
         .from(Actors::Table)
-        .cond_where(any_of([Actors::System, Actors::Type, Actors::Shard], 1))
+        .cond_where(equal([Actors::System, Actors::Type, Actors::Shard]))
         .and_where(Expr::col(Actors::Key).gt(bound()))
         .and_where(is_not_deleted())
         .order_by(Actors::Key, Order::Asc)
@@ -373,7 +343,7 @@ fn past() -> SelectStatement {
         .columns([History::Revision, History::SettledAt])
         .expr(Func::cust("octet_length").arg(Expr::col(History::State)))
         .from(History::Table)
-        .cond_where(any_of([History::System, History::Type, History::Key], 1))
+        .cond_where(equal([History::System, History::Type, History::Key]))
         .take()
 }
 

@@ -1,86 +1,81 @@
 //! Returns free pages to the file system, in small steps between commits. The next checkpoint truncates the file.
 
-use std::{pin::Pin, time::Duration};
-
 use callboard_statestore::Error;
-use tokio::{
-    sync::mpsc,
-    time::{Instant, Sleep, sleep},
-};
+use callboard_types::Tick;
 
-use super::Writer;
-use crate::{
-    columns::Columns, counter::unsigned, requests::WriteRequest, sqlite::connection::Parameters,
-};
+use super::Database;
+use crate::{columns::Columns, sqlite::checkpoint::Checkpoints};
 
-/// How often free pages are counted.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay between a commit and the next count of free pages.
+const CHECK_DELAY_MS: u64 = 1_000;
 /// The delay before retrying after a failed step.
-const RETRY_DELAY: Duration = Duration::from_secs(60);
+const RETRY_DELAY_MS: u64 = 60_000;
 /// The minimum free space that triggers shrinking. Smaller amounts are left for later commits to reuse.
 const FREE_BYTES_MIN: u64 = 4 * 1_024 * 1_024;
 /// The divisor of the free space threshold: the file is shrunk only if at least 1/`FREE_PARTS` of it is free. Some free
 /// space is normal, because expiry constantly frees pages that new outcomes then reuse.
 const FREE_PARTS: u64 = 10;
 /// The target duration of a step, excluding its sync. Commits wait during a step.
-const STEP: Duration = Duration::from_millis(20);
+const STEP_MS: u64 = 20;
 /// The minimum and maximum number of pages per step.
 const STEP_PAGES: (u64, u64) = (256, 2_048);
 /// The pause between steps, as a multiple of the last step's duration.
-const PAUSE_STEPS: u32 = 2;
+const PAUSE_STEPS: u64 = 2;
 
 const SIZES: &str =
     "SELECT * FROM pragma_freelist_count, pragma_page_count, pragma_page_size, pragma_auto_vacuum";
 
 pub(super) struct Shrinker {
-    due: Pin<Box<Sleep>>,
+    due: Tick,
     step_pages: u64,
     is_shrinking: bool,
     has_advised: bool,
 }
 
 impl Shrinker {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(now: Tick) -> Self {
         Self {
-            due: Box::pin(sleep(CHECK_INTERVAL)),
+            due: now.plus_millis(CHECK_DELAY_MS),
             step_pages: STEP_PAGES.0,
             is_shrinking: false,
             has_advised: false,
         }
     }
 
-    /// Waits for the writer's next request, and runs the shrink steps that become due during the wait.
-    pub(super) async fn until_job(
-        &mut self,
-        writer: &mut Writer,
-        jobs: &mut mpsc::Receiver<WriteRequest>,
-    ) -> Option<WriteRequest> {
-        loop {
-            tokio::select! {
-                biased;
-                () = &mut self.due => {}
-                job = jobs.recv() => return job,
-            }
-            let pause = self.step(writer).await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "failed to release the store's free space; retrying later");
-                writer.health.record_error(&error);
-                RETRY_DELAY
-            });
-            self.due.as_mut().reset(Instant::now() + pause);
+    /// Returns when [`run`](Self::run) must be called.
+    pub(super) fn due(&self) -> Tick {
+        self.due
+    }
+
+    /// Schedules a count of free pages, which only a commit can change.
+    pub(super) fn on_commit(&mut self, now: Tick) {
+        if self.due == Tick::NEVER {
+            self.due = now.plus_millis(CHECK_DELAY_MS);
         }
     }
 
-    /// Runs one step if needed. Returns the delay until the next one.
-    async fn step(&mut self, writer: &mut Writer) -> Result<Duration, Error> {
-        writer.health.check()?;
-        let rows = writer.connection.run_static(SIZES).await?;
-        let number = |at| rows.first().map_or(Ok(0), |row| row.number(at)).map(unsigned);
-        let (free, pages, page_bytes, mode) = (number(0)?, number(1)?, number(2)?, number(3)?);
+    /// Runs one step if needed, and schedules the next one.
+    pub(super) fn run(
+        &mut self,
+        database: &Database,
+        checkpoints: &mut Checkpoints,
+    ) -> Result<(), Error> {
+        // This deadline remains if the step fails.
+        self.due = Tick::now().plus_millis(RETRY_DELAY_MS);
+        self.due = self.step(database, checkpoints)?;
+        Ok(())
+    }
+
+    fn step(&mut self, database: &Database, checkpoints: &mut Checkpoints) -> Result<Tick, Error> {
+        let sizes = database.connection.prepare(SIZES)?.row((), |row| {
+            Ok((row.counter(0)?, row.counter(1)?, row.counter(2)?, row.counter(3)?))
+        })?;
+        let (free, pages, page_bytes, mode) = sizes.unwrap_or_default();
         let free_bytes = free * page_bytes;
         metrics::gauge!(crate::metric_names::FREE_BYTES).set(free_bytes as f64);
         let is_much = free_bytes >= FREE_BYTES_MIN && free >= pages / FREE_PARTS;
         if !is_much && !self.is_shrinking {
-            return Ok(CHECK_INTERVAL);
+            return Ok(Tick::NEVER);
         }
         if mode == 0 {
             if !std::mem::replace(&mut self.has_advised, true) {
@@ -91,19 +86,20 @@ impl Shrinker {
                      its data directory once"
                 );
             }
-            return Ok(CHECK_INTERVAL);
+            return Ok(Tick::NEVER);
         }
-        let begun = Instant::now();
-        writer.begin().await?;
-        let text = format!("PRAGMA incremental_vacuum({})", self.step_pages);
-        let moved = writer.connection.execute(text.into(), Parameters::default()).await;
-        let took = begun.elapsed();
-        writer.end(moved.map(drop)).await?;
-        writer.count(self.step_pages * page_bytes);
-        writer.written.more.notify_one();
+        let begun = Tick::now();
+        let took_ms = database.write(|connection| {
+            connection.run_once(&format!("PRAGMA incremental_vacuum({})", self.step_pages))?;
+            Ok(Tick::now().millis_after(begun))
+        })?;
         self.is_shrinking = free > self.step_pages;
-        let next = if took < STEP { self.step_pages * 2 } else { self.step_pages / 2 };
+        if !self.is_shrinking {
+            checkpoints.request();
+        }
+        let next = if took_ms < STEP_MS { self.step_pages * 2 } else { self.step_pages / 2 };
         self.step_pages = next.clamp(STEP_PAGES.0, STEP_PAGES.1);
-        Ok(begun.elapsed() * PAUSE_STEPS)
+        let now = Tick::now();
+        Ok(now.plus_millis(now.millis_after(begun).max(1) * PAUSE_STEPS))
     }
 }
