@@ -1,11 +1,11 @@
 //! The state store on SQL databases: SQLite for a single node, and PostgreSQL, MariaDB or MySQL for nodes that share a
-//! database. Commits and reads run on sqlx. sea-orm connects, migrates and builds statement text.
+//! database. Commits and reads run on rusqlite or sqlx. sea-orm connects, migrates and builds statement text.
 //!
 //! # Structure
-//! Each store owns a thread with its own runtime. Tasks on that thread own all of the store's connections. [`SqlStore`]
-//! is a handle that sends them requests over bounded channels, so a caller on any runtime waits for the result without
-//! running SQL on its own thread. A caller that stops waiting cancels nothing, because no statement runs on a future
-//! that the caller holds.
+//! Tasks on the store's own thread own the connections to a shared database. Each SQLite connection has a thread.
+//! [`SqlStore`] is a handle that sends them requests over bounded channels, so a caller on any runtime waits for the
+//! result without running SQL on its own thread. A caller that stops waiting cancels nothing, because no statement runs
+//! on a future that the caller holds.
 //!
 //! The requests are defined in `requests.rs`, and handled in `sqlite/` and `shared/`. `shared/` uses the dialects in
 //! `postgres/` and `mysql/`.
@@ -54,7 +54,6 @@ mod ring;
 mod shared;
 pub mod spawn_snapshots;
 mod sqlite;
-mod workflow;
 
 pub use shared::{SharedOptions, address::without_password};
 pub use sqlite::{SqliteOptions, vacuum};

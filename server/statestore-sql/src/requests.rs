@@ -27,9 +27,6 @@ pub(crate) enum WriteRequest {
     ForgetShards(String, String, Reply<()>),
     InsertDeadLetters(Vec<DeadLetterRow>, Reply<()>),
     DropDeadLetter(String, Reply<bool>),
-    /// Checkpoints the rest of SQLite's write-ahead log while no commit is appending to it, so that the log can
-    /// restart. Database servers manage their own logs.
-    FinishCheckpoint(Reply<()>),
     Close,
 }
 

@@ -115,7 +115,6 @@ fn reservation(job: &WriteRequest) -> Reservation {
         | WriteRequest::ForgetShards(..)
         | WriteRequest::InsertDeadLetters(..)
         | WriteRequest::DropDeadLetter(..)
-        | WriteRequest::FinishCheckpoint(_)
         | WriteRequest::Close => Reservation::from([None]),
     }
 }

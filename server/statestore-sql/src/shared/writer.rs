@@ -89,7 +89,6 @@ impl Writer {
                 let done = retry_on_conflict!(self.drop_dead_letter(&id));
                 self.respond(reply, done);
             }
-            WriteRequest::FinishCheckpoint(reply) => self.respond(reply, Ok(())),
             WriteRequest::Close => {}
         }
     }
