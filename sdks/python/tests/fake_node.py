@@ -163,6 +163,8 @@ class FakeNode:
         self.stream_messages: list[int] = []
         self.cancels: list[int] = []
         self.routes_wanted = False
+        #: The response to a request for routes or for the identity. None ignores such requests.
+        self.routing: InvokeStreamResponse | None = None
         #: The responses for each subscription, and whether it stays open afterwards.
         self.said: list[SubscribeResponse] = []
         self.holds = False
@@ -318,6 +320,8 @@ class FakeNode:
                 self.stream_messages.append(len(message.calls))
                 self.cancels += message.cancels
                 self.routes_wanted |= message.want_routes
+                if self.routing is not None and (message.want_routes or message.want_identity):
+                    await write(self.routing)
                 for stream_id in message.cancels:
                     if stream_id in tasks:
                         tasks[stream_id].cancel()

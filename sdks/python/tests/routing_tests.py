@@ -14,6 +14,7 @@ from callboard.errors import CallError, Code, Retry
 from callboard.protocol.callboard.gateway.v1.gateway_pb2 import (
     InvokeRequest,
     InvokeResponse,
+    InvokeStreamResponse,
     NodeIdentity,
     RouteNode,
     Routes,
@@ -25,6 +26,7 @@ from callboard.routetable import Owner, RouteTable
 from callboard.transport import connection_lost
 from fake_node import FakeNode, json_payload
 from loop import LOOP
+from real_node import until
 
 
 def _updated(
@@ -65,6 +67,34 @@ def an_update_replaces_the_nodes_and_changes_only_the_types_that_it_names() -> N
     assert _owner(_updated(table, {})) is None
     assert _owner(_updated(table, nodes)) == 2
     assert _owner(_updated(table, nodes, [])) is None
+
+
+@pytest.mark.parametrize("fault", ["silence", "stream status", "refused token"])
+async def calls_go_to_the_owner_until_it_fails(fault: str) -> None:
+    async def forwarded(_: InvokeRequest) -> InvokeResponse:
+        return InvokeResponse(payload=json_payload("1"))
+
+    async def owned(request: InvokeRequest) -> InvokeResponse:
+        if request.action == "fail":
+            if fault == "silence":
+                owner.routing = None
+            else:
+                owner.expired.set()
+            await asyncio.Event().wait()
+        return InvokeResponse(payload=json_payload("2"))
+
+    async with FakeNode() as primary, FakeNode() as owner, Client(primary.address) as client:
+        routes = Routes(
+            nodes=[RouteNode(node_id=2, address=owner.address)],
+            types=[TypeRoutes(system="default", type="Cart", owners=[2])],
+        )
+        primary.routing = InvokeStreamResponse(routes=routes, identity=NodeIdentity(node_id=1))
+        owner.routing = InvokeStreamResponse(identity=NodeIdentity(node_id=2))
+        primary.answer, owner.answer = forwarded, owned
+        await until(lambda: client.call("Cart", "k", "get"), lambda node: node == 2)
+        if fault == "refused token":
+            owner.token = "another"
+        assert await client.call("Cart", "k", "fail") == 1
 
 
 class _RetiredStream:
