@@ -13,7 +13,8 @@
 //!
 //! Locks are always taken in the same order: fence rows by key, actor rows by key, then the spill table's row. Once a
 //! transaction has locked its fence rows, it either sees all writes of the shard's earlier owners, or fails with a
-//! conflict and is retried as a whole. A single-statement commit locks the spill table's row earlier, but never waits for it.
+//! conflict and is retried as a whole. A single-statement commit locks the spill table's row earlier,
+//! without waiting.
 
 pub(crate) mod address;
 mod commit;

@@ -32,7 +32,7 @@ const SLOT_HOLDS: &str = "\
 EXISTS (SELECT 1 FROM spill_slot WHERE slot = $7 AND holds_until >= $8 FOR KEY SHARE SKIP LOCKED)";
 
 /// Updates the actor rows that have the expected revision. The subquery forces one index lookup per row, even if the table
-/// was empty when the statement was planned. It includes the shard, so that either index of the table finds the row directly.
+/// was empty when the statement was planned. It includes the shard, so that either index finds the row directly.
 const UPDATE_ACTORS: &str = "\
 UPDATE actors AS a SET revision = w.revision, updated_at = w.updated_at, spilled_until = w.spilled_until, outcomes = \
 w.outcomes, tags = w.tags, content_type = w.content_type, type_url = w.type_url, state = w.state, deleted = w.deleted \

@@ -62,7 +62,7 @@ fn skip_completed_calls(plan: &mut CommitPlan<'_>) {
 }
 
 /// Moves all packs to the table of the newest pack, because every combination of tables would need its own prepared
-/// statement. Readers search every table whose upper bound is high enough. Returns false if the packs differ too much in age.
+/// statement. Readers search every table whose upper bound is high enough. Returns false if a pack is too old for that.
 fn merge_spill_tables(plan: &mut CommitPlan<'_>) -> bool {
     let mut tables = Vec::from_iter(std::mem::take(&mut plan.spill));
     tables.sort_unstable_by_key(|(_, spill)| spill.end);

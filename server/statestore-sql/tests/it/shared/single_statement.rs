@@ -146,7 +146,8 @@ async fn a_statement_that_arrives_after_a_repeated_claim_writes_nothing() {
 }
 
 async fn until_blocked(database: &Database, sessions: &str) {
-    const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND datname = current_database()";
+    const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity \
+        WHERE wait_event_type = 'Lock' AND datname = current_database()";
     until("the sessions wait for locks", || database.sql(BLOCKED) == sessions).await;
 }
 
