@@ -27,6 +27,7 @@ mod client_channels;
 mod client_failover;
 mod client_limits;
 mod client_retries;
+mod client_routing;
 mod client_streams;
 mod client_tools;
 mod cluster;
@@ -35,6 +36,7 @@ mod environment;
 mod handshake;
 mod lifecycle;
 mod nested;
+mod routes;
 mod settings;
 mod streams;
 mod strict_limit;
@@ -125,6 +127,7 @@ pub fn all() -> Vec<Scenario> {
         client_calls::SCENARIOS,
         client_retries::SCENARIOS,
         client_failover::SCENARIOS,
+        client_routing::SCENARIOS,
         client_limits::SCENARIOS,
         client_channels::SCENARIOS,
         client_streams::SCENARIOS,

@@ -30,6 +30,7 @@ use super::{
     action_stream::IncomingStream,
     channels::{IncomingPublication, IncomingSubscription},
     check::json,
+    routes::FakeRouting,
     tools::ControlCall,
 };
 
@@ -142,7 +143,11 @@ impl IncomingCall {
 
     /// Simulates a lost connection by failing the whole stream, or the one unary call.
     pub async fn break_connection(self) {
-        let status = Status::unavailable("the connection broke");
+        self.fail_connection(Status::unavailable("the connection broke")).await;
+    }
+
+    /// Ends the whole stream, or the one unary call, with a status.
+    pub async fn fail_connection(self, status: Status) {
         match self.answer {
             // Ignore send errors, which mean that the client has already disconnected.
             Responder::Stream { send, .. } => drop(send.send(Err(status)).await),
@@ -190,11 +195,12 @@ pub(super) struct FakeGateway {
     events: mpsc::Sender<Event>,
     calls: Arc<AtomicU64>,
     messages: Arc<AtomicU64>,
+    routing: FakeRouting,
 }
 
 impl FakeGateway {
-    pub(super) fn new(events: mpsc::Sender<Event>) -> Self {
-        FakeGateway { events, calls: Arc::default(), messages: Arc::default() }
+    pub(super) fn new(events: mpsc::Sender<Event>, routing: FakeRouting) -> Self {
+        FakeGateway { events, calls: Arc::default(), messages: Arc::default(), routing }
     }
 
     async fn read(
@@ -205,6 +211,7 @@ impl FakeGateway {
         let mut ids = std::collections::HashMap::new();
         while let Ok(Some(batch)) = inbound.message().await {
             let message = self.messages.fetch_add(1, Ordering::Relaxed);
+            self.routing.received(&batch, &send);
             for call in batch.calls {
                 let id = self.calls.fetch_add(1, Ordering::Relaxed);
                 ids.insert(call.stream_id, id);
@@ -227,6 +234,7 @@ impl FakeGateway {
                 }
             }
         }
+        self.routing.stream_closed();
     }
 }
 

@@ -31,6 +31,7 @@ use tonic::{
 use super::{
     check::Failure,
     gateway::{Event, FakeGateway},
+    routes::FakeRouting,
     session::Session,
     tools::{FakeActors, FakeDeadLetters, FakeSchedules},
 };
@@ -58,6 +59,7 @@ pub struct FakeServer {
     frozen: Option<std::sync::mpsc::Sender<()>>,
     /// The events from the gateway and the control services.
     pub events: mpsc::Receiver<Event>,
+    pub(super) routing: FakeRouting,
 }
 
 impl FakeServer {
@@ -73,11 +75,12 @@ impl FakeServer {
             .enable_all()
             .build()
             .map_err(|error| Failure::of("a runtime for the fake server", error))?;
+        let routing = FakeRouting::default();
+        let gateway = FakeGateway::new(send_event.clone(), routing.clone());
         let bound = runtime
             .spawn(async move {
                 let listener = TcpListener::bind(address).await?;
                 let address = listener.local_addr()?;
-                let gateway = FakeGateway::new(send_event.clone());
                 let server = tonic::transport::Server::builder()
                     .tcp_nodelay(true)
                     .add_service(FakeHostService { sessions: send_session, opened: Arc::default() })
@@ -95,7 +98,7 @@ impl FakeServer {
         // Build the `FakeServer` before checking `bound`, so that on an error its `Drop` shuts the runtime down in the
         // background. Dropping the runtime directly inside another runtime would panic.
         let mut server =
-            FakeServer { runtime: Some(runtime), address, sessions, frozen: None, events };
+            FakeServer { runtime: Some(runtime), address, sessions, frozen: None, events, routing };
         server.address = bound.map_err(|error| Failure::of("a port for the fake server", error))?;
         Ok(server)
     }
