@@ -186,7 +186,9 @@ impl Security {
     /// Returns the Rust SDK's connection settings for a comma-separated list of servers.
     pub(crate) fn connection(&self, servers: &str) -> Result<callboard::Connection, Failure> {
         let SavedSecurity { ca, token, cert, cert_key } = self.saved()?;
-        let mut connection = callboard::Connection::new(servers);
+        let routing =
+            callboard::raw::routing_from_env().map_err(|error| Failure::usage(error.message()))?;
+        let mut connection = callboard::Connection::new(servers).routing(routing);
         if let Some(ca) = ca {
             connection = connection.ca(ca);
         }

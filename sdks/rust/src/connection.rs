@@ -38,6 +38,7 @@ pub struct Connection {
     ca: Option<Ca>,
     cert: Option<PathBuf>,
     cert_key: Option<PathBuf>,
+    pub(crate) routing: Result<bool>,
 }
 
 #[derive(Clone)]
@@ -49,15 +50,24 @@ enum Ca {
 impl Connection {
     /// Connects to `servers` and ignores the environment. See [`servers`](Self::servers) for the format.
     pub fn new(servers: impl Into<String>) -> Self {
-        Self { servers: servers.into(), token: None, ca: None, cert: None, cert_key: None }
+        Self {
+            servers: servers.into(),
+            token: None,
+            ca: None,
+            cert: None,
+            cert_key: None,
+            routing: Ok(true),
+        }
     }
 
-    /// Reads `CALLBOARD_SERVER`, `CALLBOARD_TOKEN`, `CALLBOARD_CA`, `CALLBOARD_CERT` and `CALLBOARD_CERT_KEY`.
+    /// Reads `CALLBOARD_SERVER`, `CALLBOARD_TOKEN`, `CALLBOARD_CA`, `CALLBOARD_CERT`, `CALLBOARD_CERT_KEY` and
+    /// `CALLBOARD_ROUTING`.
     pub fn from_env() -> Self {
         let connection = Self {
             ca: variable("CALLBOARD_CA").map(|path| Ca::File(path.into())),
             cert: variable("CALLBOARD_CERT").map(Into::into),
             cert_key: variable("CALLBOARD_CERT_KEY").map(Into::into),
+            routing: routing_from_env(),
             ..Self::new(variable("CALLBOARD_SERVER").unwrap_or_default())
         };
         match variable("CALLBOARD_TOKEN") {
@@ -97,6 +107,13 @@ impl Connection {
     /// Authenticates with a client certificate. The PEM files are read again for each new connection.
     pub fn client_certificate(self, cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         Self { cert: Some(cert.into()), cert_key: Some(key.into()), ..self }
+    }
+
+    /// Sets whether a client sends calls directly to the nodes that own their actors. The default is true.
+    ///
+    /// Without routing, a client connects only to the configured addresses. Hosts ignore this setting.
+    pub fn routing(self, enabled: bool) -> Self {
+        Self { routing: Ok(enabled), ..self }
     }
 
     fn load_tls(&self) -> Result<ClientTlsConfig> {
@@ -289,6 +306,16 @@ fn read_pem(path: &Path, label: &str) -> Result<String> {
         return Err(invalid("is encrypted; decrypt it with `openssl pkey`".to_owned()));
     }
     Ok(text)
+}
+
+/// Reads `CALLBOARD_ROUTING`. Routing is on if the variable is unset.
+pub fn routing_from_env() -> Result<bool> {
+    let Some(text) = variable("CALLBOARD_ROUTING") else { return Ok(true) };
+    match text.to_ascii_lowercase().as_str() {
+        "on" | "true" | "1" | "yes" => Ok(true),
+        "off" | "false" | "0" | "no" => Ok(false),
+        _ => Err(Error::invalid(format!("CALLBOARD_ROUTING must be on or off, not {text:?}"))),
+    }
 }
 
 /// Reads an environment variable without the white space and quotes that env files leave. Blank means unset.

@@ -34,7 +34,7 @@ pub use host::{
     TurnOutput, concurrency_from_env, drain_timeout_from_env,
 };
 
-pub use crate::connection::{Channel, variable};
+pub use crate::connection::{Channel, routing_from_env, variable};
 
 /// The largest gRPC message that the SDK accepts. Nodes enforce lower limits of their own.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -47,4 +47,9 @@ pub fn request_id() -> String {
 /// Resolves the empty name, which the protocol allows for the default system.
 pub(crate) fn system_name(system: &str) -> &str {
     if system.is_empty() { "default" } else { system }
+}
+
+/// Resolves the empty key, with which the only actor of a named type can be addressed.
+fn actor_key(actor: &crate::ActorId) -> &str {
+    if actor.key.is_empty() { &actor.r#type } else { &actor.key }
 }

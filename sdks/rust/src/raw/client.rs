@@ -1,9 +1,11 @@
 //! A client that sends the protocol's own messages, with request ids, retries and failover.
 
 mod call_stream;
+mod direct;
 mod nodes;
 mod order;
 mod retries;
+mod routes;
 mod streams;
 
 use std::{fmt, sync::Arc, time::Duration};
@@ -17,7 +19,11 @@ use prost::Message;
 use tokio::sync::Semaphore;
 use tonic::{Response, Status};
 
-use self::{nodes::Nodes, order::CallOrder, retries::Retries};
+use self::{
+    nodes::{Nodes, StreamPin},
+    order::CallOrder,
+    retries::Retries,
+};
 use super::{Channel, MESSAGE_BYTES_MAX, request_id};
 use crate::{Code, Connection, Error, Result, connection::Dialer, error::SizeLimit, time};
 
@@ -29,7 +35,7 @@ const REQUEST_BYTES_MAX: u32 = (4 << 20) - (64 << 10);
 /// How a client sends calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Transport {
-    /// In batches on one stream, which has the lowest overhead.
+    /// In batches on one stream per node, which has the lowest overhead.
     #[default]
     Stream,
     /// As one gRPC request each, which a load balancer can distribute.
@@ -84,7 +90,8 @@ impl Client {
     /// Creates a client from [`ClientOptions`] or a [`Connection`]. Fails if the settings are invalid.
     pub fn new(options: impl Into<ClientOptions>) -> Result<Self> {
         let ClientOptions { connection, transport, timeout } = options.into();
-        let nodes = Nodes::new(Dialer::new(connection)?);
+        let routing = connection.routing.clone()?;
+        let nodes = Nodes::new(Dialer::new(connection)?, routing);
         let pending = Semaphore::new(PENDING_CALLS_MAX);
         Ok(Self(Arc::new(Shared {
             nodes,
@@ -120,13 +127,15 @@ impl Client {
         let is_delayed = request.delay_ms != 0 || request.due_at_ms != 0;
         let mut slot = (!is_delayed).then(|| self.0.order.join(request));
         loop {
-            let send = |after_request_id| {
+            let send = |after_request_id, pin: &mut StreamPin| {
                 let (timeout_ms, age_ms) = retries.timing();
-                self.send(InvokeRequest { timeout_ms, age_ms, after_request_id, ..request.clone() })
+                let attempt =
+                    InvokeRequest { timeout_ms, age_ms, after_request_id, ..request.clone() };
+                self.send(attempt, pin)
             };
             let reply = match &slot {
                 Some(slot) => retries.before_deadline(slot.send(send)).await??,
-                None => send(String::new())?,
+                None => send(String::new(), &mut StreamPin::Primary)?,
             };
             let error = match retries.attempt(reply).await {
                 Ok(response) => return Ok(response),
@@ -145,10 +154,14 @@ impl Client {
     }
 
     /// Starts one attempt. On a stream, the call has its position as soon as this function returns.
-    fn send(&self, request: InvokeRequest) -> Result<impl Future<Output = Result<InvokeResponse>>> {
+    fn send<'a>(
+        &'a self,
+        request: InvokeRequest,
+        pin: &mut StreamPin,
+    ) -> Result<impl Future<Output = Result<InvokeResponse>> + use<'a>> {
         let nodes = &self.0.nodes;
         Ok(match self.0.transport {
-            Transport::Stream => Either::Left(nodes.call(request)?),
+            Transport::Stream => Either::Left(nodes.call(request, pin)?),
             Transport::Unary => Either::Right(Box::pin(
                 nodes.rpc(|channel| async { gateway(channel).invoke(request).await }),
             )),

@@ -1,13 +1,16 @@
 //! One `InvokeStream` and the calls in flight on it.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, mem, sync::Arc};
 
 use callboard_proto::gateway::v1::{
-    InvokeRequest, InvokeResponse, InvokeStreamRequest, StreamCall, stream_reply::Outcome,
+    InvokeRequest, InvokeResponse, InvokeStreamRequest, InvokeStreamResponse, NodeIdentity, Routes,
+    StreamCall, StreamReply, stream_reply::Outcome,
 };
+use futures::StreamExt;
 use parking_lot::Mutex;
 use prost::Message;
-use tokio::{sync::oneshot, task::JoinHandle};
+use tokio::sync::oneshot;
+use tonic::Streaming;
 
 use super::gateway;
 use crate::{
@@ -16,12 +19,17 @@ use crate::{
     raw::{Channel, send_buffer::SendBuffer},
 };
 
+/// No call has this id. An outgoing entry with it asks for the node's identity.
+const IDENTITY_REQUEST: u64 = 0;
+
+/// Receives the routes of a primary stream, with the identity of the node that sent them.
+pub(super) type RouteListener = Box<dyn Fn(&NodeIdentity, Routes) + Send + Sync>;
+
 /// Each call holds a reference, so a stream that the client has replaced stays open until its calls have completed.
 pub(super) struct CallStream {
     /// An entry without a call cancels the call with its id.
     outgoing: Arc<SendBuffer<StreamCall>>,
     pending: Arc<Mutex<Pending>>,
-    reader: JoinHandle<()>,
 }
 
 #[derive(Default)]
@@ -32,14 +40,22 @@ struct Pending {
 }
 
 impl CallStream {
-    pub(super) fn open(channel: Channel) -> Arc<Self> {
+    /// Opens a primary stream. It asks for routes if there is a listener.
+    pub(super) fn open(channel: Channel, listener: Option<RouteListener>) -> Arc<Self> {
+        let (stream, reader) = Self::unconnected();
+        tokio::spawn(reader.run(channel, listener));
+        stream
+    }
+
+    /// Creates a stream that the caller connects and reads.
+    pub(super) fn unconnected() -> (Arc<Self>, Reader) {
         let (outgoing, pending) = (SendBuffer::new(), Arc::<Mutex<Pending>>::default());
         let reader = Reader { outgoing: outgoing.clone(), pending: pending.clone() };
-        Arc::new(Self { outgoing, pending, reader: tokio::spawn(reader.run(channel)) })
+        (Arc::new(Self { outgoing, pending }), reader)
     }
 
     pub(super) fn is_open(&self) -> bool {
-        !self.reader.is_finished()
+        self.pending.lock().closed.is_none()
     }
 
     /// Adds the call to the next batch. Dropping the future cancels the call.
@@ -92,42 +108,67 @@ impl Drop for CancelOnDrop {
 }
 
 /// Delivers the replies. Dropping it fails the remaining calls, also when its runtime shuts down.
-struct Reader {
+pub(super) struct Reader {
     outgoing: Arc<SendBuffer<StreamCall>>,
     pending: Arc<Mutex<Pending>>,
 }
 
 impl Reader {
-    async fn run(self, channel: Channel) {
-        let Err(error) = self.read(channel).await else { return };
+    async fn run(self, channel: Channel, listener: Option<RouteListener>) {
+        let Err(error) = self.read(channel, listener).await else { return };
         let denied = matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied);
         // Any other status describes the stream, and does not say whether an individual call has run.
-        self.pending.lock().closed = Some(match denied || error.reason() == CONNECTION_LOST {
+        self.fail(match denied || error.reason() == CONNECTION_LOST {
             true => error,
             false => Error::connection_lost(format!("the stream to the node failed: {error}")),
         });
     }
 
-    async fn read(&self, channel: Channel) -> Result<()> {
-        let requests = self.outgoing.clone().messages(|mut calls| {
-            let cancels = calls.extract_if(.., |entry| entry.call.is_none());
-            InvokeStreamRequest {
-                cancels: cancels.map(|entry| entry.stream_id).collect(),
-                calls,
-                ..Default::default()
+    async fn read(&self, channel: Channel, listener: Option<RouteListener>) -> Result<()> {
+        let mut responses = self.connect(channel, listener.is_some()).await?;
+        while let Some(InvokeStreamResponse { replies, routes, identity }) =
+            responses.message().await?
+        {
+            if let (Some(listener), Some(identity), Some(routes)) = (&listener, identity, routes) {
+                listener(&identity, routes);
             }
-        });
-        let mut responses = gateway(channel).invoke_stream(requests).await?.into_inner();
-        while let Some(response) = responses.message().await? {
-            let mut pending = self.pending.lock();
-            for reply in response.replies {
-                let caller = pending.callers.remove(&reply.stream_id);
-                if let Some((caller, outcome)) = caller.zip(reply.outcome) {
-                    let _ = caller.send(outcome);
-                }
-            }
+            self.deliver(replies);
         }
         Ok(())
+    }
+
+    pub(super) async fn connect(
+        &self,
+        channel: Channel,
+        mut want_routes: bool,
+    ) -> Result<Streaming<InvokeStreamResponse>> {
+        let requests = self.outgoing.clone().messages(batch).map(move |request| {
+            InvokeStreamRequest { want_routes: mem::take(&mut want_routes), ..request }
+        });
+        Ok(gateway(channel).invoke_stream(requests).await?.into_inner())
+    }
+
+    pub(super) fn deliver(&self, replies: Vec<StreamReply>) {
+        let mut pending = self.pending.lock();
+        for reply in replies {
+            let caller = pending.callers.remove(&reply.stream_id);
+            if let Some((caller, outcome)) = caller.zip(reply.outcome) {
+                let _ = caller.send(outcome);
+            }
+        }
+    }
+
+    pub(super) fn has_calls(&self) -> bool {
+        !self.pending.lock().callers.is_empty()
+    }
+
+    pub(super) fn request_identity(&self) {
+        self.outgoing.push(StreamCall { stream_id: IDENTITY_REQUEST, call: None }, 0);
+    }
+
+    /// Fails the remaining calls with `error`.
+    pub(super) fn fail(self, error: Error) {
+        self.pending.lock().closed = Some(error);
     }
 }
 
@@ -140,6 +181,17 @@ impl Drop for Reader {
     }
 }
 
-fn closed() -> Error {
+fn batch(calls: Vec<StreamCall>) -> InvokeStreamRequest {
+    let mut request = InvokeStreamRequest { calls, ..Default::default() };
+    for entry in request.calls.extract_if(.., |entry| entry.call.is_none()) {
+        match entry.stream_id {
+            IDENTITY_REQUEST => request.want_identity = true,
+            cancelled => request.cancels.push(cancelled),
+        }
+    }
+    request
+}
+
+pub(super) fn closed() -> Error {
     Error::connection_lost("the node closed the stream; the call may have run")
 }

@@ -3,6 +3,8 @@
 //! Each call names its predecessor, which the node must have accepted first. Calls are sent immediately until the node
 //! rejects one. The queue then waits for the backoff of the oldest rejected call, and resumes in order. From then on, a
 //! window limits the calls in flight. The window starts at one call and grows with each reply.
+//!
+//! While calls are in flight, the queue is pinned to their stream, so that a new route cannot reorder them.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -17,7 +19,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use crate::raw::system_name;
+use super::nodes::StreamPin;
+use crate::raw::{actor_key, system_name};
 
 /// If the window stays full for this long without a rejection, its calls are probably just slow, and it doubles.
 const STALL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -40,6 +43,7 @@ struct Queue {
     /// The number of attempts that have been sent.
     sent: u64,
     window: Option<Window>,
+    pin: StreamPin,
 }
 
 struct Window {
@@ -76,9 +80,9 @@ pub(super) struct Slot<'a> {
 impl CallOrder {
     pub(super) fn join(&self, request: &InvokeRequest) -> Slot<'_> {
         let actor = request.actor.as_ref().map_or_else(Arc::default, |actor| {
-            // The only actor of a named type can be addressed with or without its key.
-            let key = if actor.key.is_empty() { &actor.r#type } else { &actor.key };
-            Arc::<str>::from([system_name(&actor.system), &actor.r#type, key].join("\0"))
+            Arc::<str>::from(
+                [system_name(&actor.system), &actor.r#type, actor_key(actor)].join("\0"),
+            )
         });
         let call = Call { request_id: request.request_id.as_str().into(), ..Call::default() };
         let wake = call.wake.clone();
@@ -90,13 +94,16 @@ impl CallOrder {
 }
 
 impl Slot<'_> {
-    /// Waits until the call may be sent, and passes the request id of its predecessor to `send`.
-    pub(super) async fn send<T>(&self, send: impl FnOnce(String) -> T) -> T {
+    /// Waits until the call may be sent, and passes the request id of its predecessor and the actor's pin to `send`.
+    pub(super) async fn send<T>(&self, send: impl FnOnce(String, &mut StreamPin) -> T) -> T {
         loop {
             // `send` runs under the lock, so that the next call cannot overtake this one from another thread.
-            let until = match self.queue.lock().start(self.number, Instant::now()) {
-                Ok(predecessor) => return send(predecessor),
-                Err(until) => until,
+            let until = {
+                let mut queue = self.queue.lock();
+                match queue.start(self.number, Instant::now()) {
+                    Ok(predecessor) => return send(predecessor, &mut queue.pin),
+                    Err(until) => until,
+                }
             };
             match until {
                 Some(until) => drop(timeout_at(until, self.wake.notified()).await),
@@ -139,7 +146,7 @@ impl Queue {
 
     /// Marks a call as in flight and returns its predecessor's request id, or else returns when to ask again.
     fn start(&mut self, number: u64, now: Instant) -> Result<String, Option<Instant>> {
-        if self.waiting.first() != Some(&number) {
+        if self.waiting.first() != Some(&number) || self.pin.is_blocked() {
             return Err(None);
         }
         let predecessor = self.predecessor(number);
@@ -181,6 +188,7 @@ impl Queue {
         };
         call.not_before = Some(now + delay.unwrap_or(call.probe_delay));
         self.waiting.insert(number);
+        self.attempt_ended();
     }
 
     fn remove(&mut self, number: u64) {
@@ -192,6 +200,13 @@ impl Queue {
         if let Some(window) = self.window.as_mut().filter(|_| was_in_flight) {
             window.size += 1;
             window.in_flight -= usize::from(call.attempt > window.since);
+        }
+        self.attempt_ended();
+    }
+
+    fn attempt_ended(&mut self) {
+        if self.waiting.len() == self.calls.len() {
+            self.pin = StreamPin::Unpinned;
         }
         self.wake_first();
     }

@@ -24,6 +24,7 @@ pub(super) struct Retries {
     created_at_ms: i64,
     backoff: Backoff,
     last: Option<Error>,
+    may_have_run: bool,
 }
 
 impl Retries {
@@ -36,6 +37,7 @@ impl Retries {
             created_at_ms: time::unix_millis(time::now()),
             backoff: Backoff::default(),
             last: None,
+            may_have_run: false,
         }
     }
 
@@ -112,10 +114,23 @@ impl Retries {
         let delay = backoff.min((remaining / 2).max(DEADLINE_MARGIN)).max(requested);
         let too_late = requested >= remaining && !error.is_platform(&[CONNECTION_LOST]);
         if !allowed || too_late || self.started.elapsed() + delay > RETRY_WINDOW {
-            return Err(error);
+            return Err(self.final_error(error));
         }
+        self.may_have_run |= error.retry() == Retry::SameId;
         self.last = Some(error);
         Ok(delay)
+    }
+
+    /// A refusal describes only the last attempt. If an earlier one has run, a retry with a new id would run again.
+    fn final_error(&self, mut error: Error) -> Error {
+        if !self.may_have_run || error.retry() != Retry::Safe {
+            return error;
+        }
+        if !error.is_from_actor() {
+            error.proto.message +=
+                "; an earlier attempt may have run, so retry only with the same idempotency key";
+        }
+        error.with_retry(Retry::SameId)
     }
 
     fn remaining(&self) -> Duration {
