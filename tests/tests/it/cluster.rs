@@ -11,6 +11,7 @@ mod keep_alive;
 mod leaving;
 mod recovery;
 mod restarts;
+mod routing;
 mod traffic;
 
 use std::{process::Command, time::Duration};

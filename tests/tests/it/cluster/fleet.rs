@@ -178,13 +178,18 @@ fn wait_for_exit(child: Child) -> Output {
 // === impl Fleet ===
 
 impl Fleet {
-    /// Starts nodes on a new database and returns once all serve.
-    pub(super) async fn start(count: usize) -> Self {
+    /// Creates a database and the nodes' directories, but starts no node.
+    pub(super) async fn stopped(count: usize) -> Self {
         let store = tokio::task::spawn_blocking(|| Postgres::shared().database());
         let store = store.await.expect("a database");
         let members = (0..count).map(|_| Member::new()).collect();
         let secrets = vec![("cluster.secret", SECRET.to_owned())];
-        let mut fleet = Self { members, store, secrets };
+        Self { members, store, secrets }
+    }
+
+    /// Starts nodes on a new database and returns once all serve.
+    pub(super) async fn start(count: usize) -> Self {
+        let mut fleet = Self::stopped(count).await;
         fleet.start_all_again().await;
         let whole = |status: &Value| {
             let nodes = nodes(status);
