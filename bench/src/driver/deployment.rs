@@ -41,6 +41,7 @@ pub(super) struct Sample {
     /// The CPU time of all nodes per call, in microseconds.
     pub(super) node_us: f64,
     actors_per_commit: f64,
+    forwarded_percent: f64,
 }
 
 impl Deployment {
@@ -68,7 +69,12 @@ impl Deployment {
     /// Measures one round of a load.
     pub(super) async fn sample(&self, bench: &Bench, load: &str) -> Result<Sample, Error> {
         let line = format!("{load} --warmup {ROUND_WARMUP} --seconds {}", bench.scale.round);
-        let names = ["callboard_commit_actors_sum", "callboard_commit_actors_count"];
+        let names = [
+            "callboard_commit_actors_sum",
+            "callboard_commit_actors_count",
+            "callboard_forwarded_calls_total",
+            "callboard_turns_total",
+        ];
         let before = self.cluster.metrics(names).await?;
         let cpu = || self.cluster.cpu();
         let measured = bench.load_with(&self.cluster.address(0), Some(&cpu), &line).await?;
@@ -77,6 +83,7 @@ impl Deployment {
             report: measured.report,
             node_us: measured.node_us.unwrap_or(f64::NAN),
             actors_per_commit: (after[0] - before[0]) / (after[1] - before[1]),
+            forwarded_percent: 100.0 * (after[2] - before[2]) / (after[3] - before[3]),
         })
     }
 
@@ -91,10 +98,15 @@ pub(super) fn medians(name: String, samples: &[Sample]) -> Row {
     let median = |figure: fn(&Sample) -> f64| Series::of(samples, figure).median();
     let rate = thousands(median(|it| it.report.per_second));
     let actors = median(|it| it.actors_per_commit);
+    let mut text = format!("{rate}/s, {actors:.1} actors per commit");
+    let forwarded = median(|it| it.forwarded_percent);
+    if forwarded > 0.0 {
+        text += &format!(", {forwarded:.0} % forwarded");
+    }
     Row {
         p50_us: Some(median(|it| it.report.p50_us)),
         p99_us: Some(median(|it| it.report.p99_us)),
         node_us: Some(median(|it| it.node_us)),
-        ..Row::figure(name, format!("{rate}/s, {actors:.1} actors per commit"))
+        ..Row::figure(name, text)
     }
 }

@@ -84,7 +84,8 @@ fn read_chunks(socket: &mut TcpStream, mut consume: impl FnMut(&[u8]) -> bool) {
 fn calibrate(latency: Duration) -> io::Result<(Duration, Duration)> {
     let direct = round_trip(None)?;
     let overhead = round_trip(Some(latency))?.saturating_sub(direct + latency);
-    let delay = latency.saturating_sub(overhead);
+    // A larger overhead comes from other load on the machine, which may end.
+    let delay = latency - overhead.min(latency / 5);
     Ok((delay, round_trip(Some(delay))?.saturating_sub(direct)))
 }
 

@@ -16,7 +16,7 @@ use crate::{
         deployment::ADDS,
         process::Node,
         rounds::{Series, Target, interleave},
-        table::{Row, thousands},
+        table::{Row, RowStatus, thousands},
     },
     error::Error,
     measure,
@@ -64,15 +64,19 @@ pub(super) async fn measure(
     for (variant, samples) in bench.variants.iter().zip(&samples) {
         let series = |figure: fn(&Sample) -> f64| Series::of(samples, figure);
         let drained = thousands(series(|it| it.drained).median());
-        // The latency of an unanswered call is only a lower bound, but it is far above the target.
+        let mut p99 = series(|it| it.draining.p99_us / it.quiet.p99_us).row(
+            "  p99 over quiet",
+            "x",
+            target.take(),
+        );
+        // The latency of an unanswered call is only a lower bound, so it cannot show that the target is met.
+        if p99.verdict == RowStatus::Met && samples.iter().any(|it| it.draining.unanswered > 0) {
+            p99.verdict = RowStatus::Missed;
+        }
         rows.extend([
             latency_row(format!("{name}, {}, quiet", variant.name), samples, |it| &it.quiet),
             latency_row("  draining".into(), samples, |it| &it.draining),
-            series(|it| it.draining.p99_us / it.quiet.p99_us).row(
-                "  p99 over quiet",
-                "x",
-                target.take(),
-            ),
+            p99,
             series(|it| it.draining.p50_us / it.quiet.p50_us).row("  p50 over quiet", "x", None),
             series(|it| it.drained / it.seconds).row(
                 format!("  drain rate, first {drained} calls"),
