@@ -19,6 +19,7 @@ mod invariants;
 mod message;
 mod net;
 mod node;
+mod pacing;
 mod raft;
 mod rng;
 mod state;
@@ -30,6 +31,16 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use bugs::Bug;
 use coverage::Coverage;
 use world::World;
+pub use world::sizing::{Reassignment, Sizing};
+
+/// The size of a simulated cluster. Such a cluster starts balanced, and uses the server's default intervals.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterSize {
+    /// The number of nodes, at least 4.
+    pub nodes: usize,
+    /// The number of actor types, at least 4. Each has the default number of shards.
+    pub types: usize,
+}
 
 /// The result of running one seed.
 #[derive(Debug)]
@@ -49,7 +60,13 @@ pub struct Report {
 /// Runs one seed.
 #[must_use]
 pub fn run(seed: u64, bug: Option<Bug>, trace: bool) -> Report {
-    let mut world = World::new(seed, bug, trace);
+    run_sized(seed, None, bug, trace)
+}
+
+/// Runs one seed on a cluster of the given size. Without a size, the seed chooses a small one.
+#[must_use]
+pub fn run_sized(seed: u64, size: Option<ClusterSize>, bug: Option<Bug>, trace: bool) -> Report {
+    let mut world = World::new(seed, size, bug, trace);
     let panicked = catch_unwind(AssertUnwindSafe(|| world.run())).is_err();
     let mut violations = invariants::check_all(&world.history);
     if panicked {

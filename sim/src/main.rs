@@ -9,10 +9,10 @@ use std::{
 };
 
 use callboard_sim::{
-    Report,
+    ClusterSize, Report, Sizing,
     bugs::Bug,
     coverage::{Coverage, Seen},
-    run,
+    run_sized,
 };
 use callboard_types::Tick;
 use clap::Parser;
@@ -41,6 +41,21 @@ struct Arguments {
     /// Number of seeds to run in parallel. Default: the number of processors.
     #[arg(long)]
     jobs: Option<usize>,
+    /// Number of nodes. Default: a few, depending on the seed.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(4..=1_000))]
+    nodes: Option<u16>,
+    /// Number of actor types, with 64 shards each.
+    #[arg(long, requires = "nodes", default_value_t = 4, value_parser = clap::value_parser!(u16).range(4..=1_000))]
+    types: u16,
+    /// Instead of injecting random faults, report the control plane's traffic, recovery times and snapshot size.
+    #[arg(long, requires = "nodes", conflicts_with_all = ["bug", "seeds"])]
+    sizing: bool,
+}
+
+impl Arguments {
+    fn size(&self) -> Option<ClusterSize> {
+        self.nodes.map(|nodes| ClusterSize { nodes: nodes.into(), types: self.types.into() })
+    }
 }
 
 /// The totals over all seeds of a run.
@@ -75,7 +90,7 @@ fn run_all(from: u64, seeds: u64, jobs: usize, arguments: &Arguments) -> Totals 
         if seed >= from + seeds {
             return;
         }
-        let report = run(seed, arguments.bug, arguments.trace);
+        let report = run_sized(seed, arguments.size(), arguments.bug, arguments.trace);
         if !report.violations.is_empty() {
             next.store(from + seeds, Ordering::Relaxed);
         }
@@ -93,6 +108,9 @@ fn run_all(from: u64, seeds: u64, jobs: usize, arguments: &Arguments) -> Totals 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let (from, seeds) = arguments.seed.map_or((arguments.from, arguments.seeds), |seed| (seed, 1));
+    if let Some(size) = arguments.size().filter(|_| arguments.sizing) {
+        return print_sizing(from, size, arguments.trace);
+    }
     let begun = Tick::now();
     let processors = || std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = arguments.jobs.unwrap_or_else(processors).max(1);
@@ -120,11 +138,36 @@ fn main() -> ExitCode {
 }
 
 #[expect(clippy::print_stdout, reason = "a command's output")]
+fn print_sizing(seed: u64, size: ClusterSize, trace: bool) -> ExitCode {
+    let sizing = match Sizing::measure(seed, size, trace) {
+        Ok(sizing) => sizing,
+        Err(error) => {
+            println!("FAILED: seed {seed}: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    println!("{} nodes, {} types, {} shards", size.nodes, size.types, sizing.shards);
+    println!("  lease renewals: {:.0}/s", sizing.renewals_per_second);
+    println!("  Raft messages to and from the leader: {:.0}/s", sizing.raft_messages_per_second);
+    for (name, change) in [
+        ("join", sizing.join),
+        ("follower failure", sizing.follower_failure),
+        ("leader failure", sizing.leader_failure),
+    ] {
+        println!("  {name}: {} shards moved in {} ms", change.shards, change.micros / 1_000);
+    }
+    println!("  snapshot: about {} KiB", sizing.snapshot_bytes.div_ceil(1_024));
+    ExitCode::SUCCESS
+}
+
+#[expect(clippy::print_stdout, reason = "a command's output")]
 fn print_failure(seed: u64, arguments: &Arguments, report: &Report) {
     println!("FAILED: seed {seed}, after {} events", report.events);
     for (invariant, violation) in &report.violations {
         println!("  {invariant}: {violation}");
     }
     let bug = arguments.bug.map_or_else(String::new, |bug| format!(" --bug {}", bug.name()));
-    println!("reproduce: cargo run -p callboard-sim -- --seed {seed}{bug} --trace");
+    let size = arguments.size().map(|it| format!(" --nodes {} --types {}", it.nodes, it.types));
+    let size = size.unwrap_or_default();
+    println!("reproduce: cargo run -p callboard-sim -- --seed {seed}{size}{bug} --trace");
 }

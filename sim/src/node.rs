@@ -21,7 +21,7 @@ use crate::{
     history::History,
     message::{Attempt, CallResult, Message, Outgoing},
     net::Endpoint,
-    raft::{Entry, Raft},
+    raft::Raft,
     rng::Rng,
 };
 use control::Control;
@@ -99,13 +99,10 @@ pub(crate) fn node_id(node: usize) -> NodeId {
 impl Node {
     /// Creates a node that starts with the same committed log as all other nodes.
     #[must_use]
-    pub(crate) fn new(facts: NodeInfo, raft: (usize, usize, Vec<Entry>), machine: Machine) -> Self {
-        let (voters, nodes, log) = raft;
-        let applied = log.len();
-        let raft = Raft::new(facts.me, voters, nodes, log);
+    pub(crate) fn new(facts: NodeInfo, raft: Raft, machine: Machine) -> Self {
         Self {
             alive: true,
-            control: Control::new(raft, machine, applied),
+            control: Control::new(facts.me, raft, machine),
             owner: Owner::default(),
             gateway: Gateway::new(facts.incarnation),
             next_session: 1,

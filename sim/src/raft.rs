@@ -8,6 +8,8 @@ use std::{collections::BTreeSet, rc::Rc};
 
 use callboard_control_plane::machine::Command;
 
+use crate::pacing::Pacing;
+
 /// A log entry.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
@@ -79,18 +81,25 @@ pub(crate) struct Raft {
     leader: Option<usize>,
     leader_contact_at: u64,
     election_at: u64,
+    /// The intervals of the node's control plane.
+    pub(crate) pacing: Pacing,
     /// The outgoing messages, each with its recipient.
     pub(crate) out: Vec<(usize, RaftMessage)>,
 }
 
-const HEARTBEAT: u64 = 100_000;
 const ELECTION_MIN: u64 = 300_000;
 const ELECTION_SPAN: u64 = 300_000;
 
 impl Raft {
     /// Creates a follower whose initial log is already committed on all nodes.
     #[must_use]
-    pub(crate) fn new(me: usize, voters: usize, nodes: usize, log: Vec<Entry>) -> Self {
+    pub(crate) fn new(
+        me: usize,
+        voters: usize,
+        nodes: usize,
+        log: Vec<Entry>,
+        pacing: Pacing,
+    ) -> Self {
         Self {
             me,
             voters,
@@ -103,6 +112,7 @@ impl Raft {
             leader: None,
             leader_contact_at: 0,
             election_at: 0,
+            pacing,
             out: Vec::new(),
         }
     }
@@ -158,7 +168,7 @@ impl Raft {
     pub(crate) fn tick(&mut self, now: u64, random: u64) {
         if let Role::Leader(leading) = &mut self.role {
             if now >= leading.heartbeat_at {
-                leading.heartbeat_at = now + HEARTBEAT;
+                leading.heartbeat_at = now + self.pacing.heartbeat;
                 self.broadcast();
             }
             return;
@@ -194,8 +204,18 @@ impl Raft {
     /// Starts a quorum round to confirm that this node is still the leader. [`Raft::confirmed`] returns the result.
     pub(crate) fn read(&mut self, tag: ReadTag) {
         if let Role::Leader(leading) = &mut self.role {
+            leading.reads.push((leading.round + 1, tag));
+            self.start_round();
+        }
+    }
+
+    /// Starts a quorum round for the waiting reads. The server first lets the current round finish.
+    fn start_round(&mut self) {
+        let Role::Leader(leading) = &mut self.role else { return };
+        let next =
+            if self.pacing.server_traffic { leading.reads.first() } else { leading.reads.last() };
+        if next.is_some_and(|(round, _)| *round > leading.round) {
             leading.round += 1;
-            leading.reads.push((leading.round, tag));
             self.broadcast();
         }
     }
@@ -216,9 +236,12 @@ impl Raft {
             (0..voters).filter(|node| *node == me || acked[*node] >= round).count() >= majority
         };
         let done = leading.reads.iter().take_while(|(round, _)| agreed(*round)).count();
-        leading.reads.drain(..done).map(|(_, tag)| tag).collect()
+        let confirmed = leading.reads.drain(..done).map(|(_, tag)| tag).collect();
+        self.start_round();
+        confirmed
     }
 
+    /// Sends new entries, or a heartbeat, to all other nodes.
     fn broadcast(&mut self) {
         let Role::Leader(leading) = &mut self.role else {
             return;
@@ -251,7 +274,7 @@ impl Raft {
             acked: vec![0; self.nodes],
             round: 0,
             reads: Vec::new(),
-            heartbeat_at: now + HEARTBEAT,
+            heartbeat_at: now + self.pacing.heartbeat,
         });
         self.leader = Some(self.me);
         self.log.push(Entry { term: self.term, command: None });
@@ -388,6 +411,9 @@ impl Raft {
         let agreed = matched[self.majority() - 1];
         if agreed > self.commit && self.log[agreed - 1].term == self.term {
             self.commit = agreed;
+            if self.pacing.server_traffic {
+                self.broadcast();
+            }
         }
     }
 }

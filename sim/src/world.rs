@@ -2,6 +2,7 @@
 
 mod inject;
 mod setup;
+pub(crate) mod sizing;
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 

@@ -15,7 +15,7 @@ use callboard_control_plane::{
 };
 use callboard_types::{Lease, NodeId, NodeState, Tick};
 
-use super::{NodeInfo, SimContext, node_id, owner::Intents};
+use super::{NodeInfo, SimContext, TICK, node_id, owner::Intents};
 use crate::{
     bugs::Bug,
     coverage::Seen,
@@ -24,15 +24,9 @@ use crate::{
     raft::{Raft, RaftMessage, ReadTag},
 };
 
-/// The interval at which pending commands are proposed again, in microseconds.
-const PROPOSE_EVERY: u64 = 200_000;
-/// The interval at which a leader plans shard moves, in microseconds.
-const PLAN_EVERY: u64 = 300_000;
 /// If two ticks are more than this many microseconds apart, the leader assumes that its own process was paused. It then
 /// does not count the missing lease renewals against the other nodes.
 const STALL: u64 = 1_000_000;
-/// The maximum number of concurrent shard moves.
-const MOVES: usize = 2;
 /// How long a node can be without hosts before it stops being eligible for shards, in microseconds.
 const GRACE: u64 = 300_000;
 
@@ -75,7 +69,8 @@ fn tracker_timings(bug: Option<Bug>) -> Timings {
 }
 
 impl Control {
-    pub(super) fn new(raft: Raft, machine: Machine, applied: usize) -> Self {
+    pub(super) fn new(me: usize, raft: Raft, machine: Machine) -> Self {
+        let (applied, pacing) = (raft.committed(), raft.pacing);
         Self {
             raft,
             machine,
@@ -85,7 +80,7 @@ impl Control {
             lease_tracker: LeaseTracker::new(Timings::default()),
             leads_in: None,
             lease: Lease::lapsed(),
-            renew_at: 0,
+            renew_at: if pacing.server_traffic { me as u64 * TICK % pacing.renewal } else { 0 },
             confirmed_at: 0,
             propose_at: 0,
             plan_at: 0,
@@ -132,6 +127,12 @@ impl Control {
         self.raft.term()
     }
 
+    /// Returns true if the node's lease is valid at the given time of its own clock.
+    #[must_use]
+    pub(crate) fn holds_lease(&self, now: Tick) -> bool {
+        self.lease.is_valid_at(now)
+    }
+
     pub(super) fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.changed)
     }
@@ -147,7 +148,7 @@ impl Control {
 
     /// Returns true if the lease currently allows a reply that is not backed by a commit.
     pub(super) fn may_answer(&self, facts: &NodeInfo, stage: &SimContext<'_>) -> bool {
-        self.lease.is_valid_at(lease_tick(facts, stage))
+        self.holds_lease(lease_tick(facts, stage))
     }
 
     pub(super) fn tick(&mut self, facts: &NodeInfo, intents: &Intents, stage: &mut SimContext<'_>) {
@@ -159,7 +160,7 @@ impl Control {
         self.raft.tick(stage.now, random);
         self.after_raft(facts, stage);
         if stage.now >= self.renew_at {
-            self.renew_at = stage.now + 250_000;
+            self.renew_at = stage.now + self.raft.pacing.renewal;
             if self.confirmed_at + 1_000_000 < stage.now {
                 stage.coverage.record(Seen::Unconfirmed);
             }
@@ -170,7 +171,7 @@ impl Control {
             }
         }
         if stage.now >= self.propose_at {
-            self.propose_at = stage.now + PROPOSE_EVERY;
+            self.propose_at = stage.now + self.raft.pacing.propose;
             for command in self.wanted(facts, intents, stage) {
                 self.propose(command, stage);
             }
@@ -245,8 +246,8 @@ impl Control {
             self.on_propose(Rc::new(Command::NodesDown(NodesDown { nodes })), stage);
         }
         if stage.now >= self.plan_at {
-            self.plan_at = stage.now + PLAN_EVERY;
-            let moves = plan(&self.machine, MOVES);
+            self.plan_at = stage.now + self.raft.pacing.plan;
+            let moves = plan(&self.machine, self.raft.pacing.moves);
             if !moves.is_empty() {
                 self.on_propose(Rc::new(Command::PlanMoves(PlanMoves { moves })), stage);
             }

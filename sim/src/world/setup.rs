@@ -1,24 +1,32 @@
 //! Builds the initial state of a simulation.
 
-use std::{collections::BinaryHeap, rc::Rc};
+use std::{
+    collections::{BTreeMap, BinaryHeap},
+    rc::Rc,
+};
 
 use callboard_control_plane::machine::{
     COMMAND_VERSIONS, Command, Machine,
-    command::{BootstrapCluster, HostedChanged, RegisterTypes, TypesOffered},
+    command::{
+        BootstrapCluster, HostedChanged, PlanMoves, RegisterTypes, Release, Released, TypesOffered,
+    },
+    placement::planner::plan,
 };
-use callboard_types::{Action, Durability, TypeDefinition};
+use callboard_types::{Action, Durability, NodeId, TypeDefinition, limits};
 
 use super::{CALLERS, EventKind, FAULTS, PROBES_AT, World};
 use crate::{
+    ClusterSize,
     bugs::Bug,
-    callers::{Callers, SHARDS, VOLATILE},
+    callers::{ACTORS, Callers, SHARDS, VOLATILE},
     clock::Clock,
     coverage::Coverage,
     faults,
     history::History,
     net::Net,
     node::{Node, NodeInfo, TICK, first_incarnation, joins, node_id, started},
-    raft::Entry,
+    pacing::Pacing,
+    raft::{Entry, Raft},
     rng::Rng,
     store::Store,
 };
@@ -27,16 +35,42 @@ use crate::{
 pub(super) const HOSTS: usize = 2;
 
 impl World {
-    /// Creates a simulation that depends only on its seed and the planted bug.
+    /// Creates a simulation with callers and faults. It depends only on the arguments.
     #[must_use]
-    pub(crate) fn new(seed: u64, bug: Option<Bug>, trace: bool) -> Self {
+    pub(crate) fn new(seed: u64, size: Option<ClusterSize>, bug: Option<Bug>, trace: bool) -> Self {
+        let mut world = Self { bug, trace, ..Self::cluster(seed, size) };
+        world.faults = faults::generate(&mut world.rng, world.nodes.len(), FAULTS.0, FAULTS.1);
+        if size.is_some() {
+            world.focus_faults();
+        }
+        world.schedule_ticks();
+        world.schedule_load();
+        world
+    }
+
+    /// Creates a simulation without callers or faults.
+    pub(super) fn without_load(seed: u64, size: ClusterSize, trace: bool) -> Self {
+        let mut world = Self { trace, ..Self::cluster(seed, Some(size)) };
+        world.schedule_ticks();
+        world
+    }
+
+    fn cluster(seed: u64, size: Option<ClusterSize>) -> Self {
         let mut rng = Rng::new(seed);
-        let count = usize::try_from(rng.between(3, 8)).expect("few");
-        let voters = if count >= 5 { 5 } else { 3 };
-        let types: Rc<[TypeDefinition]> = definitions().into();
-        // The last node may join while the cluster is already running.
-        let members = count - usize::from(count > voters && rng.chance(500));
-        let commands = first_commands(members, &types);
+        let count =
+            size.map_or_else(|| usize::try_from(rng.between(3, 8)).expect("few"), |it| it.nodes);
+        // The last node may join while the cluster is already running, unless it votes. With a given size, it always does.
+        let voters = if count - usize::from(size.is_some()) >= 5 { 5 } else { 3 };
+        let members = count - usize::from(size.is_some() || (count > voters && rng.chance(500)));
+        let (shards, pacing) = match size {
+            Some(size) => (vec![limits::SHARDS_DEFAULT; size.types], Pacing::SERVER),
+            None => (SHARDS.to_vec(), Pacing::SMALL),
+        };
+        let types: Rc<[TypeDefinition]> = definitions(&shards).into();
+        let mut commands = first_commands(members, &types);
+        if size.is_some() {
+            add_balancing(&mut commands);
+        }
         let (log, committed) = apply_initial(&commands);
         let machine = committed.last().expect("a cluster").clone();
         let nodes = (0..count)
@@ -50,40 +84,52 @@ impl World {
                 let types = Rc::clone(&types);
                 let facts =
                     NodeInfo { me, incarnation: first_incarnation(me), clock, hosts, types };
-                let mut node = Node::new(facts, (voters, count, log.clone()), machine.clone());
+                let raft = Raft::new(me, voters, count, log.clone(), pacing);
+                let mut node = Node::new(facts, raft, machine.clone());
                 node.connect_hosts(HOSTS);
                 node
             })
             .collect();
-        let faults = faults::generate(&mut rng, count, FAULTS.0, FAULTS.1);
-        let mut world = Self {
+        Self {
             now: 0,
             order: 0,
             events: 0,
             queue: BinaryHeap::new(),
             rng,
-            bug,
-            trace,
+            bug: None,
+            trace: false,
             net: Net::default(),
             store: Store::default(),
             nodes,
             paused: (0..count).map(|_| (0, Vec::new())).collect(),
             callers: Callers::default(),
-            faults,
+            faults: Vec::new(),
             committed,
             history: History::default(),
             coverage: Coverage::default(),
             out: Vec::new(),
-        };
-        world.schedule_all();
-        world
+        }
     }
 
-    fn schedule_all(&mut self) {
+    /// Moves the faults to the first owners of the called actors. In a large cluster, a random node rarely affects a call.
+    fn focus_faults(&mut self) {
+        let machine = self.committed.last().expect("a cluster");
+        for fault in &mut self.faults {
+            let (type_id, shard, _) = ACTORS[self.rng.below(ACTORS.len())];
+            let owner = machine.type_by_id(type_id).map(|view| view.shards[shard as usize].node);
+            let node = (0..self.nodes.len()).find(|node| Some(node_id(*node)) == owner);
+            fault.node = node.filter(|node| *node != fault.other).unwrap_or(fault.node);
+        }
+    }
+
+    fn schedule_ticks(&mut self) {
         for node in 0..self.nodes.len() {
             let at = self.rng.between(1, TICK);
             self.schedule(at, EventKind::Tick(node));
         }
+    }
+
+    fn schedule_load(&mut self) {
         self.schedule(TICK, EventKind::Callers);
         for caller in 0..CALLERS {
             let at = self.rng.between(1, 500_000);
@@ -97,7 +143,7 @@ impl World {
     }
 }
 
-fn definitions() -> Vec<TypeDefinition> {
+fn definitions(shards: &[u32]) -> Vec<TypeDefinition> {
     let definition = |(number, shards): (usize, &u32)| {
         let mut definition = TypeDefinition::new(&format!("T{number}"));
         definition.shards = *shards;
@@ -109,7 +155,7 @@ fn definitions() -> Vec<TypeDefinition> {
         definition.actions.insert("Add".into(), Action::default());
         definition
     };
-    SHARDS.iter().enumerate().map(definition).collect()
+    shards.iter().enumerate().map(definition).collect()
 }
 
 /// Returns the initial log, after which all nodes are members, are up, and have hosts for every type.
@@ -139,6 +185,35 @@ fn first_commands(nodes: usize, types: &[TypeDefinition]) -> Vec<Command> {
         Command::HostedChanged(HostedChanged { node: node_id(node), types })
     }));
     commands
+}
+
+/// Appends the commands that spread the shards over all members.
+fn add_balancing(commands: &mut Vec<Command>) {
+    let (mut machine, mut applied) = (Machine::default(), 0);
+    loop {
+        for command in &commands[applied..] {
+            machine.apply(command.clone()).outcome.expect("the initial commands are valid");
+        }
+        applied = commands.len();
+        let moves = plan(&machine, usize::MAX);
+        if moves.is_empty() {
+            return;
+        }
+        let mut released: BTreeMap<NodeId, Vec<Release>> = BTreeMap::new();
+        for planned in &moves {
+            let (type_id, shard) = (planned.type_id, planned.shard);
+            let owner = machine.type_by_id(type_id).expect("a planned type").shards[shard as usize];
+            released.entry(owner.node).or_default().push(Release {
+                type_id,
+                shard,
+                epoch: owner.epoch,
+            });
+        }
+        commands.push(Command::PlanMoves(PlanMoves { moves }));
+        commands.extend(
+            released.into_iter().map(|(node, shards)| Command::Released(Released { node, shards })),
+        );
+    }
 }
 
 /// Applies the initial commands. Returns the log, and the state machine after each index.
