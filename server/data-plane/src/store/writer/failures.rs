@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{Shared, causes::Causes};
+use super::{Shared, causes::Causes, machine_batching::PartitionSet};
 use crate::metrics;
 
 /// The initial and maximum delay before a failed batch is retried, in milliseconds.
@@ -20,7 +20,7 @@ pub(super) const UNCONFIRMED: &str = "the database has not confirmed a commit";
 /// The consecutive failures of one transaction, and the delay before its next retry.
 pub(super) struct Failures<'a> {
     shared: &'a Shared,
-    partition: usize,
+    partitions: PartitionSet,
     pub(super) count: u32,
     pause: u64,
     /// True if this commit is counted in [`Shared::failing`].
@@ -28,15 +28,15 @@ pub(super) struct Failures<'a> {
 }
 
 impl<'a> Failures<'a> {
-    pub(super) fn none(shared: &'a Shared, partition: usize) -> Self {
-        Self { shared, partition, count: 0, pause: RETRY_MS.0, failing: false }
+    pub(super) fn none(shared: &'a Shared, partitions: PartitionSet) -> Self {
+        Self { shared, partitions, count: 0, pause: RETRY_MS.0, failing: false }
     }
 
     pub(super) async fn record_and_back_off(&mut self, why: &str) {
         self.add_cause(why);
         self.count += 1;
         if self.count >= FAILURES_UNTIL_DOWN {
-            self.shared.set_down(self.partition, true);
+            self.shared.set_down(self.partitions, true);
         }
         metrics::commit_failed();
         tokio::time::sleep(Duration::from_millis(self.pause)).await;
@@ -51,12 +51,12 @@ impl<'a> Failures<'a> {
         }
         tracing::warn!("{UNCONFIRMED}; calls are waiting for it");
         self.add_cause(UNCONFIRMED);
-        self.shared.set_down(self.partition, true);
+        self.shared.set_down(self.partitions, true);
         commit.await
     }
 
     pub(super) fn finish(self) {
-        self.shared.set_down(self.partition, false);
+        self.shared.set_down(self.partitions, false);
         if self.failing {
             self.shared.failing.fetch_sub(1, Ordering::Relaxed);
         }

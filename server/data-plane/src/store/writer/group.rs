@@ -1,11 +1,13 @@
 //! Groups write jobs into one transaction, and maps its results back to the workers.
 
-use std::collections::HashMap;
-
 use callboard_statestore::{ActorCommit, CommitBatch, CommitResult, HistoryCutoff};
-use callboard_types::ActorId;
+use callboard_types::{ActorId, limits};
+use hashbrown::HashMap;
 
-use super::{WriteJob, WritePayload};
+use super::{
+    job::{WriteJob, WritePayload},
+    machine_batching::PartitionSet,
+};
 use crate::workers::{Slot, WriteKind, WriteResult};
 
 /// The recipient of a commit result: (worker, activation, kind of write).
@@ -15,6 +17,9 @@ type Recipient = (usize, Slot, WriteKind);
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) batch: CommitBatch,
+    pub(super) partitions: PartitionSet,
+    pub(super) jobs: usize,
+    bytes: usize,
     /// For each actor in the batch, the jobs that were merged into its row.
     of_actor: Vec<Vec<Recipient>>,
     of_inbox: Vec<Recipient>,
@@ -23,6 +28,10 @@ pub(super) struct Group {
 }
 
 impl Group {
+    pub(super) fn is_full(&self) -> bool {
+        self.batch.len() >= limits::COMMIT_ACTORS_MAX || self.bytes >= limits::COMMIT_BYTES_MAX
+    }
+
     /// Returns true if a job can join the transaction. If the transaction already has a commit of the same actor, the
     /// new commit must directly follow it and come from the same activation.
     pub(super) fn fits(
@@ -45,6 +54,8 @@ impl Group {
         job: WriteJob,
         at_actor: &mut HashMap<ActorId, usize>,
     ) {
+        self.jobs += 1;
+        self.bytes += job.bytes();
         let recipients = (worker, job.slot, job.what);
         match job.payload {
             WritePayload::Restarted => {}

@@ -2,12 +2,17 @@
 
 use std::{future::Future, time::Duration};
 
-use callboard_statestore::{ActorRecord, memory::MemoryStore};
-use callboard_types::Revision;
+use callboard_statestore::{
+    ActorCommit, ActorRecord, ClaimResult, CommitBatch, Error, ShardClaim, memory::MemoryStore,
+};
+use callboard_types::{Epoch, Revision, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{failures::FAILURES_UNTIL_DOWN, *};
+use super::{
+    failures::{FAILURES_UNTIL_DOWN, Failures, UNCONFIRMED},
+    *,
+};
 use crate::workers::WriteResult;
 
 /// A memory store with two write partitions. The first can be blocked and made to fail.
@@ -40,7 +45,6 @@ callboard_statestore::delegate_state_store!(TwoPartitions, store, {
 
     async fn commit(&self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error> {
         let partitions: HashSet<u32> = batch.actors.iter().map(|commit| commit.shard).collect();
-        assert_eq!(partitions.len(), 1, "a batch stays within one partition");
         if partitions.contains(&0) {
             self.attempts.add_permits(1);
             if let Some(error) = *self.commits_fail.lock() {
@@ -156,12 +160,21 @@ fn mismatch(stored: u64) -> Option<CommitResult> {
 #[tokio::test]
 async fn blocked_partition_does_not_block_the_others() {
     let mut bench = Bench::new(0).await;
-    bench.send([turns(1, ("a", 0), (0, 1)), turns(2, ("b", 1), (0, 1))]);
+    bench.send((10..40).map(|at| turns(at, (&format!("a{at}"), 0), (0, 1))));
+    bench.attempts(1).await;
+    bench.send([turns(2, ("b", 1), (0, 1))]);
     assert_eq!(bench.results().await, [(2, DONE)]);
     bench.send([turns(2, ("b", 1), (1, 2))]);
     assert_eq!(bench.results().await, [(2, DONE)]);
     bench.store.first.add_permits(1);
-    assert_eq!(bench.results().await, [(1, DONE)]);
+    assert_eq!(bench.results().await.len(), 30);
+}
+
+#[tokio::test]
+async fn jobs_of_different_partitions_share_a_transaction() {
+    let mut bench = Bench::new(1).await;
+    bench.send([turns(1, ("a", 0), (0, 1)), turns(2, ("b", 1), (0, 1))]);
+    assert_eq!(bench.results().await, [(1, DONE), (2, DONE)]);
 }
 
 #[tokio::test]
@@ -226,7 +239,7 @@ async fn the_first_cause_of_an_outage_is_reported_until_the_outage_ends() {
 fn an_outage_lasts_until_its_last_failing_commit_ends() {
     let shared = Shared::default();
     let [mut first, mut second, mut third] =
-        [0, 1, 0].map(|partition| Failures::none(&shared, partition));
+        [1, 2, 1].map(|bits| Failures::none(&shared, PartitionSet(bits)));
     first.add_cause("full");
     second.add_cause("busy");
     first.finish();

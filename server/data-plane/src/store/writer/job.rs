@@ -1,0 +1,111 @@
+//! The writes that workers submit to the commit writer.
+
+use std::sync::Arc;
+
+use callboard_statestore::{ActorCommit, BroadcastChange, BroadcastStep, InboxInsert, OutboxDone};
+use callboard_types::{ActorId, ShardId};
+
+use crate::workers::{Slot, WriteKind};
+
+#[derive(Debug)]
+pub(super) enum WritePayload {
+    Actor(Box<ActorCommit>),
+    Inbox(Box<InboxInsert>),
+    Done(Box<OutboxDone>),
+    Broadcast(Box<BroadcastChange>),
+    /// Writes nothing. It tells the writer that the activation has restarted, so its commits are valid again.
+    Restarted,
+}
+
+/// A write to commit for one activation.
+#[derive(Debug)]
+pub struct WriteJob {
+    pub(super) slot: Slot,
+    pub(super) what: WriteKind,
+    pub(super) payload: WritePayload,
+}
+
+impl WriteJob {
+    /// Creates a job that commits an actor's turns.
+    #[must_use]
+    pub fn turns(slot: Slot, up_to: u64, commit: ActorCommit) -> Self {
+        Self { slot, what: WriteKind::Turns(up_to), payload: WritePayload::Actor(Box::new(commit)) }
+    }
+
+    /// Creates a job that saves the state of a snapshot actor.
+    #[must_use]
+    pub fn snapshot(slot: Slot, commit: ActorCommit) -> Self {
+        Self { slot, what: WriteKind::Snapshot, payload: WritePayload::Actor(Box::new(commit)) }
+    }
+
+    /// Creates a job that inserts an accepted call.
+    #[must_use]
+    pub fn accept(slot: Slot, row: InboxInsert) -> Self {
+        let what = WriteKind::Accepted(row.sequence);
+        Self { slot, what, payload: WritePayload::Inbox(Box::new(row)) }
+    }
+
+    /// Creates a job that deletes a completed outbox row. `ticket` is returned as [`WriteKind::Delivered`].
+    #[must_use]
+    pub fn delivered(ticket: u64, done: OutboxDone) -> Self {
+        let what = WriteKind::Delivered(ticket);
+        Self { slot: Slot::NONE, what, payload: WritePayload::Done(Box::new(done)) }
+    }
+
+    /// Creates a job that records a step of a shard's broadcast scan. `ticket` is returned as [`WriteKind::Broadcast`].
+    #[must_use]
+    pub fn broadcast(ticket: u64, change: BroadcastChange) -> Self {
+        let what = WriteKind::Broadcast(ticket);
+        Self { slot: Slot::NONE, what, payload: WritePayload::Broadcast(Box::new(change)) }
+    }
+
+    /// Creates the marker that an activation has restarted. The worker must send one after every discarded commit.
+    #[must_use]
+    pub fn restarted(slot: Slot) -> Self {
+        Self { slot, what: WriteKind::Turns(0), payload: WritePayload::Restarted }
+    }
+
+    /// Returns the actor whose row or inbox the job writes, if any.
+    pub(super) fn actor(&self) -> Option<&ActorId> {
+        match &self.payload {
+            WritePayload::Actor(commit) => Some(&commit.id),
+            WritePayload::Inbox(row) => Some(&row.id),
+            WritePayload::Done(_) | WritePayload::Broadcast(_) | WritePayload::Restarted => None,
+        }
+    }
+
+    /// Returns the shard that the job writes to, if any.
+    pub(super) fn shard(&self) -> Option<ShardId> {
+        match &self.payload {
+            WritePayload::Actor(commit) => Some(shard_of(&commit.id, commit.shard)),
+            WritePayload::Inbox(row) => Some(shard_of(&row.id, row.shard)),
+            WritePayload::Done(done) => Some(done.shard.clone()),
+            WritePayload::Broadcast(change) => Some(change.shard.clone()),
+            WritePayload::Restarted => None,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        match &self.payload {
+            WritePayload::Actor(commit) => {
+                let record = &commit.record;
+                let outbox: usize = commit.outbox.iter().map(|row| row.item.len()).sum();
+                let state = record.state.as_ref().map_or(0, |state| state.data.len());
+                state + record.outcomes.len() + outbox
+            }
+            WritePayload::Inbox(row) => row.call.len(),
+            WritePayload::Done(done) => {
+                done.dead_letter.as_ref().map_or(64, |dead| dead.payload.len())
+            }
+            WritePayload::Broadcast(change) => match &change.step {
+                BroadcastStep::Record { item, .. } => item.len(),
+                BroadcastStep::Advance { .. } | BroadcastStep::Done => 64,
+            },
+            WritePayload::Restarted => 0,
+        }
+    }
+}
+
+pub(super) fn shard_of(id: &ActorId, number: u32) -> ShardId {
+    ShardId { system: Arc::clone(&id.system), actor_type: Arc::clone(&id.actor_type), number }
+}
