@@ -201,8 +201,8 @@ impl Node {
         let ends = gateway::ShutdownSignals { closing: closing.clone(), stop: stop.clone() };
         let workers = plane.workers.into_iter().zip(listeners.gateway.1);
         let mut clients = ClientDrain::default();
-        let threads =
-            gateway::spawn(workers, plane.store_tasks, &router, &mut clients, &ends, &alarm);
+        let tasks = [("commit", plane.store_tasks), ("routing", plane.routing_tasks)];
+        let threads = gateway::spawn(workers, tasks, &router, &mut clients, &ends, &alarm);
         let threads = threads.map_err(Error::Thread)?;
         background.spawn(gateway::accept_until(listeners.gateway.0, closing.clone(), alarm));
 

@@ -269,7 +269,9 @@ fn start_node(
             tokio::task::spawn_local(peer_acceptor.run(stop.clone()));
             tokio::task::spawn_local(gateway);
             tokio::task::spawn_local(peers);
-            for task in plane.store_tasks.into_iter().chain([plane.catalog]) {
+            for task in
+                plane.store_tasks.into_iter().chain(plane.routing_tasks).chain([plane.catalog])
+            {
                 tokio::task::spawn_local(task);
             }
             for worker in plane.workers {

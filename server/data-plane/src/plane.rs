@@ -55,10 +55,10 @@ pub struct Options {
 pub struct DataPlane {
     /// The shard workers. Run each on its own thread, together with that thread's connections.
     pub workers: Vec<Worker>,
-    /// The commit writer, the store readers, the forwarder with its peer streams, the fan-out and the scheduler. They
-    /// only batch and pass on work. Run them on the first worker's thread, which saves a thread switch to and from the
-    /// store or a peer.
+    /// The commit writer and the store readers.
     pub store_tasks: Vec<futures::future::BoxFuture<'static, ()>>,
+    /// The forwarder with its peer streams, the fan-out and the scheduler.
+    pub routing_tasks: Vec<futures::future::BoxFuture<'static, ()>>,
     /// The task that follows the cluster view and sends topology changes to hosts. Run it on any runtime.
     pub catalog: futures::future::BoxFuture<'static, ()>,
     /// The handle for the services and for shutdown.
@@ -166,6 +166,8 @@ impl DataPlane {
                 Box::pin(writer(workers.clone()).run()),
                 Box::pin(reader(read_jobs).run()),
                 Box::pin(reader(maintenance_jobs).run()),
+            ],
+            routing_tasks: vec![
                 Box::pin(forwarder.run()),
                 Box::pin(fan_out.run()),
                 Box::pin(scheduler.run()),

@@ -85,23 +85,55 @@ struct Connections {
     requests: Arc<RequestTracker>,
 }
 
-/// Starts one thread per worker, each with its share of the connections. The store's tasks run on the first thread.
+/// Starts one thread per worker, each with its share of the connections.
+///
+/// `shared_tasks` serve all workers. A single worker runs them on its own thread, which saves two thread switches per
+/// commit. With more workers, each named group gets a thread, so that no worker is slower than the others.
 pub(super) fn spawn(
-    workers: impl Iterator<Item = (Worker, accept::Incoming)>,
-    mut store_tasks: Vec<BoxFuture<'static, ()>>,
+    workers: impl ExactSizeIterator<Item = (Worker, accept::Incoming)>,
+    shared_tasks: [(&str, Vec<BoxFuture<'static, ()>>); 2],
     router: &HttpRouter,
     clients: &mut ClientDrain,
     signals: &ShutdownSignals,
     alarm: &watch::Sender<Option<String>>,
 ) -> std::io::Result<Vec<std::thread::JoinHandle<()>>> {
-    let spawn = |(number, (worker, incoming))| {
-        let extra_tasks = std::mem::take(&mut store_tasks);
+    let (mut started, mut extra_tasks) = (Vec::new(), Vec::new());
+    let workers_ended = CancellationToken::new();
+    for (name, tasks) in shared_tasks {
+        if workers.len() == 1 {
+            extra_tasks.extend(tasks);
+            continue;
+        }
+        let (alarm, workers_ended) = (alarm.clone(), workers_ended.clone());
+        started.push(threads::spawn(name.to_owned(), move || async move {
+            spawn_essential(tasks, &alarm);
+            workers_ended.cancelled().await;
+        })?);
+    }
+    // The shared tasks end with the last worker, whose connections may still need them for their last replies.
+    let running = Arc::new(workers_ended.drop_guard());
+    for (number, (worker, incoming)) in workers.enumerate() {
+        let (extra_tasks, running) = (std::mem::take(&mut extra_tasks), Arc::clone(&running));
         let served =
             Connections { incoming, router: router.clone(), requests: clients.add_worker() };
         let serving = serve(worker, extra_tasks, served, signals.clone(), ExitGuard(alarm.clone()));
-        threads::spawn(format!("worker-{number}"), move || serving)
-    };
-    workers.enumerate().map(spawn).collect()
+        started.push(threads::spawn(format!("worker-{number}"), move || async move {
+            serving.await;
+            drop(running);
+        })?);
+    }
+    Ok(started)
+}
+
+/// Spawns tasks on the current thread. If one exits or panics, the node must stop, because nothing else does its work.
+fn spawn_essential(tasks: Vec<BoxFuture<'static, ()>>, alarm: &watch::Sender<Option<String>>) {
+    for task in tasks {
+        let alarm = ExitGuard(alarm.clone());
+        tokio::task::spawn_local(async move {
+            task.await;
+            drop(alarm);
+        });
+    }
 }
 
 /// The body of a worker thread. Runs the worker and any extra tasks, and serves the worker's share of the connections.
@@ -118,14 +150,7 @@ async fn serve(
     let server = configure(Server::builder()).accept_http1(true);
     let serving = server.serve_with_incoming_shutdown(router, incoming, closing.cancelled_owned());
     let serving = tokio::task::spawn_local(serving);
-    for task in extra_tasks {
-        // If the task exits or panics, the node must stop, because nothing else accesses the store.
-        let alarm = ExitGuard(alarm.0.clone());
-        tokio::task::spawn_local(async move {
-            task.await;
-            drop(alarm);
-        });
-    }
+    spawn_essential(extra_tasks, &alarm.0);
     tokio::select! {
         () = worker.run() => {}
         () = stop.cancelled() => {
