@@ -30,6 +30,7 @@ use crate::{
     budget::Budget,
     catalog::TypeRuntime,
     pools::{PoolPermit, PoolRequest},
+    priority::Priority,
     quotas,
     session::SessionLink,
 };
@@ -178,6 +179,14 @@ impl Call {
     pub fn activation(reply_to: ReplyTo, now: Tick) -> Self {
         let deadline = now.plus_millis(limits::CALL_TIMEOUT_DEFAULT_MS);
         Self { activates_only: true, deadline, reply_to, ..Self::of("") }
+    }
+
+    /// Returns the call's priority. The steps of a pipe or forward are deliveries, but the original caller waits for them.
+    #[must_use]
+    pub fn priority(&self) -> Priority {
+        let is_one_way =
+            self.asynchronous || self.delivery || matches!(self.reply_to, ReplyTo::Scan(_));
+        if is_one_way && self.hops.is_none() { Priority::Background } else { Priority::Interactive }
     }
 
     /// Returns the call's criteria for choosing a pool instance.

@@ -21,6 +21,7 @@ pub mod key_field;
 pub mod metrics;
 pub mod pools;
 pub mod ports;
+pub mod priority;
 pub mod quotas;
 pub mod session;
 pub mod transcode;

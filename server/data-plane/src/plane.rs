@@ -30,7 +30,7 @@ use crate::{
     ports::Directory,
     router::Router,
     scheduler::Scheduler,
-    store::{ReadFailure, ReadJob, ReadQueue, Reader, WriteQueue, Writer},
+    store::{ReadFailure, ReadQueue, Reader, WriteQueue, Writer},
     test_clock::TestClock,
     worker::{Worker, WorkerParts},
     workers::{self, Message, Workers},
@@ -109,7 +109,7 @@ impl DataPlane {
         let budget = Budget::new(options.memory);
         let (writer, writes) =
             Writer::new(Arc::clone(&store), node, limits::COMMIT_QUEUE_MAX, fatal.clone());
-        let (reads, [read_jobs, maintenance_jobs]) = read_queues();
+        let ((reads, read_jobs), arrivals) = (ReadQueue::new(), Arc::default());
         let (workers, inboxes) = inboxes(options.workers);
         let (catalog, follow) = workers::follow(directory.view(), workers.clone());
         let peers = Peers::new(options.peers.clone(), budget.clone());
@@ -132,6 +132,7 @@ impl DataPlane {
             directory: Arc::clone(&directory),
             broadcasts: Arc::new(broadcasts.clone()),
             budget: budget.clone(),
+            arrivals: Arc::clone(&arrivals),
         });
         let built = parts.map(Worker::new).collect();
         let router = Router::new(node, catalog, workers.clone(), forwards.clone(), lease.clone());
@@ -160,18 +161,16 @@ impl DataPlane {
         let (states, local) = (Arc::clone(&store), channels.clone());
         let gateway =
             Gateway::new(router.clone(), states, inspector.clone(), schedules, local, sinks);
+        let readers = read_jobs.into_iter().map(|jobs| reader(jobs).run().boxed());
         Self {
             workers: built,
-            store_tasks: vec![
-                Box::pin(writer(workers.clone()).run()),
-                Box::pin(reader(read_jobs).run()),
-                Box::pin(reader(maintenance_jobs).run()),
-            ],
-            routing_tasks: vec![
-                Box::pin(forwarder.run()),
-                Box::pin(fan_out.run()),
-                Box::pin(scheduler.run()),
-            ],
+            store_tasks: readers.chain([writer(workers.clone()).run().boxed()]).collect(),
+            routing_tasks: [
+                forwarder.run().boxed(),
+                fan_out.run().boxed(),
+                scheduler.run().boxed(),
+            ]
+            .into(),
             catalog: Box::pin(join4(follow, announce, watch, review).map(drop)),
             handle: Handle {
                 gateway,
@@ -191,16 +190,6 @@ impl DataPlane {
             },
         }
     }
-}
-
-/// Batches of jobs, each with the number of its worker.
-type ReadJobs = mpsc::Receiver<(usize, Vec<ReadJob>)>;
-
-/// Creates the queue to the store readers and its two receivers: one for loads and one for background jobs.
-fn read_queues() -> (ReadQueue, [ReadJobs; 2]) {
-    let (reads, read_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-    let (maintenance, maintenance_jobs) = mpsc::channel(limits::WORKER_INBOX_BATCHES);
-    (ReadQueue::new(reads, maintenance), [read_jobs, maintenance_jobs])
 }
 
 /// Creates an inbox for each worker, and the handle that sends to them.

@@ -13,6 +13,10 @@ use callboard_proto::host::v1::NodeFrame;
 use callboard_types::{Millis, SessionId, Tick};
 use tokio::sync::mpsc;
 
+use crate::priority::Priority;
+
+/// Background turns leave one in this many credits free, so that long jobs cannot keep interactive calls from a host.
+const CREDITS_PER_RESERVED: u32 = 16;
 /// How long a session gets no turns after its host has declined a run, in milliseconds.
 const DECLINE_PAUSE_MS: u64 = 100;
 /// The pause grows by a millisecond for this many bytes of the run, which limits the traffic to a busy host.
@@ -51,6 +55,8 @@ pub struct SessionLink {
     frames: mpsc::Sender<Vec<NodeFrame>>,
     credits: AtomicU32,
     in_flight: AtomicU32,
+    /// The background turns in flight. It falls only when the workers have seen the results, so later than `in_flight`.
+    background: AtomicU32,
     turns: AtomicU64,
     failed_turns: AtomicU64,
     /// The tick at which the latest pause ends, or 0 if there has been none.
@@ -76,6 +82,7 @@ impl SessionLink {
             frames,
             credits: AtomicU32::new(credits),
             in_flight: AtomicU32::new(0),
+            background: AtomicU32::new(0),
             turns: AtomicU64::new(0),
             failed_turns: AtomicU64::new(0),
             paused_until: AtomicU64::new(0),
@@ -86,13 +93,20 @@ impl SessionLink {
     }
 
     /// Reserves up to `wanted` credits and returns the number reserved.
-    pub fn reserve(&self, wanted: u32) -> u32 {
+    pub fn reserve(&self, wanted: u32, priority: Priority) -> u32 {
         if self.draining.load(Ordering::Acquire) || self.is_closed() || self.is_paused() {
             return 0;
         }
         let credits = self.credits.load(Ordering::Relaxed);
         // Turns that wait behind their own actor would use up a strict limit, while other actors could run.
-        let wanted = if self.info.strict_limit { wanted.min(1) } else { wanted };
+        let wanted = if self.info.strict_limit {
+            wanted.min(1)
+        } else if priority == Priority::Background {
+            let used = self.background.load(Ordering::Relaxed).min(self.in_flight());
+            wanted.min((credits - credits / CREDITS_PER_RESERVED).saturating_sub(used))
+        } else {
+            wanted
+        };
         let mut got = 0;
         let taken = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
             got = credits.saturating_sub(in_flight).min(wanted);
@@ -103,6 +117,16 @@ impl SessionLink {
             return 0;
         }
         got
+    }
+
+    /// Records that reserved credits are used by background turns.
+    pub fn add_background(&self, turns: u32) {
+        self.background.fetch_add(turns, Ordering::Relaxed);
+    }
+
+    /// Records that background turns have ended.
+    pub fn remove_background(&self, turns: u32) {
+        self.background.fetch_sub(turns, Ordering::Relaxed);
     }
 
     /// Stops reservations for a short time, because the host has declined a run of this size.

@@ -4,6 +4,7 @@
 //! can cancel it.
 
 mod dead_letters;
+mod read_queue;
 mod reader;
 mod writer;
 
@@ -13,7 +14,8 @@ use arc_swap::ArcSwapOption;
 use callboard_statestore::Error;
 use callboard_types::{CallError, ErrorKind};
 
-pub use reader::{InboxRead, OutboxRead, ReadJob, ReadQueue, Reader, ScanRead};
+pub use read_queue::{InboxRead, OutboxRead, ReadJob, ReadQueue, ScanRead};
+pub use reader::Reader;
 pub use writer::{WriteJob, WriteQueue, Writer};
 
 /// Why reads keep failing, if they do. Without it, a node that cannot even load an actor would never try a commit, and

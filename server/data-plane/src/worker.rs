@@ -10,7 +10,7 @@
 //! |---|---|
 //! | `ownership` | shard moves, low-water marks |
 //! | `admission` | calls that have not reached their actor yet |
-//! | `dispatch` | activations that are waiting for a host's credit |
+//! | `dispatch` | activations that are waiting for a host, and the background turns in progress |
 //! | `broadcasts` | channel messages that are being recorded or delivered |
 //! | `memory` | the memory use that was reported to the budget |
 //! | `executor` | activations and their timers |
@@ -66,6 +66,7 @@ use crate::{
     forward::ForwardQueue,
     metrics::WorkerMetrics,
     ports::Directory,
+    priority::{Arrivals, NodeArrivals},
     session::SessionLink,
     store::{ReadQueue, WriteQueue},
     workers::{Message, Offered, Workers, WriteKind, WriteResult},
@@ -116,6 +117,8 @@ pub struct WorkerParts {
     pub broadcasts: Arc<dyn BroadcastQueue>,
     /// The node's memory budget.
     pub budget: Budget,
+    /// The new work on all workers, which sets the pace of backlogs.
+    pub arrivals: Arc<NodeArrivals>,
 }
 
 /// One shard worker. It routes messages to its components and decides the order in which they run.
@@ -148,6 +151,7 @@ impl Worker {
             out: SendBuffer::new(parts.number, parts.writes, parts.reads, parts.forwards),
             budget: parts.budget,
             metrics: WorkerMetrics::new(parts.number),
+            arrivals: Arrivals::default(),
         };
         let now = cx.round.now;
         Self {
@@ -156,7 +160,7 @@ impl Worker {
             executor: Executor::new(cx, deliveries),
             ownership: Ownership::new(parts.directory, now),
             admission: Admission::default(),
-            dispatcher: Dispatcher::default(),
+            dispatcher: Dispatcher::new(parts.arrivals),
             broadcasts: Broadcasts::new(),
             memory: MemoryMonitor::default(),
             next_tick: now,
@@ -194,7 +198,7 @@ impl Worker {
         let timer = Tick(timer.0.div_ceil(TIMER_GRAIN_US).saturating_mul(TIMER_GRAIN_US));
         let deliveries = self.executor.deliveries.next_wake(&self.executor.cx);
         let polls = self.ownership.next_wake().min(self.broadcasts.next_wake(&self.executor.cx));
-        timer.min(self.next_tick).min(polls).min(deliveries)
+        timer.min(self.next_tick).min(polls).min(deliveries).min(self.dispatcher.next_wake())
     }
 
     fn begin_round(&mut self, now: Tick) {
@@ -210,7 +214,7 @@ impl Worker {
     fn check_lease(&mut self) {
         let cx = &mut self.executor.cx;
         if cx.round.refresh(cx.shards.view_version()) {
-            self.dispatcher.retry_all();
+            self.dispatcher.retry_all(&cx.shards);
             self.admission.on_lease_regained(cx);
         }
     }
@@ -245,7 +249,7 @@ impl Worker {
             Message::Declined { session, turn_id } => {
                 host_events::on_declined(executor, &session, turn_id);
             }
-            Message::CreditsChanged => dispatcher.retry_all(),
+            Message::CreditsChanged => dispatcher.retry_all(&executor.cx.shards),
             Message::SessionClosed(session) => {
                 host_events::on_closed(executor, session);
                 admission.on_abandoned(HashSet::new());
@@ -260,8 +264,7 @@ impl Worker {
             Message::InboxRead { place, epoch, limit, bytes, rows } => {
                 let Executor { cx, backlog, .. } = executor;
                 if let Some(rows) = backlog.on_page(cx, (place, epoch), (limit, bytes), rows) {
-                    admission::replay(executor, place, rows);
-                    admission.readmit(executor, place);
+                    admission.on_backlog_page(executor, place, rows);
                     self.read_backlog(false);
                 }
             }
@@ -279,7 +282,7 @@ impl Worker {
             Message::WriteResults(results) => self.on_written(results),
             Message::WriterReady => {
                 executor.cx.out.retry_writes();
-                dispatcher.retry_all();
+                dispatcher.retry_all(&executor.cx.shards);
             }
 
             Message::Catalog(catalog) => self.on_catalog(catalog),
@@ -367,8 +370,7 @@ impl Worker {
         let Self { executor, admission, .. } = self;
         admission.on_tick(executor);
         self.ownership.on_tick(executor);
-        // Sessions are shared, so another worker's turns may have returned credit. A pause may also have ended.
-        self.dispatcher.retry_all();
+        self.dispatcher.on_tick(executor);
         let calls_held = admission.calls_held(executor);
         executor.cx.metrics.flush(calls_held);
         executor.on_tick();
@@ -393,7 +395,7 @@ impl Worker {
         }
         let Self { executor, admission, dispatcher, .. } = self;
         admission.drop_abandoned(executor);
-        dispatcher.dispatch_queued(executor);
+        dispatcher.dispatch_interactive(executor);
         // Each step can create work for the others, so repeat until none is left.
         loop {
             executor.deliveries.advance(&mut executor.cx);
@@ -408,7 +410,7 @@ impl Worker {
                 commits::commit(executor, slot);
                 dispatcher.dispatch(executor, slot);
             });
-            if !had_work {
+            if !had_work && !dispatcher.dispatch_background(executor) {
                 break;
             }
         }

@@ -128,6 +128,9 @@ pub const STREAM_ROUTED_SHARDS_MAX: usize = 128 * 1024;
 /// Maximum number of calls in flight in one shard worker. Further calls are rejected with MAILBOX_FULL. At 200 bytes
 /// each, 262,144 calls take about 50 MiB.
 pub const WORKER_IN_FLIGHT_MAX: usize = 262_144;
+/// Number of synchronous calls that a shard worker accepts beyond [`WORKER_IN_FLIGHT_MAX`], so that a backlog of one-way
+/// calls does not cause their rejection.
+pub const WORKER_INTERACTIVE_RESERVE: usize = 16_384;
 /// Maximum number of calls, in flight or waiting, in a node's forwarding queue. Further calls are rejected with
 /// MAILBOX_FULL.
 pub const FORWARDS_HELD_MAX: usize = 131_072;

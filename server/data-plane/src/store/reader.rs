@@ -7,15 +7,19 @@ use std::{sync::Arc, time::Duration};
 use callboard_statestore::{
     ActorRecord, ClaimResult, Error, InboxEntry, ShardClaim, StateStore, is_full_page,
 };
-use callboard_types::{ActorId, Epoch, Millis, ShardId, TypeView, limits, shard::key_hash};
+use callboard_types::{ActorId, Millis, ShardId, TypeView, limits, shard::key_hash};
 use futures::{
     StreamExt as _,
     future::{BoxFuture, OptionFuture},
     stream::FuturesUnordered,
 };
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, watch};
 
-use super::{ReadFailure, dead_letters::SharedCounter};
+use super::{
+    ReadFailure,
+    dead_letters::SharedCounter,
+    read_queue::{InboxRead, OutboxRead, ReadJob, ReadJobs, ScanRead},
+};
 use crate::{
     activation::outcome::StoreLookup,
     budget::{Budget, MemoryCategory},
@@ -41,139 +45,10 @@ const OUTBOX_PAGE: usize = 500;
 /// The maximum number of inboxes that are read concurrently.
 const INBOXES_AT_A_TIME: usize = 16;
 
-/// A job for a store reader.
-#[derive(Debug)]
-pub enum ReadJob {
-    /// Load an actor's row.
-    Load {
-        /// The activation.
-        slot: Slot,
-        /// The actor.
-        id: ActorId,
-    },
-    /// Look up a spilled outcome.
-    LookUp {
-        /// The activation.
-        slot: Slot,
-        /// The actor.
-        id: ActorId,
-        /// The call's request id.
-        request_id: String,
-        /// The call's creation time.
-        created_at: Millis,
-    },
-    /// Claim shards of a type and read their inboxes.
-    Claim {
-        /// The type.
-        type_id: u32,
-        /// The worker's id for the claim, which is returned with the result.
-        number: u64,
-        /// The shards.
-        claims: Vec<ShardClaim>,
-    },
-    /// Read a shard's accepted calls.
-    Inbox(InboxRead),
-    /// Read a page of a shard's outbox rows.
-    Outbox(OutboxRead),
-    /// Count the dead letters of a type.
-    CountDeadLetters(Arc<TypeView>),
-    /// Read a page for a broadcast scan.
-    Scan {
-        /// The id of the scanner, which is returned with the result.
-        scanner: u64,
-        /// The scanner's shard.
-        shard: ShardId,
-        /// The page to read.
-        read: ScanRead,
-    },
-    /// Raise the low-water mark of shards, then delete the data below it.
-    RaiseLowWater {
-        /// The shards.
-        claims: Vec<ShardClaim>,
-        /// The new low-water mark.
-        to: Millis,
-    },
-}
-
-/// A request for a shard's accepted calls.
-#[derive(Debug)]
-pub struct InboxRead {
-    /// The shard, as (type id, number).
-    pub place: (u32, u32),
-    /// The shard's id in the store.
-    pub shard: ShardId,
-    /// The epoch in which the shard is served, which is returned with the result.
-    pub epoch: Epoch,
-    /// Read calls after this sequence number.
-    pub after: u64,
-    /// The maximum number of calls.
-    pub limit: usize,
-    /// The approximate size of the calls in bytes, which is returned with the result.
-    pub bytes: u64,
-}
-
-/// A request for one page of a shard's due outbox rows.
-#[derive(Debug)]
-pub struct OutboxRead {
-    /// The shard, as (type id, number).
-    pub place: (u32, u32),
-    /// The shard's id in the store.
-    pub shard: ShardId,
-    /// The number of the outbox scan, which is returned with the result.
-    pub number: u64,
-    /// Read rows after this (due time, sequence number).
-    pub after: (Millis, u64),
-    /// Read rows that are due at or before this time.
-    pub until: Millis,
-}
-
-/// A read for a shard's broadcast scan.
-#[derive(Debug)]
-pub enum ScanRead {
-    /// Read the messages after this sequence number.
-    Rows(u64),
-    /// Read the actor keys after this one, for the scan with this number.
-    Keys(u64, String),
-}
-
-/// A worker's queue to the store readers.
-#[derive(Clone, Debug)]
-pub struct ReadQueue {
-    reads: mpsc::Sender<(usize, Vec<ReadJob>)>,
-    /// Background jobs, which can be slow and which no call waits for.
-    maintenance: mpsc::Sender<(usize, Vec<ReadJob>)>,
-}
-
-impl ReadQueue {
-    /// Creates a queue to two readers: one for reads that calls wait for, and one for background jobs.
-    #[must_use]
-    pub fn new(
-        reads: mpsc::Sender<(usize, Vec<ReadJob>)>,
-        maintenance: mpsc::Sender<(usize, Vec<ReadJob>)>,
-    ) -> Self {
-        Self { reads, maintenance }
-    }
-
-    /// Submits jobs if the queue has capacity. Otherwise they stay in `jobs` for the worker's next round.
-    pub fn send(&self, worker: usize, jobs: &mut Vec<ReadJob>) {
-        let is_maintenance = |job: &mut ReadJob| matches!(job, ReadJob::RaiseLowWater { .. });
-        let maintenance: Vec<ReadJob> = jobs.extract_if(.., is_maintenance).collect();
-        if !maintenance.is_empty()
-            && let Err(error) = self.maintenance.try_send((worker, maintenance))
-        {
-            jobs.extend(error.into_inner().1);
-        }
-        let reads_waiting = jobs.iter().any(|job| !matches!(job, ReadJob::RaiseLowWater { .. }));
-        if reads_waiting && let Ok(permit) = self.reads.try_reserve() {
-            permit.send((worker, std::mem::take(jobs)));
-        }
-    }
-}
-
 /// The task of a store reader.
 pub struct Reader {
     reads: Reads,
-    jobs: mpsc::Receiver<(usize, Vec<ReadJob>)>,
+    jobs: ReadJobs,
 }
 
 /// Executes reads of every kind, and retries each until it succeeds.
@@ -184,6 +59,8 @@ struct Reads {
     fatal: watch::Sender<Option<String>>,
     failure: ReadFailure,
     dead_letters: SharedCounter,
+    /// The permit to read a page of a backlog.
+    page_permit: Semaphore,
 }
 
 #[derive(Default)]
@@ -204,13 +81,17 @@ impl Reader {
     pub fn new(
         store: Arc<dyn StateStore>,
         workers: Workers,
-        jobs: mpsc::Receiver<(usize, Vec<ReadJob>)>,
+        jobs: ReadJobs,
         budget: Budget,
         fatal: watch::Sender<Option<String>>,
         failure: ReadFailure,
     ) -> Self {
         let dead_letters = SharedCounter::default();
-        Self { reads: Reads { store, workers, budget, fatal, failure, dead_letters }, jobs }
+        let page_permit = Semaphore::new(1);
+        Self {
+            reads: Reads { store, workers, budget, fatal, failure, dead_letters, page_permit },
+            jobs,
+        }
     }
 
     /// Runs until all queue handles are dropped or the store fails permanently.
@@ -347,9 +228,17 @@ impl Reads {
         Some(ClaimedShard { shard, epoch, claimed, inbox, last_row })
     }
 
+    /// Reads the pages of backlogs one at a time. The pages of all shards at once would occupy every read connection, and
+    /// then keep a worker busy for a long round.
+    async fn page<T>(&self, read: BoxFuture<'_, T>) -> T {
+        let _permit = self.page_permit.acquire().await;
+        read.await
+    }
+
     async fn inbox(&self, worker: usize, read: InboxRead) -> Option<()> {
         let InboxRead { place, shard, epoch, after, limit, bytes } = read;
-        let rows = self.retry_until_done(|| self.store.inbox(&shard, after, limit)).await?;
+        let rows =
+            self.retry_until_done(|| self.page(self.store.inbox(&shard, after, limit))).await?;
         let read = Message::InboxRead { place, epoch, limit, bytes, rows };
         self.workers.send(worker, read).await;
         Some(())
@@ -358,8 +247,9 @@ impl Reads {
     /// Reads one page of a shard's due outbox rows. The last page includes the next due time.
     async fn outbox(&self, worker: usize, read: OutboxRead) -> Option<()> {
         let OutboxRead { place, shard, number, after, until } = read;
-        let rows =
-            self.retry_until_done(|| self.store.outbox(&shard, after, until, OUTBOX_PAGE)).await?;
+        let rows = self
+            .retry_until_done(|| self.page(self.store.outbox(&shard, after, until, OUTBOX_PAGE)))
+            .await?;
         let more = is_full_page(OUTBOX_PAGE, rows.iter().map(|row| row.item.len()));
         let next_due = match more {
             true => None,
@@ -398,7 +288,7 @@ impl Reads {
                 ScanPage::Rows(rows, more)
             }
             ScanRead::Keys(number, after) => {
-                let read = || self.store.keys(&shard, &after, KEYS_PAGE);
+                let read = || self.page(self.store.keys(&shard, &after, KEYS_PAGE));
                 ScanPage::Keys(number, self.retry_until_done(read).await?)
             }
         };
@@ -518,8 +408,8 @@ impl Reads {
 impl JobsByKind {
     fn add(&mut self, worker: usize, job: ReadJob) {
         match job {
-            ReadJob::Load { slot, id } => self.loads.push((worker, slot, id)),
-            ReadJob::LookUp { slot, id, request_id, created_at } => {
+            ReadJob::Load { slot, id, .. } => self.loads.push((worker, slot, id)),
+            ReadJob::LookUp { slot, id, request_id, created_at, .. } => {
                 self.look_ups.push((worker, slot, id, request_id, created_at));
             }
             ReadJob::Claim { type_id, number, claims } => {

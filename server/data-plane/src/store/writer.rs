@@ -58,9 +58,17 @@ struct Shared {
     /// The causes of the current or last outage. Only the writer's task changes them.
     causes: ArcSwap<Causes>,
     starved: AtomicBool,
+    commit_micros: AtomicU64,
 }
 
 impl Shared {
+    /// Updates the estimate of a commit's duration. It falls at once and rises slowly, so that it reflects the distance to
+    /// the database and not an occasional large or delayed commit.
+    fn record_duration(&self, micros: u64) {
+        let before = self.commit_micros.load(Ordering::Relaxed);
+        self.commit_micros.store(micros.min(before + before / 16 + 16), Ordering::Relaxed);
+    }
+
     /// Marks write partitions as failing or healthy. Partitions are tracked separately because they may use different
     /// connections.
     fn set_down(&self, PartitionSet(bits): PartitionSet, down: bool) {
@@ -104,6 +112,12 @@ impl WriteQueue {
             self.shared.starved.store(true, Ordering::Release);
         }
         full
+    }
+
+    /// Returns the duration of the faster recent commits, in microseconds.
+    #[must_use]
+    pub fn commit_micros(&self) -> u64 {
+        self.shared.commit_micros.load(Ordering::Relaxed)
     }
 
     /// Returns true while commits fail in any write partition.

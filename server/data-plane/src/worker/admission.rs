@@ -34,6 +34,7 @@ use crate::{
     call::{Call, Reply, ReplyTo},
     catalog::TypeShard,
     deliveries::confirm::CONFIRM_ACTION,
+    priority::Priority,
     workers::{RoutedCall, Slot},
 };
 use parked::ParkedCalls;
@@ -54,6 +55,8 @@ pub(super) struct Admission {
     cancelled: HashSet<(u64, u64)>,
     /// Whether some caller has disconnected or cancelled a call in this round.
     has_abandoned: bool,
+    /// By how many calls the replay of a backlog has exceeded the worker's limit.
+    replay_excess: usize,
 }
 
 impl Admission {
@@ -89,7 +92,13 @@ impl Admission {
         if status == ShardStatus::NotOwned {
             return executor.cx.redirect(routed);
         }
-        if let Err(error) = checks::check(executor, self.calls_held(executor), &routed) {
+        // A backlog that fills the worker must not cause interactive calls to be rejected.
+        let exempt = match routed.call.priority() {
+            Priority::Interactive => limits::WORKER_INTERACTIVE_RESERVE + self.replay_excess,
+            Priority::Background => 0,
+        };
+        let calls_held = self.calls_held(executor).saturating_sub(exempt);
+        if let Err(error) = checks::check(executor, calls_held, &routed) {
             // Return `NotOwner` and `LeaseLost` unchanged, even if the call may have run before. A forwarding node
             // needs these errors to retry at the new owner.
             let redirects = matches!(error.kind, ErrorKind::NotOwner | ErrorKind::LeaseLost);
@@ -128,7 +137,7 @@ impl Admission {
         if deactivates && executor.find(&routed).is_none() {
             return executor.cx.out.reply(routed.call.reply_to, Ok(Reply::default()));
         }
-        let slot = executor.activate(shard, &routed.key, routed.key_hash);
+        let slot = executor.activate(shard, &routed.key, routed.key_hash, routed.call.priority());
         if let Some(routed) = try_other_instance(executor, slot, routed) {
             enqueue(executor, slot, routed.call);
         }
@@ -141,7 +150,25 @@ impl Admission {
         }
     }
 
+    /// Admits a page of a shard's backlog, and then the calls that were parked behind it.
+    pub(super) fn on_backlog_page(
+        &mut self,
+        executor: &mut Executor,
+        shard: TypeShard,
+        rows: Vec<InboxRow>,
+    ) {
+        let count = rows.len();
+        replay(executor, shard, rows);
+        self.replay_excess = (self.replay_excess + count).min(self.excess(executor));
+        self.readmit(executor, shard);
+    }
+
+    fn excess(&self, executor: &Executor) -> usize {
+        self.calls_held(executor).saturating_sub(limits::WORKER_IN_FLIGHT_MAX)
+    }
+
     pub(super) fn on_tick(&mut self, executor: &mut Executor) {
+        self.replay_excess = self.replay_excess.min(self.excess(executor));
         self.end_outage(executor);
         self.expire_parked(&mut executor.cx);
         self.expire_unleased(&mut executor.cx);
@@ -297,6 +324,12 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
     let entry = executor.table.get(slot);
     let behind = entry.map_or(0, |it| executor.backlog.of_actor(it.shard_key(), &it.key));
     let stays = behind > 0 || executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT);
+    let before = entry.map_or(0, |it| it.activation.mailbox_len());
+    let is_interactive = call.priority() == Priority::Interactive;
+    // Internal calls and the calls of turns also occur while only a backlog is running.
+    executor.cx.arrivals.interactive |=
+        is_interactive && call.lineage.is_none() && !call.action.starts_with('$');
+    executor.cx.arrivals.one_way += usize::from(call.asynchronous && !call.delivery);
     executor.step(slot, |activation, env, fx| {
         activation.on_call(
             Env { backlog_len: behind, use_backlog: stays, ..env },
@@ -306,17 +339,31 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
             fx,
         )
     });
+    if let Some(entry) = executor.table.get_mut(slot) {
+        let after = entry.activation.mailbox_len();
+        let urgent = if is_interactive && after > before {
+            after
+        } else {
+            before.min(entry.urgent_calls as usize)
+        };
+        entry.urgent_calls = u32::try_from(urgent).unwrap_or(u32::MAX);
+    }
 }
 
 /// Puts accepted calls from the store back into their actors' mailboxes. The admission checks are skipped, because the
 /// calls passed them when they were accepted.
-pub(super) fn replay(executor: &mut Executor, shard: TypeShard, rows: Vec<InboxRow>) {
+fn replay(executor: &mut Executor, shard: TypeShard, rows: Vec<InboxRow>) {
     for row in rows {
         match inbox_record::decode(&row.call) {
             Ok(mut call) => {
                 call.argument.data =
                     executor.cx.budget.hold(MemoryCategory::Calls, call.argument.data);
-                let slot = executor.activate(shard, &row.id.key, key_hash(&row.id.key));
+                let slot = executor.activate(
+                    shard,
+                    &row.id.key,
+                    key_hash(&row.id.key),
+                    Priority::Background,
+                );
                 executor.step(slot, |activation, env, fx| {
                     activation.on_call(env, call, row.sequence, true, fx)
                 });

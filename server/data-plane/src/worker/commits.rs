@@ -6,6 +6,7 @@ use callboard_types::{CallError, ErrorKind};
 use super::{deliveries::dead_letter, executor::Executor};
 use crate::{
     budget::MemoryCategory,
+    priority::Priority,
     store::WriteJob,
     workers::{LoadedRow, Slot, WriteKind},
 };
@@ -144,5 +145,5 @@ fn reload(executor: &mut Executor, slot: Slot) {
     tracing::warn!(actor = ?executor.actor_id(slot), "commit discarded; reloading the actor");
     executor.stats.discard_uncommitted(slot);
     executor.step(slot, |activation, env, fx| activation.restart(env, fx));
-    executor.load(slot);
+    executor.load(slot, Priority::Interactive);
 }

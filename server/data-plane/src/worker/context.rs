@@ -10,6 +10,7 @@ use crate::{
     budget::Budget,
     call::ReplyTo,
     metrics::WorkerMetrics,
+    priority::Arrivals,
     workers::{Message, RoutedCall},
 };
 
@@ -21,6 +22,7 @@ pub(super) struct Context {
     pub(super) out: SendBuffer,
     pub(super) budget: Budget,
     pub(super) metrics: WorkerMetrics,
+    pub(super) arrivals: Arrivals,
 }
 
 impl Context {

@@ -163,11 +163,12 @@ impl DeliveryRunner {
     /// Adds the side effects of a turn that has committed or needs no commit.
     pub(super) fn add(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         shard: TypeShard,
         source: &ActorId,
         turn: TurnOutputs,
     ) {
+        cx.arrivals.one_way += turn.outputs.len();
         self.machine.add_outputs(shard, source, turn.first_sequence, turn.outputs, now(cx));
     }
 

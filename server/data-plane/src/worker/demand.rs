@@ -32,7 +32,9 @@ pub(super) fn count(executor: &mut Executor, admission: &Admission) -> Demand {
             counts.waiting = counts.waiting.saturating_sub(has_backlog.into());
             let longest_ms = now.millis_after(turn.since);
             demand.add_turns(session, RunningTurns { count: 1, longest_ms });
-        } else if has_due_call && (entry.queued || !cx.shards.has_host(entry.type_id)) {
+        } else if has_due_call
+            && (entry.queued.contains(&true) || !cx.shards.has_host(entry.type_id))
+        {
             // Other actors with due calls wait for the store, so more hosts would not help them.
             waiting.insert((shard, hash));
         }

@@ -1,41 +1,75 @@
-//! Dispatches ready turns to host sessions, and queues the activations for which no session has credit.
+//! Dispatches ready turns to host sessions, and queues the activations that must wait. Interactive calls go first.
 
 mod frames;
 mod host_choice;
+mod pacing;
+mod queues;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use callboard_statestore::StateBlob;
-use callboard_types::{SessionId, limits};
+use callboard_types::{SessionId, Tick, limits};
 
 use super::{commits, executor::Executor, shards::Shards, table::turn_id};
-use crate::workers::Slot;
+use crate::{
+    priority::{NodeArrivals, Priority},
+    workers::Slot,
+};
 use host_choice::{Reservation, ReserveError, RunRequirements};
+use pacing::Pacer;
+use queues::DispatchQueues;
+
+/// After this many interactive runs, one background run goes first. Callers that use all of a host's credit thus cannot
+/// stop the background work.
+const OVERTAKES_MAX: u32 = 4;
 
 /// Assigns turns to hosts.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Dispatcher {
-    /// The queues of waiting activations, by type id. There may be very many types, so only types with waiting
-    /// activations have an entry.
-    queues: BTreeMap<u32, CreditQueue>,
+    interactive: DispatchQueues,
+    background: DispatchQueues,
+    pacer: Pacer,
+    /// The number of interactive runs since a background run last had its turn.
+    overtakes: u32,
     /// The number of turn ids generated so far, wrapping around.
     turn_count: u32,
 }
 
-/// The activations of one type that are waiting for a session's credit.
-#[derive(Debug, Default)]
-struct CreditQueue {
-    slots: VecDeque<Slot>,
-    /// Whether to try dispatching these activations again at the end of the round.
-    retry: bool,
-}
-
 impl Dispatcher {
-    /// Sends an activation's ready turns to a session, or queues the activation. Returns false if no activation of the type
-    /// can be dispatched now.
-    pub(super) fn dispatch(&mut self, executor: &mut Executor, slot: Slot) -> bool {
+    pub(super) fn new(arrivals: Arc<NodeArrivals>) -> Self {
+        Self {
+            interactive: DispatchQueues::default(),
+            background: DispatchQueues::default(),
+            pacer: Pacer::new(arrivals),
+            overtakes: 0,
+            turn_count: 0,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.interactive.is_empty() && self.background.is_empty()
+    }
+
+    pub(super) fn next_wake(&self) -> Tick {
+        if self.background.has_due() { self.pacer.next_wake() } else { Tick::NEVER }
+    }
+
+    /// Dispatches or queues the ready turns of an activation that has changed.
+    pub(super) fn dispatch(&mut self, executor: &mut Executor, slot: Slot) {
+        self.pacer.recount(&executor.table, slot, executor.cx.round.now);
+        self.try_dispatch(executor, slot, !self.background.has_due() && self.pacer.has_capacity());
+    }
+
+    /// Sends an activation's ready turns to a session, or queues the activation. Returns false if no activation of this
+    /// type and priority can be dispatched now.
+    fn try_dispatch(
+        &mut self,
+        executor: &mut Executor,
+        slot: Slot,
+        allow_background: bool,
+    ) -> bool {
         if !executor.cx.round.leased || executor.cx.out.writer_is_full() {
-            self.enqueue(executor, slot);
+            self.enqueue(executor, slot, false);
             return false;
         }
         let ready = executor.step_untouched(slot, |actor, env, fx| actor.turns_ready(env, fx));
@@ -44,11 +78,19 @@ impl Dispatcher {
             // over, so commit the change here.
             commits::commit(executor, slot);
         }
-        let Some(ready) = ready.filter(|ready| *ready > 0) else { return true };
+        let Some(mut ready) = ready.filter(|ready| *ready > 0) else { return true };
         let entry = executor.table.get(slot).expect("the activation has ready turns");
         let Some(actor_type) = executor.cx.shards.actor_type(entry.type_id) else { return true };
         if actor_type.shards[entry.shard as usize].moving {
             return true;
+        }
+        let priority = entry.priority();
+        if priority == Priority::Background && !actor_type.offers.is_empty() {
+            if !allow_background {
+                self.enqueue(executor, slot, true);
+                return true;
+            }
+            ready = ready.min(self.pacer.run_turns_max());
         }
         // Send fewer turns at once if the state is large, because the host returns the whole state with each result.
         let state = entry.activation.state().0;
@@ -61,6 +103,7 @@ impl Dispatcher {
             state_version: state_version(state),
             avoided: entry.activation.avoided_session(),
             turns: to_u32(ready.min(by_size)),
+            priority,
         };
         let is_overdue = || entry.activation.is_overdue(executor.cx.round.now);
         let Reservation { link, credits, only } =
@@ -70,7 +113,7 @@ impl Dispatcher {
                     if reason == ReserveError::NoHost {
                         executor.step_untouched(slot, |actor, env, _| actor.on_unserved(env));
                     }
-                    self.enqueue(executor, slot);
+                    self.enqueue(executor, slot, false);
                     return reason != ReserveError::Full;
                 }
             };
@@ -89,54 +132,94 @@ impl Dispatcher {
         let taken = to_u32(taken.unwrap_or(0));
         link.release(credits - taken);
         if taken > 0 {
-            let entry = executor.table.get(slot).expect("the activation has a run");
+            let entry = executor.table.get_mut(slot).expect("the activation has a run");
+            entry.urgent_calls = entry.urgent_calls.saturating_sub(taken);
             frames::send_run(&mut executor.cx, &executor.stats, (slot, entry), &link);
+            if priority == Priority::Background {
+                self.pacer.started(&executor.table, slot, link, taken, executor.cx.round.now);
+            } else {
+                self.pacer.forget(slot);
+                self.overtakes =
+                    if self.background.is_empty() { 0 } else { self.overtakes.saturating_add(1) };
+            }
         }
         true
     }
 
-    fn enqueue(&mut self, executor: &mut Executor, slot: Slot) {
-        if let Some(entry) = executor.table.get_mut(slot).filter(|entry| !entry.queued) {
-            entry.queued = true;
-            self.queues.entry(entry.type_id).or_default().slots.push_back(slot);
+    fn queues(&mut self, priority: Priority) -> &mut DispatchQueues {
+        match priority {
+            Priority::Interactive => &mut self.interactive,
+            Priority::Background => &mut self.background,
+        }
+    }
+
+    fn enqueue(&mut self, executor: &mut Executor, slot: Slot, is_due: bool) {
+        let Some(entry) = executor.table.get_mut(slot) else { return };
+        let priority = entry.priority();
+        if !std::mem::replace(&mut entry.queued[priority as usize], true) {
+            self.queues(priority).push(entry.type_id, slot, is_due);
         }
     }
 
     /// Tries all queued activations again at the end of the round.
-    pub(super) fn retry_all(&mut self) {
-        self.queues.values_mut().for_each(|queue| queue.retry = true);
+    pub(super) fn retry_all(&mut self, shards: &Shards) {
+        self.interactive.retry(|_| true);
+        // A backlog without a host can be very long, and trying it would only delay other calls. The queue of a removed
+        // type is emptied by trying it.
+        self.background
+            .retry(|type_id| shards.actor_type(type_id).is_none_or(|it| !it.offers.is_empty()));
     }
 
     /// Tries the queued activations of a session's types again at the end of the round.
     pub(super) fn retry_types_of(&mut self, shards: &Shards, session: SessionId) {
-        for (type_id, queue) in &mut self.queues {
-            let actor_type = shards.actor_type(*type_id);
-            queue.retry |= actor_type.is_some_and(|it| it.session(session).is_some());
-        }
+        let is_offered =
+            |type_id| shards.actor_type(type_id).is_some_and(|it| it.session(session).is_some());
+        self.interactive.retry(is_offered);
+        self.background.retry(is_offered);
     }
 
-    /// Dispatches queued activations for as long as their sessions have credit.
-    pub(super) fn dispatch_queued(&mut self, executor: &mut Executor) {
-        if self.queues.is_empty() {
-            return;
-        }
-        let due = self.queues.iter_mut().filter_map(|(type_id, queue)| {
-            std::mem::take(&mut queue.retry).then_some((*type_id, queue.slots.len()))
-        });
-        for (type_id, queued) in due.collect::<Vec<_>>() {
-            for _ in 0..queued {
-                let next = self.queues.get_mut(&type_id).and_then(|it| it.slots.pop_front());
-                let Some(slot) = next else { break };
-                if let Some(entry) = executor.table.get_mut(slot) {
-                    entry.queued = false;
-                }
-                if !self.dispatch(executor, slot) {
-                    break;
-                }
+    pub(super) fn on_tick(&mut self, executor: &Executor) {
+        self.pacer.on_tick(&executor.table, executor.cx.round.now);
+        // Sessions are shared, so another worker's turns may have returned credit. A pause may also have ended.
+        self.retry_all(&executor.cx.shards);
+    }
+
+    /// Dispatches the queued interactive calls, which go before the calls of this round.
+    pub(super) fn dispatch_interactive(&mut self, executor: &mut Executor) {
+        self.pacer.refresh(&mut executor.cx, &executor.table);
+        if self.background.has_due() {
+            while self.overtakes >= OVERTAKES_MAX
+                && self.dispatch_next(executor, Priority::Background)
+            {
+                self.overtakes -= OVERTAKES_MAX;
             }
+            self.overtakes %= OVERTAKES_MAX;
         }
-        let shards = &executor.cx.shards;
-        self.queues.retain(|id, queue| !queue.slots.is_empty() && shards.actor_type(*id).is_some());
+        while self.dispatch_next(executor, Priority::Interactive) {}
+    }
+
+    /// Dispatches queued background calls with the credit that is left. Returns true if it tried any.
+    pub(super) fn dispatch_background(&mut self, executor: &mut Executor) -> bool {
+        let mut any = false;
+        while self.dispatch_next(executor, Priority::Background) {
+            any = true;
+        }
+        any
+    }
+
+    /// Tries to dispatch one queued activation. Returns false if there is none to try now.
+    fn dispatch_next(&mut self, executor: &mut Executor, priority: Priority) -> bool {
+        let is_background = priority == Priority::Background;
+        if is_background && !self.pacer.has_capacity() {
+            return false;
+        }
+        let Some((type_id, slot)) = self.queues(priority).pop() else { return false };
+        if let Some(entry) = executor.table.get_mut(slot) {
+            entry.queued[priority as usize] = false;
+        }
+        let is_blocked = !self.try_dispatch(executor, slot, is_background);
+        self.queues(priority).tried(type_id, is_blocked);
+        true
     }
 }
 

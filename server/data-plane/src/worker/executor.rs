@@ -6,8 +6,13 @@ use callboard_statestore::InboxInsert;
 use callboard_types::{ActorId, CallError, ClusterView, Kind, Tick, shard::key_hash};
 
 use super::{
-    actor_type::ShardStatus, backlog::Backlog, context::Context, deliveries::DeliveryRunner,
-    statistics::Statistics, table::Table, unhosted::UnhostedActors,
+    actor_type::ShardStatus,
+    backlog::Backlog,
+    context::Context,
+    deliveries::DeliveryRunner,
+    statistics::Statistics,
+    table::{Entry, Table},
+    unhosted::UnhostedActors,
 };
 use crate::{
     activation::machine::{Activation, Effect, Env, TurnCall, WakeResult},
@@ -15,6 +20,7 @@ use crate::{
     call::{Call, Link},
     catalog::TypeShard,
     deliveries::outcome_call,
+    priority::Priority,
     store::{ReadJob, WriteJob},
     workers::{RoutedCall, Slot},
 };
@@ -160,7 +166,8 @@ impl Executor {
             Effect::Wake(at) => self.timers.push(Reverse((at, slot))),
             Effect::LookUp { request_id, created_at } => {
                 let Some(id) = self.actor_id(slot) else { return };
-                self.cx.out.read(ReadJob::LookUp { slot, id, request_id, created_at });
+                let priority = self.table.get(slot).map_or(Priority::Interactive, Entry::priority);
+                self.cx.out.read(ReadJob::LookUp { slot, id, request_id, created_at, priority });
             }
             Effect::Accept { sequence, call } => {
                 let Some(id) = self.actor_id(slot) else { return };
@@ -184,7 +191,7 @@ impl Executor {
             Effect::Route(call) => self.cx.route(*call),
             Effect::Deliver(outputs) => {
                 let Some(source) = self.actor_id(slot) else { return };
-                self.deliveries.add(&self.cx, shard, &source, *outputs);
+                self.deliveries.add(&mut self.cx, shard, &source, *outputs);
             }
             Effect::Withdraw { sequence, due_at, to } => {
                 self.deliveries.cancel(&mut self.cx, shard, sequence, due_at, to);
@@ -222,7 +229,13 @@ impl Executor {
     // === activation and eviction ===
 
     /// Returns the actor's activation, creating it if necessary.
-    pub(super) fn activate(&mut self, shard: TypeShard, key: &str, key_hash: u64) -> Slot {
+    pub(super) fn activate(
+        &mut self,
+        shard: TypeShard,
+        key: &str,
+        key_hash: u64,
+        priority: Priority,
+    ) -> Slot {
         if let Some(slot) = self.table.find(shard.0, key, key_hash) {
             return slot;
         }
@@ -233,7 +246,7 @@ impl Executor {
         actor_type.runtime.activated();
         self.cx.metrics.activated();
         if loading {
-            self.load(slot);
+            self.load(slot, priority);
         }
         slot
     }
@@ -244,9 +257,9 @@ impl Executor {
     }
 
     /// Requests the actor's row from the store.
-    pub(super) fn load(&mut self, slot: Slot) {
+    pub(super) fn load(&mut self, slot: Slot, priority: Priority) {
         if let Some(id) = self.actor_id(slot) {
-            self.cx.out.read(ReadJob::Load { slot, id });
+            self.cx.out.read(ReadJob::Load { slot, id, priority });
         }
     }
 
@@ -262,7 +275,8 @@ impl Executor {
                     Kind::Pooled => number.to_string(),
                     Kind::Named | Kind::Unnamed => name.to_string(),
                 };
-                let slot = self.activate((type_id, number), &key, key_hash(&key));
+                let slot =
+                    self.activate((type_id, number), &key, key_hash(&key), Priority::Interactive);
                 self.step(slot, |_, _, _| ());
             }
         }

@@ -118,6 +118,11 @@ impl SendBuffer {
         self.writes.is_full(self.unsent_writes.len())
     }
 
+    /// Returns the duration of the faster recent commits.
+    pub(super) fn commit_micros(&self) -> u64 {
+        self.writes.commit_micros()
+    }
+
     /// Returns true while commits are failing.
     pub(super) fn store_is_down(&self) -> bool {
         self.writes.is_down()

@@ -13,6 +13,7 @@ use crate::{
     activation::machine::Activation,
     call::Call,
     catalog::{TypeRuntime, TypeShard},
+    priority::Priority,
     workers::{RoutedCall, Slot},
 };
 
@@ -31,8 +32,10 @@ pub(super) struct Entry {
     pub touched: bool,
     /// True while the slot is in the worker's list of busy slots.
     pub listed: bool,
-    /// True while the slot waits for a session's credit.
-    pub queued: bool,
+    /// For each [`Priority`], true while the slot is in that dispatch queue.
+    pub queued: [bool; 2],
+    /// The number of calls in the mailbox up to the last interactive one. They all inherit its priority.
+    pub urgent_calls: u32,
     /// The activation's state machine.
     pub activation: Activation,
 }
@@ -40,6 +43,11 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn shard_key(&self) -> TypeShard {
         (self.type_id, self.shard)
+    }
+
+    /// Returns the priority of the actor's next run.
+    pub(super) fn priority(&self) -> Priority {
+        if self.urgent_calls > 0 { Priority::Interactive } else { self.activation.next_priority() }
     }
 
     /// Addresses a call to this actor.
@@ -100,7 +108,8 @@ impl Table {
             generation: self.generations,
             touched: false,
             listed: false,
-            queued: false,
+            queued: [false; 2],
+            urgent_calls: 0,
             activation,
         }));
         let at = u32::try_from(at).expect("fewer than 2^32 activations fit into memory");

@@ -6,6 +6,7 @@ mod backlog;
 mod deliveries;
 mod draining;
 mod epochs;
+mod fairness;
 mod lease;
 mod moves;
 mod streams;
@@ -185,8 +186,7 @@ impl Harness {
         let (sender, inbox) = mpsc::channel(64);
         let workers = Workers::new(vec![sender]);
         let (writer, writes) = Writer::new(Arc::clone(&store), ME, 64, fatal.clone());
-        let (reads, read_jobs) = mpsc::channel(64);
-        let (maintenance, maintenance_jobs) = mpsc::channel(64);
+        let (reads, read_jobs) = ReadQueue::new();
         let reader = |jobs| {
             let (store, budget) = (Arc::clone(&store), budget.clone());
             Reader::new(store, workers.clone(), jobs, budget, fatal.clone(), Arc::default())
@@ -194,11 +194,8 @@ impl Harness {
         let spawn = |task: futures::future::BoxFuture<'static, ()>| {
             tokio_util::task::AbortOnDropHandle::new(tokio::spawn(task))
         };
-        let tasks = vec![
-            spawn(Box::pin(writer(workers.clone()).run())),
-            spawn(Box::pin(reader(read_jobs).run())),
-            spawn(Box::pin(reader(maintenance_jobs).run())),
-        ];
+        let mut tasks = vec![spawn(Box::pin(writer(workers.clone()).run()))];
+        tasks.extend(read_jobs.into_iter().map(|jobs| spawn(Box::pin(reader(jobs).run()))));
         let script = Arc::new(FakeDirectory {
             views: watch::channel(Arc::default()).0,
             released: Mutex::default(),
@@ -212,7 +209,8 @@ impl Harness {
             inbox,
             workers,
             writes,
-            reads: ReadQueue::new(reads, maintenance),
+            reads,
+            arrivals: Arc::default(),
             forwards,
             lease: lease.clone(),
             directory: Arc::clone(&script) as _,

@@ -3,7 +3,7 @@
 use callboard_types::{ErrorKind, Revision, SessionId, Tick, limits};
 
 use super::{Activation, Env, Phase, QueuedCall, Work};
-use crate::call::Call;
+use crate::{call::Call, priority::Priority};
 
 /// An actor's current activity, or the reason why its next call is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,6 +70,26 @@ impl Activation {
         busy.map_or(0, |busy| {
             busy.mailbox.len() + busy.run.len() + busy.settled.len() + busy.waits.len()
         })
+    }
+
+    /// Returns the number of calls that have not been sent to a host.
+    #[must_use]
+    pub fn mailbox_len(&self) -> usize {
+        self.busy.as_ref().map_or(0, |busy| busy.mailbox.len())
+    }
+
+    /// Returns the number of turns at a host, and the number at the output gate.
+    #[must_use]
+    pub fn turns_in_progress(&self) -> (usize, usize) {
+        self.busy.as_ref().map_or((0, 0), |busy| (busy.run.len(), busy.settled.len()))
+    }
+
+    /// Returns the priority of the first call in the mailbox. Interval timers cannot form a backlog, and are not delayed.
+    #[must_use]
+    pub fn next_priority(&self) -> Priority {
+        let next = self.busy.as_ref().and_then(|busy| busy.mailbox.front());
+        next.filter(|item| item.timer.is_none() && matches!(item.work, Work::Turn { .. }))
+            .map_or(Priority::Interactive, |item| item.call.priority())
     }
 
     /// Returns true if calls are waiting and all of them can still be rejected, because none was durably accepted.

@@ -37,6 +37,7 @@ impl Committer {
         let results = self.commit_until_known(group.partitions, &group.batch).await;
         let micros = Tick::now().micros_since(started);
         metrics::commit(micros, group.batch.actors.len());
+        self.shared.record_duration(micros);
         (group, results)
     }
 

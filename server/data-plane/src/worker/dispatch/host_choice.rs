@@ -5,6 +5,7 @@ use std::sync::Arc;
 use callboard_types::{SessionId, TypeDefinition, rollout::Assignment};
 
 use crate::{
+    priority::Priority,
     session::SessionLink,
     worker::actor_type::{HostOffer, TypeState},
 };
@@ -22,6 +23,7 @@ pub(super) struct RunRequirements<'a> {
     pub(super) avoided: SessionId,
     /// The number of turns in the run.
     pub(super) turns: u32,
+    pub(super) priority: Priority,
 }
 
 /// The credits reserved on the chosen session.
@@ -79,7 +81,7 @@ pub(super) fn reserve(
     }
     let rollout = &actor_type.runtime.evolution.rollout;
     if rollout.is_empty() {
-        return reserve_first(&offers, wanted.turns);
+        return reserve_first(&offers, wanted);
     }
     let assignment = rollout.assignment(wanted.key);
     let fits = |offer: &HostOffer| {
@@ -92,14 +94,12 @@ pub(super) fn reserve(
         let lacks = |offer: &HostOffer| {
             fits(offer) && !offer.definition.actions.contains_key(wanted.action)
         };
-        return reserve_first(
-            &others,
-            if actor_type.offers.iter().any(lacks) { 1 } else { wanted.turns },
-        );
+        let turns = if actor_type.offers.iter().any(lacks) { 1 } else { wanted.turns };
+        return reserve_first(&others, RunRequirements { turns, ..wanted });
     }
-    reserve_first(&fitting, wanted.turns).or_else(|full| {
+    reserve_first(&fitting, wanted).or_else(|full| {
         if !matches!(assignment, Assignment::Pinned(_)) && is_overdue() {
-            return reserve_first(&others, wanted.turns);
+            return reserve_first(&others, wanted);
         }
         let has_credit =
             |it: &&HostOffer| takes_turns(it) && it.link.in_flight() < it.link.credits();
@@ -112,9 +112,12 @@ fn takes_turns(HostOffer { link, .. }: &HostOffer) -> bool {
 }
 
 /// Reserves credits on the first session that has any.
-fn reserve_first(offers: &[&HostOffer], turns: u32) -> Result<Reservation, ReserveError> {
+fn reserve_first(
+    offers: &[&HostOffer],
+    wanted: RunRequirements<'_>,
+) -> Result<Reservation, ReserveError> {
     let found = offers.iter().find_map(|offer| {
-        let credits = offer.link.reserve(turns);
+        let credits = offer.link.reserve(wanted.turns, wanted.priority);
         let only = offer.differs.then(|| Arc::clone(&offer.definition));
         (credits > 0).then(|| Reservation { link: Arc::clone(&offer.link), credits, only })
     });
