@@ -6,6 +6,7 @@
 
 use callboard_types::{Millis, limits};
 use serde::{Deserialize, Serialize};
+use thin_vec::ThinVec;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The maximum number of delivery markers per actor. Further deliveries are rejected with `MailboxFull`.
@@ -29,7 +30,7 @@ pub struct DeliveryMarker {
 
 /// The delivery markers of one actor.
 #[derive(Debug, Default)]
-pub struct DeliveryMarkers(Vec<DeliveryMarker>);
+pub struct DeliveryMarkers(ThinVec<DeliveryMarker>);
 
 impl DeliveryMarkers {
     /// Decodes the markers that follow the outcomes in a row, and returns them with the rest of the row.
@@ -40,13 +41,14 @@ impl DeliveryMarkers {
         if row.is_empty() {
             return Ok((Self::default(), row));
         }
-        let (marks, rest) = postcard::take_from_bytes(row).map_err(|error| error.to_string())?;
-        Ok((Self(marks), rest))
+        let (marks, rest): (Vec<DeliveryMarker>, _) =
+            postcard::take_from_bytes(row).map_err(|error| error.to_string())?;
+        Ok((Self(marks.into()), rest))
     }
 
     /// Appends the markers to a row.
     pub fn append_to(&self, row: &mut Vec<u8>) {
-        row.extend(postcard::to_stdvec(&self.0).expect("plain data always encodes"));
+        row.extend(postcard::to_stdvec(self.0.as_slice()).expect("plain data always encodes"));
     }
 
     /// Returns true if there are no markers.

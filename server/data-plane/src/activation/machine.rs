@@ -34,6 +34,7 @@ mod timers;
 mod turns;
 
 use callboard_types::{CallError, Durability, SessionId, Tick};
+use thin_vec::ThinVec;
 
 use super::{order::CompletedCalls, outcome::Outcomes, outcome_cache::OutcomeCache};
 
@@ -80,7 +81,7 @@ pub struct Activation {
     /// The number of the last turn that was submitted to the commit writer.
     submitted_count: u64,
     /// The inbox rows of calls that turned out to be duplicates. The next commit deletes them.
-    stale_rows: Vec<u64>,
+    stale_rows: ThinVec<u64>,
     /// The delivery outcomes that are cached in memory because no commit stores them.
     outcome_cache: Option<Box<OutcomeCache>>,
     /// Recently completed calls, which later calls may name as their predecessor.
@@ -113,7 +114,7 @@ impl Activation {
             armed: Tick::NEVER,
             settled_count: 0,
             submitted_count: 0,
-            stale_rows: Vec::new(),
+            stale_rows: ThinVec::new(),
             outcome_cache: None,
             completed: CompletedCalls::default(),
             blocking_error: None,

@@ -6,6 +6,7 @@
 //! The activation remembers the id hash and the creation time of each outcome that it has spilled. This lets it
 //! recognise most new calls without reading the store.
 
+mod inline;
 mod stored;
 
 use std::collections::VecDeque;
@@ -13,6 +14,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use callboard_statestore::SpillPack;
 use callboard_types::{Millis, Tick, limits};
+use thin_vec::ThinVec;
 
 use super::{
     chosen_ids::{ChosenIds, OutcomeLocation},
@@ -21,16 +23,17 @@ use super::{
 };
 use crate::call::id_timestamp;
 
+use inline::InlineOutcomes;
 pub use stored::{StoreLookup, StoredOutcome, StoredResult, decode, fingerprint, id_hash};
-use stored::{decode_front, encode, encode_front};
+use stored::{encode, encode_front};
 
 /// The result of looking up a request id in memory.
 #[derive(Debug, PartialEq)]
-pub enum OutcomeLookup<'a> {
+pub enum OutcomeLookup {
     /// The id has no outcome.
     New,
     /// The outcome is in memory.
-    InMemory(&'a StoredOutcome),
+    InMemory(StoredOutcome),
     /// The id may have a spilled outcome. Search the store for calls created at this time, or for all calls if the time
     /// is 0.
     AskStore(Millis),
@@ -58,9 +61,7 @@ enum RowStatus {
 /// The outcomes of one activation.
 #[derive(Debug, Default)]
 pub struct Outcomes {
-    /// The outcomes stored in the row, newest last.
-    inline: VecDeque<StoredOutcome>,
-    inline_bytes: usize,
+    inline: InlineOutcomes,
     /// The hash and creation time of each outcome that this activation has spilled, oldest first.
     older: VecDeque<(u64, Millis)>,
     /// The spilled outcomes whose request ids do not contain their creation time.
@@ -70,10 +71,10 @@ pub struct Outcomes {
     /// The latest creation time among spilled outcomes. It is stored in the row.
     spilled_until: Millis,
     /// Outcomes that the next commit spills.
-    to_spill: Vec<StoredOutcome>,
+    to_spill: ThinVec<StoredOutcome>,
     /// Outcomes spilled by commits that are not durable yet, by commit number. The store does not have them yet, so
     /// lookups must find them here.
-    spilling: VecDeque<(u64, Vec<StoredOutcome>)>,
+    spilling: ThinVec<(u64, ThinVec<StoredOutcome>)>,
     /// The markers of deliveries that have run.
     marks: DeliveryMarkers,
     /// When the newest marker was added.
@@ -92,13 +93,10 @@ impl Outcomes {
     /// # Errors
     /// Returns the decoder's error message if the row is malformed.
     pub fn load(row: &[u8], spilled_until: Millis) -> Result<Self, String> {
-        let (inline, marks) = decode_front(row)?;
+        let (inline, marks) = InlineOutcomes::load(row)?;
         let (marks, timers) = DeliveryMarkers::load(marks)?;
-        let inline: VecDeque<_> = inline.into();
-        let inline_bytes = inline.iter().map(StoredOutcome::size).sum();
         Ok(Self {
             inline,
-            inline_bytes,
             spilled_until,
             forgotten_until: spilled_until,
             chosen: ChosenIds::new(spilled_until.0 > 0),
@@ -110,7 +108,7 @@ impl Outcomes {
 
     /// Looks up a request id that is known not to have been used before `created_at`.
     #[must_use]
-    pub fn find(&self, request_id: &str, created_at: Millis) -> OutcomeLookup<'_> {
+    pub fn find(&self, request_id: &str, created_at: Millis) -> OutcomeLookup {
         if let Some(known) = self.find_in_memory(request_id) {
             return known;
         }
@@ -134,7 +132,7 @@ impl Outcomes {
 
     /// Looks up a caller-chosen request id, which may have been used at any time.
     #[must_use]
-    pub fn find_chosen(&self, request_id: &str) -> OutcomeLookup<'_> {
+    pub fn find_chosen(&self, request_id: &str) -> OutcomeLookup {
         if let Some(known) = self.find_in_memory(request_id) {
             return known;
         }
@@ -148,10 +146,16 @@ impl Outcomes {
         }
     }
 
-    fn find_in_memory(&self, request_id: &str) -> Option<OutcomeLookup<'_>> {
+    fn find_in_memory(&self, request_id: &str) -> Option<OutcomeLookup> {
         let to_spill = self.spilling.iter().flat_map(|(_, outcomes)| outcomes);
-        let mut here = self.inline.iter().chain(&self.to_spill).chain(to_spill);
-        let found = here.find(|known| known.request_id == request_id).map(OutcomeLookup::InMemory);
+        let spilled = || {
+            self.to_spill
+                .iter()
+                .chain(to_spill)
+                .find(|known| known.request_id == request_id)
+                .cloned()
+        };
+        let found = self.inline.find(request_id).or_else(spilled).map(OutcomeLookup::InMemory);
         found.or_else(|| self.marks.find(request_id).map(OutcomeLookup::Marked))
     }
 
@@ -169,18 +173,14 @@ impl Outcomes {
             return;
         }
         let full = self.inline.len() >= limits::INLINE_OUTCOMES_MAX
-            || self.inline_bytes + size > limits::INLINE_OUTCOME_BYTES_MAX;
+            || self.inline.size() + size > limits::INLINE_OUTCOME_BYTES_MAX;
         if full {
             self.to_spill.reserve(self.inline.len());
-            for old in std::mem::take(&mut self.inline) {
+            for old in std::mem::take(&mut self.inline).to_vec() {
                 self.spill(old);
             }
-            self.inline_bytes = 0;
         }
-        self.inline_bytes += size;
-        // Reserve only one entry, because any spare capacity is freed again as soon as the actor is idle.
-        self.inline.reserve_exact(1);
-        self.inline.push_back(outcome);
+        self.inline.push(&outcome);
     }
 
     /// Restarts the retention of an old outcome that a retry has requested. Some calls, such as saga steps, are retried
@@ -189,8 +189,10 @@ impl Outcomes {
         if found.created_at.plus(RENEW_AFTER_MS) > wall {
             return;
         }
-        if let Some(inline) = self.inline.iter_mut().find(|o| o.request_id == found.request_id) {
-            inline.created_at = wall;
+        let mut inline = self.inline.to_vec();
+        if let Some(outcome) = inline.iter_mut().find(|o| o.request_id == found.request_id) {
+            outcome.created_at = wall;
+            self.inline = InlineOutcomes::of(&inline);
             return;
         }
         self.record(StoredOutcome { created_at: wall, ..found.clone() });
@@ -260,13 +262,12 @@ impl Outcomes {
     /// Removes all outcomes from the row, and returns true if there were any. Outcomes of calls created at or after
     /// `floor` may still be requested, so they are spilled and expire with their pack.
     pub fn clear_row(&mut self, floor: Millis) -> bool {
-        let any = !self.inline.is_empty();
-        for outcome in std::mem::take(&mut self.inline) {
+        let any = self.inline.len() > 0;
+        for outcome in std::mem::take(&mut self.inline).to_vec() {
             if outcome.created_at >= floor {
                 self.spill(outcome);
             }
         }
-        self.inline_bytes = 0;
         any
     }
 
@@ -301,7 +302,6 @@ impl Outcomes {
 
     /// Releases memory that an idle actor does not need.
     pub fn shrink(&mut self) {
-        self.inline.shrink_to_fit();
         self.to_spill.shrink_to_fit();
         self.spilling.shrink_to_fit();
         self.chosen.shrink();
@@ -312,9 +312,12 @@ impl Outcomes {
     #[must_use]
     pub fn encode_row(&self) -> Bytes {
         if self.marks.is_empty() && self.timers.is_empty() {
-            return encode(self.inline.iter());
+            return Bytes::copy_from_slice(self.inline.as_bytes());
         }
-        let mut row = encode_front(self.inline.iter());
+        let mut row = match self.inline.as_bytes() {
+            [] => encode_front([].iter()),
+            encoded => encoded.to_vec(),
+        };
         self.marks.append_to(&mut row);
         self.timers.append_to(&mut row);
         row.into()
@@ -329,9 +332,7 @@ impl Outcomes {
     /// Records that all commits up to this number are durable.
     pub fn on_committed(&mut self, number: u64) {
         self.is_saving = false;
-        while self.spilling.front().is_some_and(|(commit, _)| *commit <= number) {
-            self.spilling.pop_front();
-        }
+        self.spilling.retain(|(commit, _)| *commit > number);
     }
 
     /// Takes the outcomes to spill with the commit that has this number.
@@ -346,7 +347,7 @@ impl Outcomes {
             until: times().max().unwrap_or_default(),
             data: encode(to_spill.iter()),
         };
-        self.spilling.push_back((number, to_spill));
+        self.spilling.push((number, to_spill));
         vec![pack]
     }
 }

@@ -40,6 +40,9 @@ pub(super) struct Entry {
     pub activation: Activation,
 }
 
+// The allocator's next size class would add 128 bytes to every idle actor.
+const _: () = assert!(size_of::<Entry>() <= 512);
+
 impl Entry {
     pub(super) fn shard_key(&self) -> TypeShard {
         (self.type_id, self.shard)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use callboard_statestore::{ActorRecord, HistoryCutoff, HistoryInsert, StateBlob};
 use callboard_types::{Durability, Millis, Revision};
+use thin_vec::ThinVec;
 
 use super::Env;
 
@@ -17,7 +18,7 @@ pub(super) struct ActorState {
     /// The revision at which the actor was last deleted, or zero if it never was.
     deleted_at: Revision,
     /// The entries that the next commit adds to the state history.
-    new_history: Vec<HistoryInsert>,
+    new_history: ThinVec<HistoryInsert>,
     /// The next commit deletes the history entries below this revision. Zero if there are none to delete.
     prune_below: Revision,
 }
@@ -128,6 +129,6 @@ impl ActorState {
                 cutoff.before = env.advanced_wall().plus(-age);
             }
         }
-        (std::mem::take(&mut self.new_history), (cutoff != nothing).then_some(cutoff))
+        (std::mem::take(&mut self.new_history).into(), (cutoff != nothing).then_some(cutoff))
     }
 }

@@ -271,7 +271,6 @@ impl Activation {
                 None
             }
             OutcomeLookup::InMemory(found) => {
-                let found = found.clone();
                 reply_from_outcome(&found, fingerprint, call, fx);
                 self.outcomes.renew(&found, env.wall);
                 None
@@ -305,7 +304,6 @@ impl Activation {
                         fx.push(Effect::LookUp { request_id, created_at });
                     }
                     OutcomeLookup::InMemory(found) => {
-                        let found = found.clone();
                         self.reply_to_duplicate(item, &found, fx);
                         self.outcomes.renew(&found, env.wall);
                         continue;
@@ -428,7 +426,7 @@ fn work_of(definition: &TypeDefinition, call: &Call) -> Option<Work> {
 /// The fast lookup uses the call's creation time. A caller may send a different time with a retry, so the time is used
 /// in only two cases. Either the request id contains it, or the call comes from an outbox, where a node sets it.
 /// Delayed calls are excluded from the second case, because a caller may have used the same id for an immediate call.
-fn find_outcome<'a>(outcomes: &'a Outcomes, call: &Call) -> OutcomeLookup<'a> {
+fn find_outcome(outcomes: &Outcomes, call: &Call) -> OutcomeLookup {
     let by_time = id_timestamp(&call.request_id) == call.created_at
         || call.delivery && !call.metadata.contains_key(DELAYED_CALL_ID_ENTRY);
     if by_time {

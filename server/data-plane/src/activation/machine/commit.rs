@@ -80,7 +80,7 @@ impl Activation {
         let mut inbox_done: Vec<u64> = fresh().filter_map(|s| s.item.sequence).collect();
         let id = id();
         let dead_letter = fresh().filter_map(|settled| settled.dead_letter(&id)).collect();
-        inbox_done.append(&mut self.stale_rows);
+        inbox_done.extend(std::mem::take(&mut self.stale_rows));
         let previous = self.state.submit();
         let outbox = self.outbox_rows(next_row);
         self.submitted_count = up_to;

@@ -134,7 +134,6 @@ impl Activation {
             .filter(|id_time| id_time.plus(limits::OUTCOME_WINDOW_MS / 4) > env.wall);
         match self.outcomes.find(id, id_time.unwrap_or_default()) {
             OutcomeLookup::InMemory(found) => {
-                let found = found.clone();
                 self.outcomes.renew(&found, env.wall);
                 send_outcome(call.reply_to, call.deadline, found.to_outcome(), fx);
             }

@@ -194,6 +194,24 @@ pub(super) fn encode_front<'a>(
     postcard::to_io(&all, buffer).expect("plain data always encodes")
 }
 
+/// Adds an outcome to the result of [`encode`]. That is the number of entries, followed by the entries.
+pub(super) fn encode_appended(encoded: &[u8], outcome: &StoredOutcome) -> Vec<u8> {
+    let (count, entries) = match encoded {
+        [] => (0, encoded),
+        _ => postcard::take_from_bytes::<usize>(encoded)
+            .expect("the outcomes start with their number"),
+    };
+    let extras = outcome.extras_as_outcome();
+    let count = count + 1 + usize::from(extras.is_some());
+    let buffer = Vec::with_capacity(encoded.len() + outcome.size() + 16);
+    let mut buffer = postcard::to_io(&count, buffer).expect("plain data always encodes");
+    buffer.extend_from_slice(entries);
+    for entry in std::iter::once(outcome).chain(&extras) {
+        buffer = postcard::to_io(entry, buffer).expect("plain data always encodes");
+    }
+    buffer
+}
+
 /// The result of searching the store for a request id.
 #[derive(Clone, Debug, Default)]
 pub struct StoreLookup {

@@ -42,7 +42,8 @@ fn an_outcome_that_is_asked_for_again_and_again_is_never_forgotten() {
         others.for_each(|other| outcomes.record(other));
         let packs = outcomes.take_spill(round);
         let spilled: Vec<_> = packs.iter().flat_map(|p| decode(&p.data).expect("ours")).collect();
-        let here = outcomes.inline.iter().chain(&spilled).find(|o| o.request_id == "request-1");
+        let inline = outcomes.inline.to_vec();
+        let here = inline.iter().chain(&spilled).find(|o| o.request_id == "request-1");
         let found = here.expect("it was spilled with the others").clone();
         assert!(found.created_at.plus(limits::OUTCOME_WINDOW_MS) > now, "its table is still there");
         outcomes.renew(&found, now);
