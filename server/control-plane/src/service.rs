@@ -333,6 +333,9 @@ impl ControlPlane {
             self.bootstrap_cluster(options, &startup).await?;
             startup.begin(round).await?;
             renewals.renew_until_valid().await?;
+            // Raft's tick only drives heartbeats and elections. A standalone node needs neither, and the tick would be most
+            // of its idle CPU time.
+            raft.runtime_config().tick(!options.peer_address.is_empty());
             self.tasks.spawn("lease", OnError::Log, OnShutdown::Abort, renewals.run());
             return Ok(());
         }

@@ -42,6 +42,7 @@ mod send_buffer;
 mod shards;
 mod statistics;
 mod table;
+mod ticks;
 mod turn_calls;
 mod unhosted;
 
@@ -52,7 +53,7 @@ use std::{
 
 use async_recursion::async_recursion as boxed;
 use callboard_statestore::CommitResult;
-use callboard_types::{Lease, NodeId, Tick, shard::key_hash};
+use callboard_types::{Lease, NodeId, Tick, limits, shard::key_hash};
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use errors::{lease_lost, shutting_down};
@@ -83,11 +84,10 @@ use round::Round;
 use send_buffer::SendBuffer;
 use shards::Shards;
 use statistics::query::Query;
+use ticks::{TICK_MS, Ticks};
 
 /// The most messages that one round takes.
 const ROUND_MESSAGES_MAX: usize = 256;
-/// The interval of periodic maintenance, in milliseconds.
-const TICK_MS: u64 = 100;
 /// The timer resolution in microseconds. Wake-up times are rounded up to it, so that timers close to each other share a
 /// round.
 const TIMER_GRAIN_US: u64 = 2_000;
@@ -132,7 +132,7 @@ pub struct Worker {
     dispatcher: Dispatcher,
     broadcasts: Broadcasts,
     memory: MemoryMonitor,
-    next_tick: Tick,
+    ticks: Ticks,
     /// Notified when a drain has finished.
     drained: Option<oneshot::Sender<()>>,
     /// The test clock's request for a report at the end of this round.
@@ -163,7 +163,7 @@ impl Worker {
             dispatcher: Dispatcher::new(parts.arrivals),
             broadcasts: Broadcasts::new(),
             memory: MemoryMonitor::default(),
-            next_tick: now,
+            ticks: Ticks::new(now),
             drained: None,
             activity_query: None,
         }
@@ -187,6 +187,9 @@ impl Worker {
                 () = sleep => {}
             }
             self.begin_round(Tick::now());
+            if !messages.is_empty() || !results.is_empty() {
+                self.ticks.on_activity();
+            }
             messages.drain(..).for_each(|message| self.on_message(message));
             self.on_delivery_results(&mut results);
             self.end_round();
@@ -198,7 +201,11 @@ impl Worker {
         let timer = Tick(timer.0.div_ceil(TIMER_GRAIN_US).saturating_mul(TIMER_GRAIN_US));
         let deliveries = self.executor.deliveries.next_wake(&self.executor.cx);
         let polls = self.ownership.next_wake().min(self.broadcasts.next_wake(&self.executor.cx));
-        timer.min(self.next_tick).min(polls).min(deliveries).min(self.dispatcher.next_wake())
+        timer
+            .min(self.ticks.next_wake())
+            .min(polls)
+            .min(deliveries)
+            .min(self.dispatcher.next_wake())
     }
 
     fn begin_round(&mut self, now: Tick) {
@@ -382,15 +389,26 @@ impl Worker {
         {
             let _ = drained.send(());
         }
+        if calls_held > 0 || self.has_periodic_work() {
+            self.ticks.on_activity();
+        }
+    }
+
+    fn has_periodic_work(&self) -> bool {
+        let Executor { cx, backlog, .. } = &self.executor;
+        cx.round.is_paused()
+            || !cx.out.is_idle()
+            || cx.budget.is_at(limits::MEMORY_IDLE_EVICT_PERCENT)
+            || backlog.len() > 0
+            || !self.dispatcher.is_empty()
+            || self.ownership.is_claiming()
     }
 
     /// Ends a round: runs the due timers, commits and dispatches the turns of every activation that changed, and sends
     /// the buffered output.
     fn end_round(&mut self) {
         self.executor.run_timers();
-        let now = self.executor.cx.round.now;
-        if now >= self.next_tick {
-            self.next_tick = now.plus_millis(TICK_MS);
+        if self.ticks.start(self.executor.cx.round.now) {
             self.on_tick();
         }
         let Self { executor, admission, dispatcher, .. } = self;
@@ -413,6 +431,7 @@ impl Worker {
             if !had_work && !dispatcher.dispatch_background(executor) {
                 break;
             }
+            self.ticks.on_activity();
         }
         self.ownership.advance(executor);
         executor.cx.withhold_unleased_replies();

@@ -52,15 +52,26 @@ pub(super) struct Ownership {
     low_water: LowWater,
     /// The type that was last claimed in the background.
     claim_cursor: u32,
+    /// The number of types that the background claims have not visited since the last catalog.
+    unvisited: u32,
 }
 
 impl Ownership {
     pub(super) fn new(directory: Arc<dyn Directory>, now: Tick) -> Self {
-        Self { moves: Moves::new(directory), low_water: LowWater::new(now), claim_cursor: 0 }
+        Self {
+            moves: Moves::new(directory),
+            low_water: LowWater::new(now),
+            claim_cursor: 0,
+            unvisited: 0,
+        }
     }
 
     pub(super) fn next_wake(&self) -> Tick {
         self.moves.next_wake()
+    }
+
+    pub(super) fn is_claiming(&self) -> bool {
+        self.unvisited > 0
     }
 
     /// Advances the planned moves. Called at the end of each round.
@@ -76,6 +87,7 @@ impl Ownership {
         for _ in 0..types.div_ceil(CLAIM_CYCLE_TICKS).min(CLAIM_TYPES_MAX) {
             self.claim_cursor = (self.claim_cursor + 1) % types;
             start_type(executor, self.claim_cursor);
+            self.unvisited = self.unvisited.saturating_sub(1);
         }
         self.moves.repeat_reports(&executor.cx);
         self.low_water.raise(&mut executor.cx);
@@ -84,6 +96,7 @@ impl Ownership {
     /// Applies the changes of a new catalog, and drops the types that it no longer lists.
     pub(super) fn on_catalog(&mut self, users: &mut ShardUsers<'_>, changes: Vec<ShardChange>) {
         self.apply(users, changes);
+        self.unvisited = users.executor.cx.shards.type_ids();
         // A removed type must not be claimed again. Its low-water marks would never rise, which would stop the deletion
         // of expired outcomes for all types.
         for (type_id, changes) in users.executor.cx.shards.removed_types() {
