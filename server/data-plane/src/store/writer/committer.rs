@@ -50,7 +50,7 @@ impl Committer {
     ) -> Option<Vec<Option<CommitResult>>> {
         let mut failures = Failures::none(&self.shared, partitions);
         loop {
-            match failures.watch(self.store.commit(batch.clone())).await {
+            match failures.watch(&*self.store, self.store.commit(batch.clone())).await {
                 Ok(results) => {
                     failures.finish();
                     return Some(results.into_iter().map(Some).collect());

@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use callboard_statestore::StateStore;
+
 use super::{Shared, causes::Causes, machine_batching::PartitionSet};
 use crate::metrics;
 
@@ -14,6 +16,8 @@ const RETRY_MS: (u64, u64) = (10, 500);
 pub(super) const FAILURES_UNTIL_DOWN: u32 = 3;
 /// How long a commit may go without a response before the store counts as down and new calls wait.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(5);
+/// How often the store is asked why a commit is still pending.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) const UNCONFIRMED: &str = "the database has not confirmed a commit";
 
@@ -45,14 +49,30 @@ impl<'a> Failures<'a> {
 
     /// Waits for a commit, and marks the store as down if that takes too long. Counting failures is not enough: if the
     /// database's response is lost, the commit stays pending while the store looks up its status.
-    pub(super) async fn watch<T>(&mut self, mut commit: impl Future<Output = T> + Unpin) -> T {
-        if let Ok(answer) = tokio::time::timeout(UNRESPONSIVE_AFTER, &mut commit).await {
-            return answer;
+    pub(super) async fn watch<T>(
+        &mut self,
+        store: &dyn StateStore,
+        mut commit: impl Future<Output = T> + Unpin,
+    ) -> T {
+        let (mut waited, mut reported) = (Duration::ZERO, None);
+        loop {
+            if let Ok(answer) = tokio::time::timeout(STALL_CHECK_INTERVAL, &mut commit).await {
+                return answer;
+            }
+            waited += STALL_CHECK_INTERVAL;
+            let stall = store.stall_cause().inspect(|_| metrics::commit_failed());
+            let Some(why) =
+                stall.or_else(|| (waited >= UNRESPONSIVE_AFTER).then(|| UNCONFIRMED.to_owned()))
+            else {
+                continue;
+            };
+            self.shared.set_down(self.partitions, true);
+            if reported.as_ref() != Some(&why) {
+                tracing::warn!(%why, "{UNCONFIRMED}; calls are waiting for it");
+                self.add_cause(&why);
+                reported = Some(why);
+            }
         }
-        tracing::warn!("{UNCONFIRMED}; calls are waiting for it");
-        self.add_cause(UNCONFIRMED);
-        self.shared.set_down(self.partitions, true);
-        commit.await
     }
 
     pub(super) fn finish(self) {
