@@ -17,6 +17,9 @@ use crate::priority::Priority;
 
 /// Background turns leave one in this many credits free, so that long jobs cannot keep interactive calls from a host.
 const CREDITS_PER_RESERVED: u32 = 16;
+/// After this many interactive runs, one background run goes first. Callers that use all of a host's credit thus cannot
+/// stop the background work.
+const OVERTAKES_MAX: u32 = 4;
 /// How long a session gets no turns after its host has declined a run, in milliseconds.
 const DECLINE_PAUSE_MS: u64 = 100;
 /// The pause grows by a millisecond for this many bytes of the run, which limits the traffic to a busy host.
@@ -57,6 +60,8 @@ pub struct SessionLink {
     in_flight: AtomicU32,
     /// The background turns in flight. It falls only when the workers have seen the results, so later than `in_flight`.
     background: AtomicU32,
+    /// The interactive runs that no background run has followed yet.
+    overtakes: AtomicU32,
     turns: AtomicU64,
     failed_turns: AtomicU64,
     /// The tick at which the latest pause ends, or 0 if there has been none.
@@ -83,6 +88,7 @@ impl SessionLink {
             credits: AtomicU32::new(credits),
             in_flight: AtomicU32::new(0),
             background: AtomicU32::new(0),
+            overtakes: AtomicU32::new(0),
             turns: AtomicU64::new(0),
             failed_turns: AtomicU64::new(0),
             paused_until: AtomicU64::new(0),
@@ -99,14 +105,7 @@ impl SessionLink {
         }
         let credits = self.credits.load(Ordering::Relaxed);
         // Turns that wait behind their own actor would use up a strict limit, while other actors could run.
-        let wanted = if self.info.strict_limit {
-            wanted.min(1)
-        } else if priority == Priority::Background {
-            let used = self.background.load(Ordering::Relaxed).min(self.in_flight());
-            wanted.min((credits - credits / CREDITS_PER_RESERVED).saturating_sub(used))
-        } else {
-            wanted
-        };
+        let wanted = wanted.min(if self.info.strict_limit { 1 } else { self.available(priority) });
         let mut got = 0;
         let taken = self.in_flight.fetch_update(Ordering::AcqRel, Ordering::Relaxed, |in_flight| {
             got = credits.saturating_sub(in_flight).min(wanted);
@@ -117,6 +116,37 @@ impl SessionLink {
             return 0;
         }
         got
+    }
+
+    /// Returns the number of free credits that turns of this priority may use.
+    #[must_use]
+    pub fn available(&self, priority: Priority) -> u32 {
+        let (credits, in_flight) = (self.credits(), self.in_flight());
+        let free = credits.saturating_sub(in_flight);
+        if priority == Priority::Interactive || self.info.strict_limit {
+            return free;
+        }
+        let used = self.background.load(Ordering::Relaxed).min(in_flight);
+        free.min((credits - credits / CREDITS_PER_RESERVED).saturating_sub(used))
+    }
+
+    /// Counts an interactive run that was sent while background calls were waiting.
+    pub fn add_overtake(&self) {
+        if self.overtakes.load(Ordering::Relaxed) < self.credits().max(OVERTAKES_MAX) {
+            self.overtakes.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns true if the next run should be a background run.
+    #[must_use]
+    pub fn owes_background_run(&self) -> bool {
+        self.overtakes.load(Ordering::Relaxed) >= OVERTAKES_MAX
+    }
+
+    /// Counts a background run against the overtakes. Returns false if the session owed none.
+    pub fn settle_overtakes(&self) -> bool {
+        let settle = |count: u32| count.checked_sub(OVERTAKES_MAX);
+        self.overtakes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, settle).is_ok()
     }
 
     /// Records that reserved credits are used by background turns.

@@ -42,6 +42,8 @@ const MEMORY_FULL_PAUSE_MS: u64 = 5;
 const INDEX_PAGE: usize = 5_000;
 /// The number of outbox rows per read.
 const OUTBOX_PAGE: usize = 500;
+/// The time after which the read of a page no longer holds back other pages. Its connection may have failed.
+const SLOW_PAGE: Duration = Duration::from_millis(50);
 /// The maximum number of inboxes that are read concurrently.
 const INBOXES_AT_A_TIME: usize = 16;
 
@@ -230,8 +232,12 @@ impl Reads {
 
     /// Reads the pages of backlogs one at a time. The pages of all shards at once would occupy every read connection, and
     /// then keep a worker busy for a long round.
-    async fn page<T>(&self, read: BoxFuture<'_, T>) -> T {
-        let _permit = self.page_permit.acquire().await;
+    async fn page<T>(&self, mut read: BoxFuture<'_, T>) -> T {
+        let permit = self.page_permit.acquire().await;
+        if let Ok(page) = tokio::time::timeout(SLOW_PAGE, &mut read).await {
+            return page;
+        }
+        drop(permit);
         read.await
     }
 

@@ -202,7 +202,7 @@ impl Writer {
         }
     }
 
-    /// Starts the transactions that are due. Returns when the next one will be due, if that is only a matter of time.
+    /// Starts the transactions that are due. Returns the linger deadline, if jobs are waiting for it.
     fn start_transactions(&mut self) -> Option<Tick> {
         let now = Tick::now();
         // The partitions whose jobs all wait for earlier commits of their actors.

@@ -324,7 +324,7 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
     let entry = executor.table.get(slot);
     let behind = entry.map_or(0, |it| executor.backlog.of_actor(it.shard_key(), &it.key));
     let stays = behind > 0 || executor.cx.budget.is_at(limits::MEMORY_STORES_PERCENT);
-    let before = entry.map_or(0, |it| it.activation.mailbox_len());
+    let before = entry.map_or(0, |it| it.activation.depth());
     let is_interactive = call.priority() == Priority::Interactive;
     // Internal calls and the calls of turns also occur while only a backlog is running.
     executor.cx.arrivals.interactive |=
@@ -340,7 +340,7 @@ fn enqueue(executor: &mut Executor, slot: Slot, mut call: Call) {
         )
     });
     if let Some(entry) = executor.table.get_mut(slot) {
-        let after = entry.activation.mailbox_len();
+        let after = entry.activation.depth();
         let urgent = if is_interactive && after > before {
             after
         } else {

@@ -13,15 +13,12 @@ use callboard_types::{SessionId, Tick, limits};
 use super::{commits, executor::Executor, shards::Shards, table::turn_id};
 use crate::{
     priority::{NodeArrivals, Priority},
+    session::SessionLink,
     workers::Slot,
 };
 use host_choice::{Reservation, ReserveError, RunRequirements};
 use pacing::Pacer;
 use queues::DispatchQueues;
-
-/// After this many interactive runs, one background run goes first. Callers that use all of a host's credit thus cannot
-/// stop the background work.
-const OVERTAKES_MAX: u32 = 4;
 
 /// Assigns turns to hosts.
 #[derive(Debug)]
@@ -29,8 +26,6 @@ pub(super) struct Dispatcher {
     interactive: DispatchQueues,
     background: DispatchQueues,
     pacer: Pacer,
-    /// The number of interactive runs since a background run last had its turn.
-    overtakes: u32,
     /// The number of turn ids generated so far, wrapping around.
     turn_count: u32,
 }
@@ -41,7 +36,6 @@ impl Dispatcher {
             interactive: DispatchQueues::default(),
             background: DispatchQueues::default(),
             pacer: Pacer::new(arrivals),
-            overtakes: 0,
             turn_count: 0,
         }
     }
@@ -132,15 +126,19 @@ impl Dispatcher {
         let taken = to_u32(taken.unwrap_or(0));
         link.release(credits - taken);
         if taken > 0 {
-            let entry = executor.table.get_mut(slot).expect("the activation has a run");
-            entry.urgent_calls = entry.urgent_calls.saturating_sub(taken);
+            let entry = executor.table.get(slot).expect("the activation has a run");
             frames::send_run(&mut executor.cx, &executor.stats, (slot, entry), &link);
             if priority == Priority::Background {
+                // If the session that owes a run is full, a run on another session of the type settles that debt.
+                let _ = link.settle_overtakes()
+                    || sessions(&executor.cx.shards, entry.type_id)
+                        .any(SessionLink::settle_overtakes);
                 self.pacer.started(&executor.table, slot, link, taken, executor.cx.round.now);
             } else {
                 self.pacer.forget(slot);
-                self.overtakes =
-                    if self.background.is_empty() { 0 } else { self.overtakes.saturating_add(1) };
+                if !self.background.is_empty() {
+                    link.add_overtake();
+                }
             }
         }
         true
@@ -187,33 +185,35 @@ impl Dispatcher {
     /// Dispatches the queued interactive calls, which go before the calls of this round.
     pub(super) fn dispatch_interactive(&mut self, executor: &mut Executor) {
         self.pacer.refresh(&mut executor.cx, &executor.table);
-        if self.background.has_due() {
-            while self.overtakes >= OVERTAKES_MAX
-                && self.dispatch_next(executor, Priority::Background)
-            {
-                self.overtakes -= OVERTAKES_MAX;
-            }
-            self.overtakes %= OVERTAKES_MAX;
-        }
-        while self.dispatch_next(executor, Priority::Interactive) {}
+        let is_owed = |shards: &Shards, type_id| {
+            sessions(shards, type_id).any(SessionLink::owes_background_run)
+        };
+        while self.dispatch_next(executor, Priority::Background, is_owed) {}
+        while self.dispatch_next(executor, Priority::Interactive, |_, _| true) {}
     }
 
     /// Dispatches queued background calls with the credit that is left. Returns true if it tried any.
     pub(super) fn dispatch_background(&mut self, executor: &mut Executor) -> bool {
         let mut any = false;
-        while self.dispatch_next(executor, Priority::Background) {
+        while self.dispatch_next(executor, Priority::Background, |_, _| true) {
             any = true;
         }
         any
     }
 
-    /// Tries to dispatch one queued activation. Returns false if there is none to try now.
-    fn dispatch_next(&mut self, executor: &mut Executor, priority: Priority) -> bool {
+    /// Tries to dispatch one queued activation of a matching type. Returns false if there is none to try now.
+    fn dispatch_next(
+        &mut self,
+        executor: &mut Executor,
+        priority: Priority,
+        matches: impl Fn(&Shards, u32) -> bool,
+    ) -> bool {
         let is_background = priority == Priority::Background;
         if is_background && !self.pacer.has_capacity() {
             return false;
         }
-        let Some((type_id, slot)) = self.queues(priority).pop() else { return false };
+        let next = self.queues(priority).pop(|type_id| matches(&executor.cx.shards, type_id));
+        let Some((type_id, slot)) = next else { return false };
         if let Some(entry) = executor.table.get_mut(slot) {
             entry.queued[priority as usize] = false;
         }
@@ -221,6 +221,11 @@ impl Dispatcher {
         self.queues(priority).tried(type_id, is_blocked);
         true
     }
+}
+
+/// Iterates over the sessions that offer a type.
+fn sessions(shards: &Shards, type_id: u32) -> impl Iterator<Item = &SessionLink> {
+    shards.actor_type(type_id).into_iter().flat_map(|it| &it.offers).map(|offer| &*offer.link)
 }
 
 /// Reads the `version` parameter of a state's content type. Returns 0 if there is none.

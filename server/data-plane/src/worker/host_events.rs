@@ -59,6 +59,7 @@ pub(super) fn on_result(
     let Some((slot, entry)) = slot.and_then(|slot| Some((slot, executor.table.get(slot)?))) else {
         return executor.cx.metrics.stale_result();
     };
+    let calls = entry.activation.depth() - usize::from(entry.activation.is_running_init());
     turn_calls::resolve_outputs(&executor.cx.shards, entry, &mut end);
     executor.stats.on_result(&executor.cx, entry, session, turn_id, &mut end);
     warn_of_large_state(executor, slot, &end);
@@ -68,7 +69,15 @@ pub(super) fn on_result(
     });
     executor.stats.after_result(executor.cx.round.now, slot, executor.table.get(slot));
     match handled {
-        Some((ResultStatus::Accepted, micros)) => executor.cx.metrics.host_answered(micros),
+        Some((ResultStatus::Accepted, micros)) => {
+            executor.cx.metrics.host_answered(micros);
+            if let Some(entry) = executor.table.get_mut(slot) {
+                // An `init` turn, or a turn that must run again, leaves the number of calls unchanged.
+                let ended = calls.saturating_sub(entry.activation.depth());
+                entry.urgent_calls =
+                    entry.urgent_calls.saturating_sub(u32::try_from(ended).unwrap_or(u32::MAX));
+            }
+        }
         Some((ResultStatus::Stale, _)) | None => executor.cx.metrics.stale_result(),
         Some((ResultStatus::OutOfOrder, _)) => {
             tracing::warn!(session = %session.id, "host sent turn results out of order; closing its session");

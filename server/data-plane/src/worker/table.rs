@@ -34,7 +34,7 @@ pub(super) struct Entry {
     pub listed: bool,
     /// For each [`Priority`], true while the slot is in that dispatch queue.
     pub queued: [bool; 2],
-    /// The number of calls in the mailbox up to the last interactive one. They all inherit its priority.
+    /// The number of running and waiting calls up to the last interactive one. They all inherit its priority.
     pub urgent_calls: u32,
     /// The activation's state machine.
     pub activation: Activation,

@@ -72,10 +72,11 @@ impl Activation {
         })
     }
 
-    /// Returns the number of calls that have not been sent to a host.
+    /// Returns true if a host is running the `init` action.
     #[must_use]
-    pub fn mailbox_len(&self) -> usize {
-        self.busy.as_ref().map_or(0, |busy| busy.mailbox.len())
+    pub fn is_running_init(&self) -> bool {
+        let head = self.busy.as_ref().and_then(|busy| busy.run.front());
+        head.is_some_and(|running| running.item.work == Work::Init)
     }
 
     /// Returns the number of turns at a host, and the number at the output gate.

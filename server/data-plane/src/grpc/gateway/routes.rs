@@ -9,7 +9,7 @@ use callboard_proto::gateway::v1::{
 };
 use callboard_types::{ClusterView, Kind, NodeState, TypeView, limits};
 
-/// The routes that one client has received, and those that it still needs.
+/// The sent and pending routes of one client.
 #[derive(Debug, Default)]
 pub(super) struct RouteFeed {
     wants_routes: bool,
@@ -30,7 +30,7 @@ struct FollowedType {
 }
 
 impl RouteFeed {
-    /// Records what a message asks for.
+    /// Records a request for routes or for the node's identity.
     pub(super) fn requested(&mut self, request: &InvokeStreamRequest) {
         self.wants_routes |= request.want_routes;
         self.wants_identity |= request.want_identity;

@@ -23,7 +23,7 @@ use crate::metrics;
 /// A finished transaction and its results. The results are `None` if the store has failed permanently.
 pub(super) type FinishedTransaction = (Group, Option<Vec<Option<CommitResult>>>);
 
-/// What the transactions of a writer share.
+/// The state shared by a writer's transactions.
 pub(super) struct Committer {
     pub(super) store: Arc<dyn StateStore>,
     pub(super) node: NodeId,

@@ -7,6 +7,8 @@
 //! - The load is so light that there is nothing to group, and waiting would only add latency.
 //! - Enough jobs are waiting to fill another transaction.
 //! - The database is slow or far away, so that jobs would wait for longer than [`LINGER_MS`].
+//!
+//! The cost is that a transaction which waits for a lock in the database holds up every partition that it covers.
 
 use callboard_types::Tick;
 

@@ -158,7 +158,7 @@ fn mismatch(stored: u64) -> Option<CommitResult> {
 }
 
 #[tokio::test]
-async fn blocked_partition_does_not_block_the_others() {
+async fn a_blocked_transaction_does_not_block_partitions_outside_it() {
     let mut bench = Bench::new(0).await;
     bench.send((10..40).map(|at| turns(at, (&format!("a{at}"), 0), (0, 1))));
     bench.attempts(1).await;

@@ -102,7 +102,7 @@ pub(super) fn reserve(
             return reserve_first(&others, wanted);
         }
         let has_credit =
-            |it: &&HostOffer| takes_turns(it) && it.link.in_flight() < it.link.credits();
+            |it: &&HostOffer| takes_turns(it) && it.link.available(wanted.priority) > 0;
         Err(if others.iter().any(has_credit) { ReserveError::VersionFull } else { full })
     })
 }

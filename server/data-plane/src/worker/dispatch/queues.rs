@@ -1,7 +1,7 @@
 //! The activations of one priority that are waiting to be dispatched.
 //!
-//! Each type has its own queue, because types may have different hosts. The types take turns, so that a type with many
-//! waiting actors cannot use all credit of a host that also serves others.
+//! Each type has its own queue, because types may have different hosts. The types are served round-robin, so that a
+//! type with many waiting actors cannot use all credit of a host that also serves others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,7 +22,7 @@ struct TypeQueue {
     slots: VecDeque<Slot>,
     /// The number of activations to try, from the front.
     due: usize,
-    /// The value of [`DispatchQueues::served`] when this type last had its turn.
+    /// The value of [`DispatchQueues::served`] when this type was last served.
     served: u64,
 }
 
@@ -41,7 +41,7 @@ impl DispatchQueues {
             .types
             .entry(type_id)
             .or_insert_with(|| TypeQueue { served: self.served, ..TypeQueue::default() });
-        queue.slots.push_back(slot);
+        queue.slots.insert(if is_due { queue.due } else { queue.slots.len() }, slot);
         if is_due {
             queue.due += 1;
             self.due.insert((queue.served, type_id));
@@ -59,15 +59,15 @@ impl DispatchQueues {
         });
     }
 
-    /// Takes a due activation of the type that has waited longest. Report the result with [`tried`](Self::tried).
-    pub(super) fn pop(&mut self) -> Option<(u32, Slot)> {
-        let (_, type_id) = self.due.pop_first()?;
+    /// Takes a due activation of the matching type that has waited longest. Always follow it with [`tried`](Self::tried).
+    pub(super) fn pop(&mut self, matches: impl Fn(u32) -> bool) -> Option<(u32, Slot)> {
+        let (_, type_id) = *self.due.iter().find(|(_, type_id)| matches(*type_id))?;
         let queue = self.types.get_mut(&type_id)?;
         queue.due -= 1;
         Some((type_id, queue.slots.pop_front()?))
     }
 
-    /// Ends a type's turn. A type that `is_blocked` keeps its place, and waits for the next [`retry`](Self::retry).
+    /// Records an attempt. A type that `is_blocked` keeps its place, and waits for the next [`retry`](Self::retry).
     pub(super) fn tried(&mut self, type_id: u32, is_blocked: bool) {
         let Some(queue) = self.types.get_mut(&type_id) else { return };
         self.due.remove(&(queue.served, type_id));
@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn types_take_turns_when_credit_returns_one_at_a_time() {
+    fn types_alternate_when_credit_returns_one_at_a_time() {
         let mut queues = DispatchQueues::default();
         for index in 0..100 {
             queues.push(u32::from(index >= 98), Slot { index, generation: 1 }, false);
@@ -96,7 +96,7 @@ mod tests {
         let mut served = Vec::new();
         for credits in 1..=5 {
             queues.retry(|_| true);
-            while let Some((type_id, slot)) = queues.pop() {
+            while let Some((type_id, slot)) = queues.pop(|_| true) {
                 let is_blocked = served.len() == credits;
                 if is_blocked {
                     queues.push(type_id, slot, false);

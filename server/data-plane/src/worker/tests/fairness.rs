@@ -43,6 +43,7 @@ impl Harness {
         self.offer();
         let next = |_| {
             let [turn] = &self.sent_turns()[..] else { panic!("expected one turn") };
+            self.advance(TICK_MS);
             self.answer(turn, "one");
             turn.request_id.clone()
         };
@@ -98,4 +99,17 @@ async fn new_one_way_calls_raise_the_pace() {
     (0..400).for_each(|at| drop(harness.call_actor(&at.to_string(), "job", true)));
     harness.offer();
     assert!(harness.sent_turns().len() > 100);
+}
+
+#[tokio::test]
+async fn an_interactive_call_keeps_its_priority_when_its_host_disconnects() {
+    let mut harness = Harness::with_backlog(100, 2);
+    let _waiter = harness.call_actor("job-70", "user", false);
+    for _ in 0..2 {
+        harness.offer();
+        let ids: Vec<_> = harness.sent_turns().into_iter().map(|turn| turn.request_id).collect();
+        assert_eq!(ids, ["job-70", "user"]);
+        harness.round(vec![Message::SessionClosed(harness.session.id)]);
+        harness.session.release(2);
+    }
 }
