@@ -71,6 +71,6 @@ mod tests {
         let ratios = Series::ratios(&[10.0, 30.0, 40.0], &[5.0, 30.0, 10.0], |rate| *rate);
         let row = ratios.row("rate", "x", Some(Target::AtLeast(2.5)));
         assert_eq!(row.measured, "2.00 x (1.00 to 4.00)");
-        assert_eq!(row.verdict, RowStatus::Missed);
+        assert_eq!(row.status, RowStatus::Missed);
     }
 }

@@ -38,7 +38,8 @@ pub(crate) struct Row {
     /// CPU time of the node in microseconds per call.
     pub(crate) node_us: Option<f64>,
     /// Whether the target is met.
-    pub(crate) verdict: RowStatus,
+    #[serde(rename = "verdict")]
+    pub(crate) status: RowStatus,
 }
 
 impl Row {
@@ -52,7 +53,7 @@ impl Row {
             p50_us: None,
             p99_us: None,
             node_us: None,
-            verdict: RowStatus::Info,
+            status: RowStatus::Info,
         }
     }
 
@@ -80,7 +81,7 @@ impl Row {
     /// Adds the target and whether it is met.
     pub(crate) fn with_target(mut self, asked: impl Into<String>, met: bool) -> Self {
         self.asked = asked.into();
-        self.verdict = if met { RowStatus::Met } else { RowStatus::Missed };
+        self.status = if met { RowStatus::Met } else { RowStatus::Missed };
         self
     }
 }
@@ -99,12 +100,12 @@ impl Table {
 
     /// Adds a row for a measurement that failed.
     pub(crate) fn fail(&mut self, name: &str, error: &Error) {
-        self.rows.push(Row { verdict: RowStatus::Failed, ..Row::figure(name, error.to_string()) });
+        self.rows.push(Row { status: RowStatus::Failed, ..Row::figure(name, error.to_string()) });
     }
 
     /// Returns true if any row could not be measured.
     pub(crate) fn has_failures(&self) -> bool {
-        self.rows.iter().any(|row| row.verdict == RowStatus::Failed)
+        self.rows.iter().any(|row| row.status == RowStatus::Failed)
     }
 
     /// Formats the table as text.
@@ -155,7 +156,7 @@ fn cells_of(row: &Row) -> [String; 8] {
         number(row.p50_us),
         number(row.p99_us),
         row.node_us.map(|us| format!("{us:.1}")).unwrap_or_default(),
-        match row.verdict {
+        match row.status {
             RowStatus::Met => "met",
             RowStatus::Missed => "MISSED",
             RowStatus::Info => "",

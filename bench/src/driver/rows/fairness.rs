@@ -28,7 +28,7 @@ use paced_caller::{Latencies, PacedCaller};
 /// The number of calls that warm up the node and activate the unrelated actors.
 const WARMUP_CALLS: u64 = 2_000;
 
-/// The pause between the warm-up and the quiet measurement.
+/// The pause before each measurement, so that it excludes the load that prepared it.
 const SETTLE: Duration = Duration::from_millis(500);
 
 /// The time limit for storing the backlog, and for its first turn.
@@ -70,8 +70,8 @@ pub(super) async fn measure(
             target.take(),
         );
         // The latency of an unanswered call is only a lower bound, so it cannot show that the target is met.
-        if p99.verdict == RowStatus::Met && samples.iter().any(|it| it.draining.unanswered > 0) {
-            p99.verdict = RowStatus::Missed;
+        if p99.status == RowStatus::Met && samples.iter().any(|it| it.draining.unanswered > 0) {
+            p99.status = RowStatus::Missed;
         }
         rows.extend([
             latency_row(format!("{name}, {}, quiet", variant.name), samples, |it| &it.quiet),
@@ -117,6 +117,7 @@ async fn round(
     let quiet = caller.stop().await?;
 
     let stored = store_backlog(bench, &node, backlog).await?;
+    sleep(SETTLE).await;
     let mut caller = PacedCaller::start(node.address()).await?;
     host.release();
     // Calls that finish before the drain begins are quiet, and would improve the result.
