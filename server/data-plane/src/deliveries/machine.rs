@@ -17,6 +17,7 @@ mod dead_letter_counts;
 mod depth;
 mod messages;
 mod outbox_scan;
+mod refills;
 mod target_queues;
 
 use std::{
@@ -34,6 +35,7 @@ use self::{
     confirms::ConfirmationBatches,
     dead_letter_counts::DeadLetterCounts,
     outbox_scan::Shard,
+    refills::Refills,
     target_queues::{QueueKey, Row, State, TargetQueue, TargetQueues},
 };
 pub use self::{
@@ -111,6 +113,7 @@ pub struct Deliveries {
     next_check: Tick,
     /// The earliest time at which stalled queues are shortened again.
     next_trim: Tick,
+    refills: Refills,
     paused: bool,
     closing: bool,
 }
@@ -134,6 +137,7 @@ impl Default for Deliveries {
             scans: 0,
             next_check: Tick::NEVER,
             next_trim: Tick::default(),
+            refills: Refills::default(),
             paused: false,
             closing: false,
         }
@@ -318,12 +322,12 @@ impl Deliveries {
     }
 
     fn send(&mut self, now: Tick, fx: &mut Vec<Effect>) {
-        let mut kept = VecDeque::new();
+        let mut kept = Vec::new();
         while self.flights.len() < limits::DELIVERIES_IN_FLIGHT_MAX
             && let Some(queue) = self.ready.pop_front()
         {
             if self.closing && self.queues.get(queue).key.stored {
-                kept.push_back(queue);
+                kept.push(queue);
                 continue;
             }
             self.tickets += 1;
@@ -333,8 +337,7 @@ impl Deliveries {
             self.flights.insert(ticket, Some(queue));
             fx.push(Effect::Send { ticket });
         }
-        kept.append(&mut self.ready);
-        self.ready = kept;
+        kept.into_iter().rev().for_each(|queue| self.ready.push_front(queue));
     }
 
     /// Returns the data for the attempt with this ticket.

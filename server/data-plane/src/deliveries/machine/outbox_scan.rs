@@ -3,13 +3,15 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use callboard_types::{ActorId, Epoch, Millis, Tick};
+use callboard_types::{ActorId, Epoch, Millis, Tick, limits};
 use hashbrown::{HashMap, HashSet};
 
 use super::{
     Deliveries, Effect, FailedDelivery, MEMORY_BYTES_MAX, Now, Page, QUEUE_ROWS_MAX,
     ROWS_BYTES_MAX, ROWS_HELD_MAX, Row, State, StoredRow, TargetQueue, due_tick,
-    target_queues::QueueKey, undecodable,
+    refills::{RECHECK_MS, REFILL_BELOW_PERCENT},
+    target_queues::QueueKey,
+    undecodable,
 };
 use crate::{
     catalog::TypeShard,
@@ -104,10 +106,15 @@ impl Shard {
 
     /// Returns when the shard needs its next scan.
     pub(super) fn next_scan_at(&self, now: Now) -> Tick {
-        if self.scan.is_some() {
-            return Tick::NEVER;
-        }
-        self.next_due.map_or(Tick::NEVER, |due| due_tick(now, due)).min(self.again_at)
+        self.next_row_at(now).min(self.refill_at())
+    }
+
+    fn next_row_at(&self, now: Now) -> Tick {
+        self.next_due.filter(|_| !self.is_scanning()).map_or(Tick::NEVER, |due| due_tick(now, due))
+    }
+
+    pub(super) fn refill_at(&self) -> Tick {
+        if self.is_scanning() { Tick::NEVER } else { self.again_at }
     }
 
     fn source(&self, key: &str) -> ActorId {
@@ -156,7 +163,14 @@ impl Deliveries {
         if self.next_check > now.tick {
             return;
         }
-        let due = |shard: &Shard| shard.next_scan_at(now) <= now.tick;
+        let is_saturated = self.flights.len() + self.ready.len() > limits::DELIVERIES_IN_FLIGHT_MAX;
+        let has_space = !self.is_memory_at(REFILL_BELOW_PERCENT);
+        if is_saturated && let Some(place) = self.refills.start(&self.shards, has_space, now.tick) {
+            self.begin_scan(place, now, fx);
+        }
+        let due = |shard: &Shard| {
+            shard.next_row_at(now) <= now.tick || (!is_saturated && shard.refill_at() <= now.tick)
+        };
         let places: Vec<TypeShard> =
             self.shards.iter().filter(|(_, shard)| due(shard)).map(|(place, _)| *place).collect();
         for place in places {
@@ -164,7 +178,11 @@ impl Deliveries {
         }
         let checks = self.shards.values().map(|shard| shard.next_scan_at(now)).min();
         self.next_check = Tick::NEVER;
-        self.schedule_check(checks.unwrap_or(Tick::NEVER), now);
+        let at = checks.unwrap_or(Tick::NEVER);
+        self.schedule_check(
+            if at <= now.tick { now.tick.plus_millis(RECHECK_MS) } else { at },
+            now,
+        );
     }
 
     /// Schedules a check of the shards. Due times use the wall clock, which may jump, so a long wait is split into
@@ -290,7 +308,7 @@ impl Deliveries {
             && queue.key.stored
             && shard.absent.contains_key(&queue.key)
         {
-            shard.again_at = now.tick;
+            shard.again_at = shard.again_at.min(now.tick);
             self.schedule_check(now.tick, now);
         }
     }

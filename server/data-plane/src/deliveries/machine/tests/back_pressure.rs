@@ -68,3 +68,30 @@ fn the_depth_covers_only_the_actors_own_remaining_queues() {
     stage.answer(ticket, &ok());
     assert_eq!(OutboxDepth::of(&stage.machine, SHARD, "a", stage.now.tick).moving, [2]);
 }
+
+#[test]
+fn a_backlog_that_does_not_fit_is_read_again_when_there_is_space_or_after_a_second() {
+    let mut stage = Fixture::new();
+    let rows = (0..=ROWS_HELD_MAX).map(|n| call(&format!("t{n}"), &format!("r{n}")));
+    stage.fresh("a", Some(1), rows.collect());
+    let sent = stage.sent();
+    let scans_after = |stage: &mut Fixture, millis| {
+        stage.advance(millis);
+        stage.machine.poll(stage.now, &mut stage.fx);
+        let Some(number) = stage.reads().pop() else { return false };
+        let item = call("last", "last").encode();
+        let row = StoredRow { key: "a".into(), sequence: 100_000, due_at: Millis(0), item };
+        stage.read(Page { number, rows: vec![row], ..Page::default() });
+        true
+    };
+    assert!(scans_after(&mut stage, 250));
+    assert!(!scans_after(&mut stage, 900));
+    assert!(scans_after(&mut stage, 100));
+    assert!(!scans_after(&mut stage, 900));
+
+    sent.iter().for_each(|(ticket, _)| stage.answer(*ticket, &ok()));
+    let (next, _) = stage.sent()[0];
+    stage.answer(next, &ok());
+    stage.ends().into_iter().for_each(|(ticket, ..)| stage.done(ticket));
+    assert!(scans_after(&mut stage, 10));
+}
