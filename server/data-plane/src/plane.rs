@@ -162,15 +162,11 @@ impl DataPlane {
         let gateway =
             Gateway::new(router.clone(), states, inspector.clone(), schedules, local, sinks);
         let readers = read_jobs.into_iter().map(|jobs| reader(jobs).run().boxed());
+        let routing = [forwarder.run().boxed(), fan_out.run().boxed(), scheduler.run().boxed()];
         Self {
             workers: built,
             store_tasks: readers.chain([writer(workers.clone()).run().boxed()]).collect(),
-            routing_tasks: [
-                forwarder.run().boxed(),
-                fan_out.run().boxed(),
-                scheduler.run().boxed(),
-            ]
-            .into(),
+            routing_tasks: routing.into(),
             catalog: Box::pin(join4(follow, announce, watch, review).map(drop)),
             handle: Handle {
                 gateway,

@@ -139,7 +139,7 @@ impl Shape {
                     with.add("done", sql::INSERT_BROADCAST_DONE);
                 }
                 Part::Other(statement) => {
-                    with.add_guarded(&format!("part_{at}"), &sql::text(statement, false))
+                    with.add_guarded(&format!("part_{at}"), &sql::text(statement, false));
                 }
             }
         }

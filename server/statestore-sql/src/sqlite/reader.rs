@@ -60,7 +60,7 @@ impl Reader {
                 }
                 ReadRequest::List(listing, reply) => respond(reply, self.list(&listing)),
                 ReadRequest::Outbox(query, reply) => {
-                    respond(reply, workflow::outbox(connection, &query))
+                    respond(reply, workflow::outbox(connection, &query));
                 }
                 ReadRequest::OutboxOf(shard, key, limit, reply) => {
                     let decode = |row: &Row<'_>| columns::delivery(row);

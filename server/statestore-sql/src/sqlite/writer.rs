@@ -95,7 +95,7 @@ impl Writer {
             WriteRequest::Claim(claims, reply) => self.respond(reply, |db| db.claim(&claims)),
             // The batch is only borrowed, so that the caller does not wait while it is freed.
             WriteRequest::Commit(batch, reply) => {
-                self.respond(reply, |db| timed_commit(db, &batch))
+                self.respond(reply, |db| timed_commit(db, &batch));
             }
             WriteRequest::RaiseLowWater(claims, to, reply) => {
                 self.respond(reply, |db| db.raise_low_water(&claims, to));

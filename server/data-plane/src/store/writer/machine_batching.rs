@@ -12,7 +12,8 @@
 
 use callboard_types::Tick;
 
-/// The number of waiting jobs that justifies another transaction.
+/// The number of waiting jobs that justifies another transaction. With twice as many, a typical load fits into one
+/// transaction, and PostgreSQL and the hosts then wait for each other.
 pub(super) const GROUP_JOBS_MIN: usize = 64;
 /// The number of jobs in progress up to which the load counts as light.
 const LIGHT_JOBS_MAX: usize = 8;
