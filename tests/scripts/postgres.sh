@@ -82,9 +82,11 @@ halt() { as_owner "$BIN/pg_ctl" -D "$1/data" -m immediate -w stop >/dev/null 2>&
 crash() {
     local postmaster
     postmaster=$(head -1 "$1/data/postmaster.pid")
-    # Kill the postmaster first, so that it cannot restart its children.
     local children
     children=$(ps -o pid= --ppid "$postmaster" || true)
+    # Stop all processes first. Otherwise, the postmaster could restart a child, or a child could send its client an error.
+    # shellcheck disable=SC2086
+    kill -STOP "$postmaster" $children 2>/dev/null || true
     # shellcheck disable=SC2086
     kill -9 "$postmaster" $children 2>/dev/null || true
     while kill -0 "$postmaster" 2>/dev/null; do sleep 0.02; done
