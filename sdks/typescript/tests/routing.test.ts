@@ -1,8 +1,12 @@
 /** Tests of client routing. The conformance suite covers its behaviour when nodes fail. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
+import type { AddressInfo, Socket } from "node:net";
+import { createConnection, createServer } from "node:net";
 import { test } from "node:test";
 import { promisify } from "node:util";
+import { Worker } from "node:worker_threads";
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
@@ -155,6 +159,46 @@ for (const closes of [true, false]) {
     await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program], { timeout: 120_000 });
   });
 }
+
+for (const scheme of ["http", "https"]) {
+  test(`close releases the socket to an ${scheme} address that never responds`, { timeout: 120_000 }, async (t) => {
+    const silent = createServer().listen(0, "127.0.0.1");
+    t.after(() => silent.close());
+    await once(silent, "listening");
+    const client = connect(`${scheme}://127.0.0.1:${(silent.address() as AddressInfo).port}`);
+    const call = client.ref({ type: "Cart", actions: { node: jsonAction<number, number>("node") } }, "k").node(0);
+    const [socket] = (await once(silent, "connection")) as [Socket];
+    t.after(() => socket.destroy());
+    await once(socket.resume(), "data");
+    client.close();
+    await Promise.all([assert.rejects(call, { reason: "CLIENT_CLOSED" }), once(socket, "close")]);
+  });
+}
+
+test("a process exits after close if packets to an owner are dropped", async (t) => {
+  // The kernel drops connection requests while the queue of a listener is full. This listener's thread never accepts any.
+  const listener = `
+    const server = require("node:net").createServer().listen({ host: "127.0.0.1", port: 0, backlog: 1 }, () => {
+      require("node:worker_threads").parentPort.postMessage(server.address().port);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+    });`;
+  const worker = new Worker(listener, { eval: true });
+  const [port] = (await once(worker, "message")) as [number];
+  const queued = [0, 1].map(() => createConnection(port, "127.0.0.1"));
+  t.after(() => queued.forEach((socket) => socket.destroy()));
+  t.after(() => worker.terminate());
+  await Promise.all(queued.map((socket) => once(socket, "connect")));
+  const primary = await FakeNode.start((batch) => answer(batch, 1n, { nodes: [node(2n, `127.0.0.1:${port}`)], types: carts(2n) }));
+  t.after(() => primary.stop());
+  const program = `
+    import { connect, jsonAction } from "${import.meta.resolve("@callboard/sdk")}";
+    const client = connect("${primary.address}");
+    const cart = client.ref({ type: "Cart", actions: { node: jsonAction("node") } }, "k");
+    for (let calls = 0; calls < 20; calls++) await cart.node(0);
+    client.close();`;
+  // The kernel gives up after about two minutes.
+  await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program], { timeout: 90_000 });
+});
 
 test("a refusal after a lost attempt does not claim that the call was not run", async () => {
   const failWith = (...errors: CallboardError[]): Promise<unknown> => {

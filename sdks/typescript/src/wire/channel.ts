@@ -5,6 +5,7 @@
 import type { CallCredentials, ChannelCredentials, ClientOptions } from "@grpc/grpc-js";
 
 import { Client } from "./grpc.js";
+import { closingSilentSockets } from "./stalled-sockets.js";
 
 /** The maximum message size in either direction, unless a node announces another. */
 export const MESSAGE_BYTES_MAX = 4 * 1024 * 1024;
@@ -57,7 +58,7 @@ export function openChannel(
   // grpc-js would use the environment's proxy even for loopback addresses, which a proxy cannot reach.
   const proxy = isLocal(address) ? { "grpc.enable_http_proxy": 0 } : {};
   const more = failover ? FAILOVER_OPTIONS : {};
-  return new Client(address, credentials, { ...CHANNEL_OPTIONS, ...more, ...proxy, ...withToken(token) });
+  return new Client(address, closingSilentSockets(credentials), { ...CHANNEL_OPTIONS, ...more, ...proxy, ...withToken(token) });
 }
 
 /** Attaches the token to each call. Channel credentials can carry a token only if the channel uses TLS. */

@@ -1,5 +1,7 @@
 /** The direct streams of one client, and its backoff from nodes whose streams have failed. */
 import type { ChannelFactory } from "../../wire/channel-factory.js";
+import { CONNECT_TIMEOUT_MS } from "../../wire/channel.js";
+import { checkReachable } from "../../wire/stalled-sockets.js";
 import { DirectStream } from "./direct-stream.js";
 import type { Owner } from "./table.js";
 
@@ -23,6 +25,8 @@ export class DirectStreams {
   /** Has at most one entry for each node of the routing table. */
   readonly #nodes = new Map<bigint, NodeState>();
   readonly #open = new Set<DirectStream>();
+  /** The functions that cancel the reachability checks in progress. */
+  readonly #checks = new Map<NodeState, () => void>();
 
   constructor(access: ChannelFactory) {
     this.#access = access;
@@ -35,18 +39,19 @@ export class DirectStreams {
       node = { owner, stream: undefined, backoffMs: 0, notBeforeMs: 0 };
       this.#nodes.set(owner.nodeId, node);
     }
-    if (node.stream === undefined && this.#open.size < DIRECT_STREAMS_MAX && performance.now() >= node.notBeforeMs) {
-      this.#connect(node);
+    if (node.stream === undefined && !this.#checks.has(node) && performance.now() >= node.notBeforeMs) {
+      this.#check(node);
     }
     return node.stream?.takesCalls() === true ? node.stream : undefined;
   }
 
   /** Forgets the nodes that `keep` rejects, and retires their streams. */
   retain(keep: (owner: Owner) => boolean): void {
-    for (const { owner, stream } of this.#nodes.values()) {
-      if (!keep(owner)) {
-        this.#nodes.delete(owner.nodeId);
-        stream?.retire();
+    for (const node of this.#nodes.values()) {
+      if (!keep(node.owner)) {
+        this.#nodes.delete(node.owner.nodeId);
+        this.#cancelCheck(node);
+        node.stream?.retire();
       }
     }
   }
@@ -54,6 +59,32 @@ export class DirectStreams {
   /** Closes all streams. Their calls fail. */
   close(): void {
     this.#open.forEach((stream) => stream.close());
+    this.#nodes.forEach((node) => this.#cancelCheck(node));
+  }
+
+  /** Connects to a node if it is reachable. Clients outside the cluster's network often cannot reach any. */
+  #check(node: NodeState): void {
+    if (this.#open.size + this.#checks.size >= DIRECT_STREAMS_MAX) {
+      return;
+    }
+    const done = (isReachable: boolean): void => {
+      this.#checks.delete(node);
+      if (isReachable) {
+        this.#connect(node);
+      } else {
+        backOff(node, false);
+      }
+    };
+    try {
+      this.#checks.set(node, checkReachable(node.owner.address, CONNECT_TIMEOUT_MS, done));
+    } catch {
+      done(false);
+    }
+  }
+
+  #cancelCheck(node: NodeState): void {
+    this.#checks.get(node)?.();
+    this.#checks.delete(node);
   }
 
   #connect(node: NodeState): void {
