@@ -2,8 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import type { AddressInfo, Socket } from "node:net";
-import { createConnection, createServer } from "node:net";
+import { createConnection } from "node:net";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
@@ -161,17 +160,18 @@ for (const closes of [true, false]) {
 }
 
 for (const scheme of ["http", "https"]) {
-  test(`close releases the socket to an ${scheme} address that never responds`, { timeout: 120_000 }, async (t) => {
-    const silent = createServer().listen(0, "127.0.0.1");
-    t.after(() => silent.close());
-    await once(silent, "listening");
-    const client = connect(`${scheme}://127.0.0.1:${(silent.address() as AddressInfo).port}`);
-    const call = client.ref({ type: "Cart", actions: { node: jsonAction<number, number>("node") } }, "k").node(0);
-    const [socket] = (await once(silent, "connection")) as [Socket];
-    t.after(() => socket.destroy());
-    await once(socket.resume(), "data");
-    client.close();
-    await Promise.all([assert.rejects(call, { reason: "CLIENT_CLOSED" }), once(socket, "close")]);
+  test(`a process exits after close if an ${scheme} address never responds`, async () => {
+    // The server's sockets keep the process alive until the client has closed them all.
+    const program = `
+      import { createServer } from "node:net";
+      import { connect, jsonAction } from "${import.meta.resolve("@callboard/sdk")}";
+      const silent = createServer().listen(0, "127.0.0.1", () => {
+        const client = connect("${scheme}://127.0.0.1:" + silent.unref().address().port);
+        silent.on("connection", (socket) => socket.on("data", () => client.close()));
+        client.ref({ type: "Cart", actions: { node: jsonAction("node") } }, "k").node(0).catch((error) => console.log(error.reason));
+      });`;
+    const { stdout } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program], { timeout: 120_000 });
+    assert.equal(stdout, "CLIENT_CLOSED\n");
   });
 }
 

@@ -14,7 +14,7 @@ import {
 } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { ChannelFactory } from "../wire/channel-factory.js";
 import { BatchWriter } from "../wire/batch.js";
-import { CONNECT_TIMEOUT_MS } from "../wire/channel.js";
+import { expectConnection } from "../wire/channel.js";
 import { connectivityState } from "../wire/grpc.js";
 import { connectionLost, errorFromStatus, tooLarge, GRPC_ERROR, UNAUTHENTICATED } from "./status.js";
 import type { AttemptResult } from "./transport.js";
@@ -66,11 +66,7 @@ export class Connection {
     this.#options = options;
     this.#server = address;
     this.#channel = access.open(address, options.failover);
-    this.#channel.waitForReady(Date.now() + CONNECT_TIMEOUT_MS, (error) => {
-      if (error !== undefined) {
-        this.close(connectionLost(this.#server, error));
-      }
-    });
+    expectConnection(this.#channel, (error) => this.close(connectionLost(this.#server, error)));
     this.#stream = this.#channel.makeBidiStreamRequest(
       STREAM_PATH,
       (message: Buffer) => message,

@@ -10,7 +10,7 @@ import { CallboardError, Code, isCallboardError } from "../errors.js";
 import type { InvokeRequest } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import { GatewayService } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { ChannelFactory } from "../wire/channel-factory.js";
-import { CONNECT_TIMEOUT_MS, MESSAGE_BYTES_MAX } from "../wire/channel.js";
+import { expectConnection, MESSAGE_BYTES_MAX } from "../wire/channel.js";
 import { connectivityState, Metadata } from "../wire/grpc.js";
 import type { Attempts, CallLimits } from "./call.js";
 import { DEADLINE_GRACE_MS, runCall } from "./call.js";
@@ -202,11 +202,7 @@ function errorOf(address: string, error: unknown): CallboardError {
  */
 function awaitConnection(channel: Channel, onTimeout: (error: Error) => void): void {
   if (channel.getChannel().getConnectivityState(false) !== connectivityState.READY) {
-    channel.waitForReady(Date.now() + CONNECT_TIMEOUT_MS, (error) => {
-      if (error !== undefined) {
-        onTimeout(error);
-      }
-    });
+    expectConnection(channel, onTimeout);
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import type { CallCredentials, ChannelCredentials, ClientOptions } from "@grpc/grpc-js";
 
-import { Client } from "./grpc.js";
+import { Client, connectivityState } from "./grpc.js";
 import { closingSilentSockets } from "./stalled-sockets.js";
 
 /** The maximum message size in either direction, unless a node announces another. */
@@ -59,6 +59,27 @@ export function openChannel(
   const proxy = isLocal(address) ? { "grpc.enable_http_proxy": 0 } : {};
   const more = failover ? FAILOVER_OPTIONS : {};
   return new Client(address, closingSilentSockets(credentials), { ...CHANNEL_OPTIONS, ...more, ...proxy, ...withToken(token) });
+}
+
+/**
+ * Calls `failed` unless the channel connects within the connection timeout. grpc-js's `waitForReady` would reconnect a
+ * channel that is closed meanwhile, and nothing would close that connection.
+ */
+export function expectConnection(client: Client, failed: (error: Error) => void): void {
+  const [channel, deadline] = [client.getChannel(), Date.now() + CONNECT_TIMEOUT_MS];
+  const check = (timeout?: Error): void => {
+    if (timeout !== undefined) {
+      failed(new Error("Failed to connect before the deadline"));
+    } else if (channel.getConnectivityState(false) === connectivityState.SHUTDOWN) {
+      failed(new Error("The channel has been closed"));
+    } else {
+      const state = channel.getConnectivityState(true);
+      if (state !== connectivityState.READY) {
+        channel.watchConnectivityState(state, deadline, check);
+      }
+    }
+  };
+  setImmediate(check);
 }
 
 /** Attaches the token to each call. Channel credentials can carry a token only if the channel uses TLS. */
