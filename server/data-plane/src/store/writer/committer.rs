@@ -14,7 +14,6 @@ use super::{
     causes::Causes,
     failures::{Failures, UNCONFIRMED},
     group::Group,
-    job::shard_of,
     machine_batching::PartitionSet,
     parts,
 };
@@ -103,11 +102,7 @@ impl Committer {
         batch: &CommitBatch,
         mut failures: Failures<'_>,
     ) -> Option<HashMap<ShardId, Epoch>> {
-        let actors = batch.actors.iter().map(|item| (shard_of(&item.id, item.shard), item.epoch));
-        let inbox = batch.inbox.iter().map(|item| (shard_of(&item.id, item.shard), item.epoch));
-        let done = batch.outbox_done.iter().map(|item| (item.shard.clone(), item.epoch));
-        let broadcasts = batch.broadcasts.iter().map(|item| (item.shard.clone(), item.epoch));
-        let shards: HashSet<_> = actors.chain(inbox).chain(done).chain(broadcasts).collect();
+        let shards: HashSet<_> = batch.fences().collect();
         let claims: Vec<ShardClaim> = shards
             .into_iter()
             .map(|(shard, epoch)| ShardClaim { shard, epoch, node: self.node })
@@ -156,9 +151,5 @@ fn unknown_results(
         let stored = *lost.get(shard)?;
         Some(CommitResult::FenceLost { stored })
     };
-    let actors = batch.actors.iter().map(|item| of(&shard_of(&item.id, item.shard)));
-    let inbox = batch.inbox.iter().map(|item| of(&shard_of(&item.id, item.shard)));
-    let done = batch.outbox_done.iter().map(|item| of(&item.shard));
-    let broadcasts = batch.broadcasts.iter().map(|item| of(&item.shard));
-    actors.chain(inbox).chain(done).chain(broadcasts).collect()
+    batch.fences().map(|(shard, _)| of(&shard)).collect()
 }

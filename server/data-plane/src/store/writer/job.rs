@@ -106,6 +106,6 @@ impl WriteJob {
     }
 }
 
-pub(super) fn shard_of(id: &ActorId, number: u32) -> ShardId {
+fn shard_of(id: &ActorId, number: u32) -> ShardId {
     ShardId { system: Arc::clone(&id.system), actor_type: Arc::clone(&id.actor_type), number }
 }
