@@ -14,6 +14,7 @@ const FILES: &[&str] = &[
     "callboard/control/v1/evolution.proto",
     "callboard/control/v1/insight.proto",
     "callboard/control/v1/node.proto",
+    "callboard/control/v1/queries.proto",
     "callboard/control/v1/quotas.proto",
     "callboard/control/v1/schedules.proto",
     "callboard/peer/v1/forward.proto",
