@@ -373,6 +373,18 @@ impl Access {
         principal.is_root || (about(Effect::Allow) && !about(Effect::Deny))
     }
 
+    /// Returns true if an allow rule grants the permission for any part of the target, and no deny rule covers all of it.
+    /// A query makes this check first, and then checks each actor that it reads.
+    #[must_use]
+    pub fn has_part(&self, caller: &Caller, permission: Permission, target: &Target<'_>) -> bool {
+        let Caller::Known(principal) = caller else { return true };
+        let exists = |effect| {
+            let mut rules = self.rules_for(principal).filter(|rule| rule.effect == effect);
+            rules.any(|rule| rule.decides_part(principal, permission, target))
+        };
+        principal.is_root || (exists(Effect::Allow) && !exists(Effect::Deny))
+    }
+
     /// Returns true if the caller has the permission for at least one target. The handler checks the request's actual
     /// target later.
     #[must_use]

@@ -150,6 +150,18 @@ kinds! {
     /// The call must run after an earlier call from the same client, but the actor has not accepted that earlier call.
     /// The SDKs resend both calls in order.
     OutOfOrder = "OUT_OF_ORDER", 10, Safe;
+    /// A query, an index or a source has a syntax error or does not fit the type. The metadata has the position.
+    InvalidQuery = "INVALID_QUERY", 3, Never;
+    /// The cursor is damaged, belongs to another query, or uses an index that was removed. Start again without it.
+    InvalidCursor = "INVALID_CURSOR", 3, Never;
+    /// No index supports the query. The error names the index to declare.
+    IndexRequired = "INDEX_REQUIRED", 9, Never;
+    /// An index or a projection that the query needs is still being built. The error shows the progress.
+    IndexNotReady = "INDEX_NOT_READY", 14, Safe;
+    /// The query would have to read or hold more than its budget allows, and a partial result would be wrong.
+    ScanBudgetExceeded = "SCAN_BUDGET_EXCEEDED", 9, Never;
+    /// A projection could not process a change. The change is retried, and later changes of its source wait.
+    ProjectionFailed = "PROJECTION_FAILED", 10, Safe;
 }
 
 /// The reason why a call failed. This is the only error type on the call path.

@@ -17,6 +17,7 @@ pub mod lease;
 pub mod limits;
 pub mod number;
 pub mod planted;
+pub mod queries;
 pub mod quota;
 pub mod rollout;
 pub mod schedule;

@@ -290,6 +290,58 @@ pub const BACKUPS_MAX: usize = 2;
 /// store cannot reuse space while the backup's snapshot is open.
 pub const BACKUP_STALL_MS: u64 = 60_000;
 
+/// Maximum number of indexes that a type declares.
+pub const INDEXES_MAX: usize = 16;
+/// Maximum number of fields in one index.
+pub const INDEX_FIELDS_MAX: usize = 8;
+/// Longest stored index value, in bytes. Longer values are cut, and queries compare the rest from the state.
+pub const INDEX_VALUE_BYTES_MAX: usize = 1_024;
+/// Maximum number of list elements for which one actor has separate index entries. An actor with a longer list is read
+/// by every query that uses the index.
+pub const INDEX_LIST_ELEMENTS_MAX: usize = 1_024;
+/// How long an index or a query is kept after its last host has been replaced by hosts without it, in milliseconds.
+pub const UNDECLARED_KEPT_MS: u64 = 60_000;
+/// Maximum number of queries that a type declares.
+pub const QUERIES_MAX: usize = 128;
+/// Longest query, in bytes.
+pub const QUERY_BYTES_MAX: usize = 64 * 1_024;
+/// Deepest nesting of conditions in a query, and the maximum number of names in a field's path.
+pub const QUERY_DEPTH_MAX: usize = 32;
+/// Maximum number of conditions and columns in a query.
+pub const QUERY_TERMS_MAX: usize = 256;
+/// Maximum number of values in one `IN` list.
+pub const QUERY_LIST_VALUES_MAX: usize = 1_000;
+/// Default number of rows in a page of a query, and of entries in a page of a log.
+pub const QUERY_PAGE_ROWS_DEFAULT: usize = 100;
+/// Maximum number of rows in a page of a query, and of entries in a page of a log.
+pub const QUERY_PAGE_ROWS_MAX: usize = 1_000;
+/// Maximum number of groups that one query computes.
+pub const QUERY_GROUPS_MAX: usize = 100_000;
+/// Most memory that one query uses for groups and for sorting, in bytes.
+pub const QUERY_MEMORY_BYTES_MAX: usize = 32 * 1_024 * 1_024;
+/// Default scan budget of a query: the number of actors that it may read. Each 4 KiB of state count as one more actor.
+pub const QUERY_SCAN_ROWS_DEFAULT: u64 = 100_000;
+/// Largest scan budget that an ad-hoc query may request.
+pub const QUERY_SCAN_ROWS_MAX: u64 = 20_000_000;
+/// Longest time that one query may run, in milliseconds. The store cannot reuse space meanwhile.
+pub const QUERY_TIME_MAX_MS: u64 = 300_000;
+/// Maximum number of queries that one node runs concurrently. Each uses a store connection.
+pub const QUERIES_RUNNING_MAX: usize = 4;
+/// Maximum number of queries and log reads that run or wait on one node.
+pub const QUERIES_WAITING_MAX: usize = 4_096;
+/// Maximum number of live queries and followed logs on one node.
+pub const LIVE_SUBSCRIBERS_MAX: usize = 100_000;
+/// Maximum number of concurrent calls and subscriptions on one WebSocket.
+pub const SOCKET_REQUESTS_MAX: usize = 1_024;
+/// Maximum number of sources of one projection.
+pub const SOURCES_MAX: usize = 32;
+/// Maximum number of log entries that one turn appends.
+pub const LOG_TURN_ENTRIES_MAX: usize = 1_024;
+/// Largest total size of the log entries that one turn appends, in bytes.
+pub const LOG_TURN_BYTES_MAX: usize = 1_024 * 1_024;
+/// Largest log entry, in bytes.
+pub const LOG_ENTRY_BYTES_MAX: usize = 256 * 1_024;
+
 /// Default number of attempts for a one-way call, whose caller does not wait for the reply. An action can override it.
 pub const RETRY_ATTEMPTS_DEFAULT: u32 = 10;
 /// Maximum number of attempts that an action may set.

@@ -10,6 +10,7 @@ use crate::{
     definition::{Kind, TypeDefinition},
     evolution::Evolutions,
     number::{Epoch, NodeId},
+    queries::Queries,
     quota::Quotas,
     shard::{ShardId, shard_of},
 };
@@ -47,6 +48,11 @@ pub struct ClusterView {
     /// True while a member does not support Raft command version 12. Such a node compares JSON arguments byte by byte,
     /// and would drop named timers from an actor's row.
     pub before_version_12: bool,
+    /// The indexes, declared queries, projections and log settings of the types.
+    pub queries: Arc<Queries>,
+    /// True while a member does not support Raft command version 13. Such a node would not maintain indexes, and would
+    /// drop the position of the log from an actor's row.
+    pub before_version_13: bool,
 }
 
 /// An index that finds a type by system and name without allocating a key.

@@ -200,6 +200,12 @@ impl AuthContext {
         self.with_rules(|access| access.decide(&self.caller, permission, target).allowed)
     }
 
+    /// Returns true if the caller may have a permission for some part of this target. Nothing is logged.
+    #[must_use]
+    pub fn may_in_part(&self, permission: Permission, target: &Target<'_>) -> bool {
+        self.with_rules(|access| access.has_part(&self.caller, permission, target))
+    }
+
     /// Returns true if the caller has a permission for anything in the system. Nothing is logged.
     #[must_use]
     pub fn may_within(&self, permission: Permission, system: &str) -> bool {

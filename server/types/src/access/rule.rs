@@ -334,6 +334,22 @@ impl Rule {
                 .all(|(pattern, part)| self.matches_part(pattern, part, caller))
     }
 
+    /// Returns true if this is an allow rule that matches any part of the target, or a deny rule that matches all of it.
+    pub(super) fn decides_part(
+        &self,
+        caller: &Principal,
+        permission: Permission,
+        target: &Target<'_>,
+    ) -> bool {
+        let matches = |(pattern, part): (&Pattern, Part<'_>)| match (self.effect, part) {
+            (Effect::Allow, Part::All(_)) | (Effect::Deny, Part::One(_)) => {
+                pattern.overlaps(part, caller)
+            }
+            _ => pattern.covers(part, caller),
+        };
+        self.role.has(permission) && self.parts(target).into_iter().all(matches)
+    }
+
     /// Returns an explanation if the caller has no usable value for one of this rule's placeholders. Returns `None` if
     /// the rule could not apply to this request anyway.
     pub(super) fn unresolved(&self, caller: &Principal, target: &Target<'_>) -> Option<String> {
