@@ -311,11 +311,15 @@ impl Builder<'_> {
     fn service(&mut self, service: &ServiceDescriptor) -> Service {
         let raw = service.service_descriptor_proto();
         let position = self.source.position(service.path());
+        let (queries, methods): (Vec<_>, Vec<_>) = service.methods().partition(|method| {
+            options::extension(&method.options(), "callboard.options.v1.query").is_some()
+        });
         Service {
             name: service.name().to_owned(),
             full_name: service.full_name().to_owned(),
             kind: options::service_kind(service, &position, &mut self.diagnostics),
-            methods: service.methods().map(|method| self.method(&method)).collect(),
+            methods: methods.iter().map(|method| self.method(method)).collect(),
+            queries: queries.iter().map(|method| self.method(method)).collect(),
             deprecated: raw.options.as_ref().is_some_and(|options| options.deprecated()),
             comments: self.source.comments(service.path()),
             position,

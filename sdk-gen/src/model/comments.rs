@@ -24,7 +24,7 @@ impl Model {
         let mut found = CommentCollector::default();
         found.add(service.full_name.clone(), &service.comments);
         let mut waiting = VecDeque::new();
-        for method in &service.methods {
+        for method in service.all_methods() {
             found.add(format!("{}.{}", service.full_name, method.name), &method.comments);
             waiting.extend([&method.input, &method.output]);
         }
