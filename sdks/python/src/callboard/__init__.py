@@ -5,6 +5,7 @@ proto. Run it with `serve`, call it through `Client`, and test it with `callboar
 """
 
 from .actor import Actor, Answer, JsonActor, MaybeAwaitable, action, provide, timer
+from .actorlog import LogEntry, LogOptions, LogPage
 from .actortools import ActorTools, Past, Restored, Revision
 from .blocking import BlockingClient
 from .client import Client, Stored
@@ -18,6 +19,7 @@ from .deadletters import (
     DroppedLetters,
     RetriedLetters,
 )
+from .declarations import Change, ChangeSource, LogSettings, Source
 from .definition import (
     ActionDef,
     ActorDef,
@@ -41,6 +43,8 @@ from .jsontext import JsonNumber
 from .jsonvalue import json_type
 from .listing import ActorInfo, Condition, HeldCall, ListOptions, PendingCall
 from .livetrace import EndedTurn, HostRef, Trace, TracedValue
+from .queries import QueryOptions, SqlOptions, proto_query
+from .queryrows import Page, Row
 from .ref import (
     Accepted,
     ActorRef,
@@ -78,6 +82,8 @@ __all__ = [
     "CallError",
     "CallOptions",
     "Caller",
+    "Change",
+    "ChangeSource",
     "Channel",
     "Client",
     "Code",
@@ -109,10 +115,15 @@ __all__ = [
     "JsonRef",
     "Kind",
     "ListOptions",
+    "LogEntry",
+    "LogOptions",
+    "LogPage",
+    "LogSettings",
     "MaybeAwaitable",
     "Message",
     "Missed",
     "Overlap",
+    "Page",
     "Past",
     "PayloadError",
     "PendingCall",
@@ -121,12 +132,14 @@ __all__ = [
     "Progress",
     "ProtoCodec",
     "Published",
+    "QueryOptions",
     "ReadContext",
     "Restored",
     "RetriedLetters",
     "Retry",
     "RetryPolicy",
     "Revision",
+    "Row",
     "Saga",
     "SagaError",
     "SagaTurn",
@@ -137,6 +150,8 @@ __all__ = [
     "Sender",
     "ServiceClient",
     "Settings",
+    "Source",
+    "SqlOptions",
     "Step",
     "Stored",
     "StreamingCall",
@@ -152,6 +167,7 @@ __all__ = [
     "action",
     "json_type",
     "proto_action",
+    "proto_query",
     "provide",
     "run",
     "serve",

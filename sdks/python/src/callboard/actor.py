@@ -6,7 +6,7 @@ import dataclasses
 import inspect
 import typing
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from typing import Any, ClassVar, Generic, TypeVar, Union, cast
 
@@ -14,6 +14,7 @@ from google.protobuf.message import Message
 
 from .codec import Codec, JsonCodec, ProtoCodec
 from .context import Context, ReadContext
+from .declarations import LogSettings, Source
 from .decorators import action, actions, by_wire_name, timer, with_options, with_timers
 from .definition import (
     ActionDef,
@@ -59,8 +60,9 @@ class Actor(ABC, Generic[S, R]):
 
     The host creates a new instance for each turn, so keep persistent data in `ctx.state`.
 
-    Class keywords set the type's `channels`, `pooled`, `history`, `outcomes` and `state_version`
-    (see `Settings`): `class Room(RoomActor, channels=["news"], history=History(revisions=10))`.
+    Class keywords set the type's `channels`, `pooled`, `history`, `outcomes`, `state_version`,
+    `indexes`, `queries`, `sources` and `log` (see `Settings`):
+    `class Room(RoomActor, channels=["news"], history=History(revisions=10))`.
     """
 
     #: The definition of the actor type. Generated code or `JsonActor` sets it.
@@ -76,6 +78,10 @@ class Actor(ABC, Generic[S, R]):
         history: History | None = None,
         outcomes: timedelta | None = None,
         state_version: int = 0,
+        indexes: Mapping[str, str] | None = None,
+        queries: Mapping[str, str] | None = None,
+        sources: Sequence[Source] = (),
+        log: LogSettings | None = None,
         **kwargs: Any,
     ) -> None:
         try:
@@ -85,9 +91,9 @@ class Actor(ABC, Generic[S, R]):
                 raise
             raise TypeError(
                 f"class {cls.__name__}(..., {', '.join(f'{name}=' for name in kwargs)}): {error}; "
-                "the class keywords of an actor are channels, pooled, history, outcomes and "
-                "state_version; set the name and other settings in the class body, with "
-                "type_name = ... and settings = ..."
+                "the class keywords of an actor are channels, pooled, history, outcomes, "
+                "state_version, indexes, queries, sources and log; set the name and other "
+                "settings in the class body, with type_name = ... and settings = ..."
             ) from error
         base = cls._declared()
         if base is not None:
@@ -104,6 +110,10 @@ class Actor(ABC, Generic[S, R]):
                 history=history or settings.history,
                 outcomes=outcomes or settings.outcomes,
                 state_version=state_version or settings.state_version,
+                indexes={**settings.indexes, **(indexes or {})},
+                queries={**settings.queries, **(queries or {})},
+                sources=tuple(by_wire_name(made, one) for one in (*settings.sources, *sources)),
+                log=log or settings.log,
             )
             migrate, migrate_bytes = (
                 _migrate(cls, name) if settings.state_version else None for name in _MIGRATIONS

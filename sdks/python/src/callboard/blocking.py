@@ -7,10 +7,19 @@ import gc
 import os
 import threading
 import weakref
-from collections.abc import AsyncIterable, AsyncIterator, Coroutine, Iterable, Iterator
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterable,
+    AsyncIterator,
+    Coroutine,
+    Generator,
+    Iterable,
+    Iterator,
+)
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from .blockingqueries import BlockingQueries
 from .client import Client
 from .ref import Accepted, CallOptions, SendOptions
 
@@ -20,7 +29,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-class BlockingClient:
+class BlockingClient(BlockingQueries):
     """A synchronous client for programs without an event loop. It runs a loop on its own thread.
 
     Pass any coroutine of the async API to `wait`:
@@ -37,6 +46,8 @@ class BlockingClient:
         self._closed = False
         #: The number of calls in flight.
         self._busy = 0
+        #: The query results that are being read. Stopping the loop would silently cut them short.
+        self._readers: weakref.WeakSet[AsyncGenerator[Any, None]] = weakref.WeakSet()
         _CLIENTS.add(self)
 
     def __enter__(self) -> BlockingClient:
@@ -77,6 +88,14 @@ class BlockingClient:
                 yield self.wait(_next(iterator))
             except StopAsyncIteration:
                 return
+
+    def _iterate(self, items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+        # The event loop closes `items` when the reader drops it.
+        self._readers.add(items)
+        try:
+            yield from self.each(items)
+        finally:
+            self._readers.discard(items)
 
     def call(
         self,
@@ -151,7 +170,7 @@ def _before_fork() -> None:
     ended = False
     for client in _forking:
         client._lock.acquire()
-        if client._loop is not None and not client._busy:
+        if client._loop is not None and not client._busy and not client._readers:
             client._end()
             ended = True
     if ended:

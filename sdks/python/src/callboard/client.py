@@ -8,6 +8,7 @@ from collections.abc import (
     Awaitable,
     Iterable,
 )
+from contextlib import aclosing
 from dataclasses import dataclass
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
@@ -20,6 +21,7 @@ from .actionstream import read_action
 from .actortools import ActorTools
 from .callorder import CallOrder, QueueSlot
 from .channel import check_fork
+from .clientqueries import ClientQueries
 from .codec import any_value, fill_payload, message_payload, struct_value
 from .connectionconfig import ConnectionConfig, Token
 from .currentturn import reject_self_call
@@ -28,6 +30,7 @@ from .definition import ActionDef, ActorDef
 from .errors import CallError
 from .ids import ActorId
 from .insight import Insight
+from .livestreams import LiveStreams
 from .pem import FilePath
 from .protocol.callboard.gateway.v1.gateway_pb2 import (
     GetStateRequest,
@@ -83,7 +86,7 @@ class Stored(Generic[S]):
     tags: dict[str, str]
 
 
-class Client(Insight):
+class Client(Insight, ClientQueries):
     """Calls the actors of one system. Use it as `async with Client() as client`, on one event loop.
 
     Calls share their streams unless `transport` is "unary". If the connection breaks or the node
@@ -125,6 +128,7 @@ class Client(Insight):
         self._transport: Transport | None = None
         self._queries: UnaryTransport | None = None
         self._order: CallOrder | None = None
+        self._live: LiveStreams | None = None
         self._closed = False
         #: Manages schedules.
         self.schedules = Schedules(self._unary, system)
@@ -154,6 +158,9 @@ class Client(Insight):
         transport, self._transport = self._transport, None
         queries, self._queries = self._queries, None
         order, self._order = self._order, None
+        live, self._live = self._live, None
+        if live is not None:
+            live.close()
         if order is not None:
             order.close()
         if transport is not None:
@@ -203,10 +210,11 @@ class Client(Insight):
         options: CallOptions,
     ) -> Rep:
         """Calls an action and returns its reply. Used by references. Raises `CallError`."""
-        self._reject_self_call(target, "a direct method call, or client.send")
+        if not action.query:
+            self._reject_self_call(target, "a direct method call, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
-        response = await self._attempts(request, options)
+        response = await self._attempts(request, options, ordered=not action.query)
         return read_reply(action, response.payload)
 
     def invoke_streaming(
@@ -219,10 +227,26 @@ class Client(Insight):
         """Calls a streaming action and yields its messages. Used by references. Raises
         `CallError`.
         """
+        if action.query:
+            return self._read_live(target, action, argument, options)
         self._reject_self_call(target, "a direct method call, or client.send")
         request = self._request(target, action.name, options)
         _fill_argument(request, action, argument)
         return read_action(self._plain(), request, action, options, self._timeout)
+
+    async def _read_live(
+        self, target: ActorId, query: ActionDef[Any, Rep], argument: object, options: CallOptions
+    ) -> AsyncGenerator[Rep, None]:
+        def request() -> InvokeRequest:
+            made = self._request(target, query.name, options)
+            _fill_argument(made, query, argument)
+            return made
+
+        self._live = self._live or LiveStreams(self._plain)
+        timeout = timeout_millis(options.get("timeout")) / 1000 or self._timeout
+        async with aclosing(self._live.read(request, timeout)) as messages:
+            async for message in messages:
+                yield read_reply(query, message)
 
     async def submit(
         self,
@@ -361,7 +385,9 @@ class Client(Insight):
         check_size("call without its argument", request.ByteSize())
         return request
 
-    async def _attempts(self, request: InvokeRequest, options: CallOptions) -> InvokeResponse:
+    async def _attempts(
+        self, request: InvokeRequest, options: CallOptions, *, ordered: bool = True
+    ) -> InvokeResponse:
         transport = self._connected()
         timeout = timeout_millis(options.get("timeout")) / 1000 or self._timeout
 
@@ -371,7 +397,8 @@ class Client(Insight):
             return transport.invoke(request, deadline, None if slot is None else slot.pin)
 
         self._order = self._order or CallOrder()
-        slot = None if request.delay_ms or request.due_at_ms else QueueSlot(self._order, request)
+        delayed = request.delay_ms or request.due_at_ms
+        slot = QueueSlot(self._order, request) if ordered and not delayed else None
         try:
             response = await retried(attempt, timeout, request.request_id, slot=slot)
         finally:

@@ -9,8 +9,11 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from . import logs
+from .actorlog import LogOptions, LogPage, read_log
 from .definition import ActionDef
 from .ids import ActorId, FencingToken
+from .queries import ActorType, Query, QueryOptions, Value
+from .queryrows import Page
 from .ref import Call, CallOptions, JsonRef, json_action, read_reply
 from .sideeffects import Forward, Pipe
 from .timers import TIMER_ENTRY, check_timer
@@ -258,6 +261,30 @@ class ReadContext(Generic[S]):
         """Returns an untyped reference to an actor in this actor's system."""
         return JsonRef(self, actor_type, key)
 
+    async def query(
+        self,
+        actor_type: ActorType,
+        name: str,
+        parameters: object = None,
+        *,
+        row: type[Value] | None = None,
+        **options: Unpack[QueryOptions],
+    ) -> Page[Value]:
+        """Runs a declared query, like `Client.query`. It sees only committed states."""
+        return await Query.declared(actor_type, name, parameters, row, options).page(self)
+
+    async def read_log(
+        self,
+        actor: ActorId | None = None,
+        *,
+        entry: type[Value] | None = None,
+        **options: Unpack[LogOptions],
+    ) -> LogPage[Value]:
+        """Reads one page of this actor's log, or of another actor's. The page does not include
+        the entries that this turn has appended.
+        """
+        return await read_log(self, actor or self.self, entry, options)
+
     def wait(self, awaitable: Awaitable[T]) -> T:
         """Blocks until a call to another actor completes. Use it in plain `def` actions, which run
         in a thread and cannot await.
@@ -272,6 +299,9 @@ class ReadContext(Generic[S]):
             raise TypeError(f"action {self.action} is read-only and cannot change timer {name!r}")
 
         cancel_timer = set_timer
+
+        def append_log(self, value):
+            raise TypeError(f"action {self.action} is read-only and cannot append to the log")
 
 
 class Context(ReadContext[S]):
@@ -341,6 +371,14 @@ class Context(ReadContext[S]):
         """Publishes a protobuf message or JSON value to a channel after this turn commits."""
         self._running.side_effects().broadcast(channel, message, metadata)
 
+    def append_log(self, value: object) -> None:
+        """Appends a protobuf message or JSON value to this actor's log, in this turn's commit.
+        Raises ValueError if the type is not durable.
+        """
+        if not self._running.definition.durable:
+            raise ValueError(f"actor type {self.self.type} is not durable, so it has no log")
+        self._running.side_effects().append_log(value)
+
     def pipe(self, call: Call[Rep]) -> Pipe[Rep]:
         """Delegates the reply to another actor, with a new argument.
 
@@ -368,8 +406,8 @@ class Context(ReadContext[S]):
         self._running.side_effects().workflow.deactivate = True
 
     def delete(self) -> None:
-        """Deletes the actor's state, tags and history when this turn commits. The reply and the
-        turn's side effects are still delivered.
+        """Deletes the actor's state, tags, log and history when this turn commits. The reply and
+        the turn's side effects are still delivered.
         """
         self._running.side_effects().workflow.delete = True
 

@@ -12,10 +12,12 @@ from datetime import timedelta
 from typing import Any, TypeVar, overload
 
 from .codec import JsonCodec, ReplyCodec
+from .declarations import Source
 from .definition import INIT_ACTIONS, ActionDef, ActorDef, Channel, RetryPolicy, Timer
 from .protocol.callboard.options.v1 import options_pb2
 
 F = TypeVar("F", bound=Callable[..., Any])
+Feed = TypeVar("Feed", Channel, Source)
 
 _MARK = "__callboard_action__"
 _TIMER = "__callboard_timer__"
@@ -130,12 +132,12 @@ def _internal_methods(definition: ActorDef[Any]) -> set[str]:
     }
 
 
-def by_wire_name(definition: ActorDef[Any], channel: Channel) -> Channel:
-    """Resolves a channel's action from its method name to its wire name, if necessary."""
-    if any(one.name == channel.action for one in definition.actions):
-        return channel
+def by_wire_name(definition: ActorDef[Any], feed: Feed) -> Feed:
+    """Resolves the action of a channel or source from its method name to its wire name."""
+    if any(one.name == feed.action for one in definition.actions):
+        return feed
     names = {one.method: one.name for one in definition.actions}
-    return dataclasses.replace(channel, action=names.get(channel.action, channel.action))
+    return dataclasses.replace(feed, action=names.get(feed.action, feed.action))
 
 
 def with_timers(cls: type[Any], base: ActorDef[Any]) -> ActorDef[Any]:

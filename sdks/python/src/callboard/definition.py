@@ -15,6 +15,7 @@ from google.protobuf import descriptor_pb2
 from google.protobuf.message import Message
 
 from .codec import Codec, ProtoCodec
+from .declarations import LogSettings, Source
 from .jsonschemas import JsonSchemas
 from .protocol.callboard.type.v1 import type_pb2
 from .statecodec import Migrate, MigrateBytes, StateCodec
@@ -175,6 +176,14 @@ class Settings:
     outcomes: timedelta | None = None
     #: The version of the state's schema. Increase it when stored states need `migrate`.
     state_version: int = 0
+    #: The fields of each index, by name: `{"by_status": "status, ends_at timestamp"}`.
+    indexes: Mapping[str, str] = field(default_factory=dict, hash=False)
+    #: The text of each declared query, by name: `{"open": "SELECT * WHERE status = 'open'"}`.
+    queries: Mapping[str, str] = field(default_factory=dict, hash=False)
+    #: The types whose changes this type receives, which make it a projection.
+    sources: Sequence[Source] = ()
+    #: The settings of each actor's log. By default, entries are kept until the actor is deleted.
+    log: LogSettings | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,6 +206,8 @@ class ActionDef(Generic[Req, Rep]):
     streaming: bool = False
     #: True if only actors, timers, schedules and channel subscriptions may call the action.
     internal: bool = False
+    #: True for a query or log read, which any node serves without a host.
+    query: bool = False
 
 
 def proto_action(
@@ -341,6 +352,16 @@ class ActorDef(Generic[S]):
             outcomes_ms=_millis(settings.outcomes),
             state_version=settings.state_version,
             comments=self.comments,
+            indexes=[
+                type_pb2.IndexDefinition(name=name, fields=fields)
+                for name, fields in settings.indexes.items()
+            ],
+            queries=[
+                type_pb2.QueryDefinition(name=name, sql=sql)
+                for name, sql in settings.queries.items()
+            ],
+            sources=[source.to_proto() for source in settings.sources],
+            log=None if settings.log is None else settings.log.to_proto(),
         )
 
     def files(self) -> list[Any]:

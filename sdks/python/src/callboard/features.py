@@ -1,20 +1,28 @@
-"""Checks for features that need protocol 1.1. An older node would silently ignore their fields, so
-the host raises an error instead.
+"""Checks for features that need protocol 1.1 or 1.2. An older node would silently ignore their
+fields, so the host raises an error instead.
 """
 
 from __future__ import annotations
 
+from typing import Any
+
+from google.protobuf import descriptor_pool
+
 from .errors import CallError, Code, HostError
 from .protocol.callboard.host.v1.host_pb2 import Register, Workflow
+from .protocol.callboard.options.v1 import options_pb2
+from .protocol.callboard.type.v1.type_pb2 import ActorTypeDefinition
 
 #: The minor version that added internal actions and named timers.
 MINOR_NEEDED = 1
+#: The minor version that added indexes, queries, projections and logs.
+QUERIES_MINOR = 2
 #: The error reason of a turn that uses a feature that its node is too old to support.
 TOO_OLD = "PROTOCOL_VERSION"
 
 
 def check_types(register: Register, node_minor: int) -> None:
-    """Raises `HostError` if there are internal actions and the node is too old to restrict them."""
+    """Raises `HostError` if the types declare something that this node would ignore."""
     names = [
         f"{one.name}.{action.name}"
         for one in register.types
@@ -26,10 +34,37 @@ def check_types(register: Register, node_minor: int) -> None:
             f"the node does not support internal actions ({', '.join(names)}), and would let any "
             "caller run them. Nothing was registered; upgrade the node"
         )
+    if node_minor < QUERIES_MINOR:
+        names = [one.name for one in register.types if _declares(one) or _service_declares(one)]
+        if names:
+            raise HostError(
+                "the node does not support indexes, queries, projections or logs "
+                f"({', '.join(names)}). Nothing was registered; upgrade the node"
+            )
+
+
+def _declares(definition: Any) -> bool:
+    """Checks an `ActorTypeDefinition` or `ActorOptions`, which use the same field names."""
+    names = ("indexes", "queries", "sources", "log")
+    return any(field.name in names for field, _ in definition.ListFields())
+
+
+def _service_declares(definition: ActorTypeDefinition) -> bool:
+    try:
+        service = descriptor_pool.Default().FindServiceByName(definition.service)
+    except KeyError:
+        return False
+    option = options_pb2.DESCRIPTOR.extensions_by_name["actor"]
+    actions = {action.name for action in definition.actions}
+    has_queries = any(method.name not in actions for method in service.methods)
+    return has_queries or _declares(service.GetOptions().Extensions[option])
 
 
 def check_workflow(workflow: Workflow, node_minor: int) -> None:
-    """Raises `CallError` for timers that this node would ignore."""
+    """Raises `CallError` for timers and log entries that this node would ignore."""
     if workflow.timers and node_minor < MINOR_NEEDED:
         text = "the node does not support named timers. The turn was discarded; upgrade the node"
+        raise CallError(Code.FAILED_PRECONDITION, TOO_OLD, text)
+    if workflow.log and node_minor < QUERIES_MINOR:
+        text = "the node does not support logs. The turn was discarded; upgrade the node"
         raise CallError(Code.FAILED_PRECONDITION, TOO_OLD, text)

@@ -1,4 +1,4 @@
-"""The side effects of a turn: tells, broadcasts, timers, pipes and forwards."""
+"""The side effects of a turn: tells, broadcasts, timers, log entries, pipes and forwards."""
 
 from __future__ import annotations
 
@@ -21,6 +21,10 @@ Rep_co = TypeVar("Rep_co", covariant=True)
 
 #: The maximum total of effects, broadcasts and timer changes per turn.
 TURN_OUTPUTS_MAX = 1024
+#: The limits for the log entries that one turn appends.
+LOG_TURN_ENTRIES_MAX = 1024
+LOG_TURN_BYTES_MAX = 1024 * 1024
+LOG_ENTRY_BYTES_MAX = 256 * 1024
 
 
 class Next(Generic[Rep_co]):
@@ -50,7 +54,7 @@ class Pipe(Next[Rep_co]):
 class SideEffects:
     """Collects the side effects of one turn, in order."""
 
-    __slots__ = ("_metadata", "_payload_bytes_max", "_span", "workflow")
+    __slots__ = ("_log_bytes", "_metadata", "_payload_bytes_max", "_span", "workflow")
 
     def __init__(
         self, payload_bytes_max: int, metadata: Mapping[str, str], span: TurnSpan | None
@@ -58,6 +62,7 @@ class SideEffects:
         self._payload_bytes_max = payload_bytes_max
         self._metadata = metadata
         self._span = span
+        self._log_bytes = 0
         self.workflow = Workflow()
 
     def tell(self, call: Call[Any], delay: timedelta | float | None, at: datetime | None) -> None:
@@ -106,6 +111,20 @@ class SideEffects:
             channel=channel, payload=payload, metadata={**self._trace(), **(metadata or {})}
         )
 
+    def append_log(self, value: object) -> None:
+        """Adds an entry to the actor's log."""
+        entry = message_payload(value)
+        size = len(entry.data)
+        total = self._log_bytes + size
+        if size > LOG_ENTRY_BYTES_MAX:
+            raise too_large("PAYLOAD_TOO_LARGE", "log entry", size, LOG_ENTRY_BYTES_MAX)
+        if total > LOG_TURN_BYTES_MAX:
+            raise too_large("PAYLOAD_TOO_LARGE", "turn's log data", total, LOG_TURN_BYTES_MAX)
+        if len(self.workflow.log) == LOG_TURN_ENTRIES_MAX:
+            raise _too_many(LOG_TURN_ENTRIES_MAX, "log entries")
+        self._log_bytes = total
+        self.workflow.log.append(entry)
+
     def filled(self, following: Next[Any] | None) -> Workflow:
         """Returns the side effects as protobuf, with the pipe or forward if there is one."""
         if following is not None:
@@ -124,13 +143,17 @@ class SideEffects:
             raise too_large("PAYLOAD_TOO_LARGE", what, size, limit)
         flow = self.workflow
         if len(flow.effects) + len(flow.broadcasts) + len(flow.timers) == TURN_OUTPUTS_MAX:
-            raise CallError(
-                Code.INVALID_ARGUMENT,
-                "INVALID_ARGUMENT",
-                f"a turn can have at most {TURN_OUTPUTS_MAX} tells, broadcasts and timer changes "
-                "in total; a retry cannot help, so split the work over several turns",
-                metadata={"limit": str(TURN_OUTPUTS_MAX)},
-            )
+            raise _too_many(TURN_OUTPUTS_MAX, "tells, broadcasts and timer changes in total")
+
+
+def _too_many(limit: int, what: str) -> CallError:
+    return CallError(
+        Code.INVALID_ARGUMENT,
+        "INVALID_ARGUMENT",
+        f"a turn can have at most {limit} {what}; a retry cannot help, so split the work over "
+        "several turns",
+        metadata={"limit": str(limit)},
+    )
 
 
 def later(delay: timedelta | float | None, at: datetime | None) -> tuple[int, int]:

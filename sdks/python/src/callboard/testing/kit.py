@@ -32,7 +32,7 @@ from .model import (
     Request,
 )
 from .replay import Played, play
-from .rules import refuse_internal, refuse_stream
+from .rules import is_query, needs_node, refuse_internal, refuse_stream
 from .simulatednode import SimulatedNode, type_name
 
 if TYPE_CHECKING:
@@ -131,6 +131,11 @@ class TestKit(Generic[S, R]):
     def tags(self) -> dict[str, str]:
         """The actor's committed tags."""
         return dict(self._record.tags)
+
+    @property
+    def log(self) -> list[Any]:
+        """The values in the actor's log, oldest first: JSON values or protobuf messages."""
+        return [any_value(entry.value) for entry in self._record.log.entries(self.clock.now())]
 
     @property
     def revision(self) -> int:
@@ -323,6 +328,8 @@ class TestKit(Generic[S, R]):
     ) -> Request:
         if target.type not in self._node.actors:
             raise LookupError(f"the kit does not run actor type {target.type}: add it with kit.add")
+        if is_query(self._node.actors[target.type], action.name):
+            raise needs_node(target.type, action.name)
         special, self._next = self._next, _Next()
         if special.caller is None:
             refuse_internal(self._node.actors[target.type], action.name)

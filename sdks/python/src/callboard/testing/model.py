@@ -13,6 +13,7 @@ from ..errors import CallError
 from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import TurnMessage, TurnResult
 from ..protocol.callboard.type.v1.type_pb2 import Payload
+from .memorylog import MemoryLog
 
 #: A fault to inject into a call.
 #:
@@ -95,6 +96,10 @@ class ActorRecord:
     #: The named timers that are set. A timer's call is dropped if its entry here has been replaced
     #: or removed.
     named_timers: dict[str, PendingTimer] = field(default_factory=dict)
+    log: MemoryLog = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.log = MemoryLog(self.bound.definition.settings.log)
 
     def has_timer(self, timer: PendingTimer) -> bool:
         """Returns False if the timer was replaced or cancelled, or its call has completed."""

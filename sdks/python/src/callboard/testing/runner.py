@@ -9,10 +9,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from ..actor import BoundActor
+from ..actorlog import READ_LOG
 from ..context import PRINCIPAL_ENTRY
 from ..errors import CallError, Code, Retry
 from ..executor import Executor
-from ..features import MINOR_NEEDED
+from ..features import QUERIES_MINOR
 from ..ids import ActorId
 from ..protocol.callboard.host.v1.host_pb2 import (
     ConnectRequest,
@@ -52,7 +53,7 @@ class TurnRunner:
     payload_bytes_max = limits.PAYLOAD_BYTES_MAX
     state_bytes_max = limits.STATE_BYTES_MAX
     message_bytes_max = limits.MESSAGE_BYTES_MAX
-    protocol_minor = MINOR_NEEDED
+    protocol_minor = QUERIES_MINOR
     server = ""
 
     def __init__(
@@ -155,7 +156,8 @@ class TurnRunner:
             if call.call_index >= limits.TURN_CALLS_MAX:
                 text = f"a turn can make at most {limits.TURN_CALLS_MAX} calls; split the work"
                 raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
-            limits.check_action(call.action)
+            if call.action != READ_LOG.name:
+                limits.check_action(call.action)
             limits.check_call(call.target, call.payload, call.metadata, call.request_id)
             result.reply.CopyFrom(await self._answer(attempt.request, call))
         except CallError as error:

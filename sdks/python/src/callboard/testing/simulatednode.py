@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from ..actor import BoundActor
+from ..actorlog import READ_LOG
 from ..codec import any_payload, any_value
 from ..definition import INIT_ACTIONS, ActorDef, Kind
 from ..errors import CallError, Code, Retry
@@ -22,7 +23,7 @@ from .clock import VirtualClock
 from .limits import CHAIN_MAX, check_type
 from .model import ActorRecord, CallFailedError, Effect, Fault, Request
 from .outgoing import Outgoing
-from .rules import OUTCOME_WINDOW, is_outcome, refuse_stream, streams
+from .rules import OUTCOME_WINDOW, is_outcome, is_query, needs_node, refuse_stream, streams
 from .runner import TurnRunner
 
 
@@ -245,6 +246,7 @@ class SimulatedNode:
         if result.workflow.WhichOneof("next"):
             self.outgoing.next[request.target] = next_call(request, result)
         self.outgoing.committed(request, result.workflow)
+        record.log.commit(result.workflow, self.clock.now())
         if result.workflow.delete:
             record.state, record.tags = None, {}
         if result.workflow.deactivate or result.workflow.delete:
@@ -257,6 +259,13 @@ class SimulatedNode:
         effect = Effect(
             target, call.action, any_value(payload), request.target, request_id=request_id
         )
+        bound = self.actors.get(target.type)
+        is_stubbed = call.action in self.stubs.get(target.type, {})
+        if bound is not None and not is_stubbed:
+            if call.action == READ_LOG.name:
+                return self.record(target).log.read(effect.argument or {}, self.clock.now())
+            if is_query(bound, call.action):
+                raise needs_node(target.type, call.action)
         self.outgoing.calls.append(effect)
         chain = (*request.chain, request.target)
         if target in chain:
@@ -269,7 +278,7 @@ class SimulatedNode:
         if len(chain) > CHAIN_MAX:
             text = f"at most {CHAIN_MAX} actors can wait in a chain of nested calls; use ctx.tell"
             raise CallError(Code.FAILED_PRECONDITION, "CALL_CYCLE", text)
-        refuse_stream(self.actors.get(target.type), call.action)
+        refuse_stream(bound, call.action)
         inner = Request(
             target=target,
             action=call.action,

@@ -10,7 +10,7 @@ import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf
 
 /** Describes the file callboard/control/v1/data.proto. */
 export const file_callboard_control_v1_data: GenFile = /*@__PURE__*/ fileDesc(
-  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9kYXRhLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byLHAQoJQWN0b3JEYXRhEikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIpCgVzdGF0ZRgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSNwoEdGFncxgDIAMoCzIpLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yRGF0YS5UYWdzRW50cnkaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi8AEKE0V4cG9ydEFjdG9yc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkSEgoKa2V5X3ByZWZpeBgDIAEoCRIQCghvbmx5X2tleRgEIAEoCRJBCgR0YWdzGAUgAygLMjMuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0QWN0b3JzUmVxdWVzdC5UYWdzRW50cnkSEQoJYWZ0ZXJfa2V5GAYgASgJEhIKCm5hbWVzX29ubHkYByABKAgaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiXwoURXhwb3J0QWN0b3JzUmVzcG9uc2USLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEhYKDm5leHRfYWZ0ZXJfa2V5GAIgASgJIm4KE0ltcG9ydEFjdG9yc1JlcXVlc3QSLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEg8KB3JlcGxhY2UYAiABKAgSFQoNdmFsaWRhdGVfb25seRgDIAEoCCJLChRJbXBvcnRBY3RvcnNSZXNwb25zZRIzCgdyZXN1bHRzGAEgAygOMiIuY2FsbGJvYXJkLmNvbnRyb2wudjEuSW1wb3J0UmVzdWx0IkAKElB1cmdlQWN0b3JzUmVxdWVzdBIqCgZhY3RvcnMYASADKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIhUKE1B1cmdlQWN0b3JzUmVzcG9uc2UiFQoTQ3JlYXRlQmFja3VwUmVxdWVzdCI2ChRDcmVhdGVCYWNrdXBSZXNwb25zZRINCgVjaHVuaxgBIAEoDBIPCgd3YXJuaW5nGAIgASgJKp0BCgxJbXBvcnRSZXN1bHQSHQoZSU1QT1JUX1JFU1VMVF9VTlNQRUNJRklFRBAAEhkKFUlNUE9SVF9SRVNVTFRfQ1JFQVRFRBABEhoKFklNUE9SVF9SRVNVTFRfUkVQTEFDRUQQAhIbChdJTVBPUlRfUkVTVUxUX1VOQ0hBTkdFRBADEhoKFklNUE9SVF9SRVNVTFRfQ09ORkxJQ1QQBDLRAgoLRGF0YVNlcnZpY2USawoMRXhwb3J0QWN0b3JzEikuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0QWN0b3JzUmVxdWVzdBoqLmNhbGxib2FyZC5jb250cm9sLnYxLkV4cG9ydEFjdG9yc1Jlc3BvbnNlIgSg5xgEEmsKDEltcG9ydEFjdG9ycxIpLmNhbGxib2FyZC5jb250cm9sLnYxLkltcG9ydEFjdG9yc1JlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5JbXBvcnRBY3RvcnNSZXNwb25zZSIEoOcYBRJoCgtQdXJnZUFjdG9ycxIoLmNhbGxib2FyZC5jb250cm9sLnYxLlB1cmdlQWN0b3JzUmVxdWVzdBopLmNhbGxib2FyZC5jb250cm9sLnYxLlB1cmdlQWN0b3JzUmVzcG9uc2UiBKDnGAUyfgoNQmFja3VwU2VydmljZRJtCgxDcmVhdGVCYWNrdXASKS5jYWxsYm9hcmQuY29udHJvbC52MS5DcmVhdGVCYWNrdXBSZXF1ZXN0GiouY2FsbGJvYXJkLmNvbnRyb2wudjEuQ3JlYXRlQmFja3VwUmVzcG9uc2UiBKDnGAYwAUIbChdpby5jYWxsYm9hcmQuY29udHJvbC52MVABYgZwcm90bzM",
+  "Ch9jYWxsYm9hcmQvY29udHJvbC92MS9kYXRhLnByb3RvEhRjYWxsYm9hcmQuY29udHJvbC52MRolY2FsbGJvYXJkL29wdGlvbnMvdjEvcGVybWlzc2lvbi5wcm90bxocY2FsbGJvYXJkL3R5cGUvdjEvdHlwZS5wcm90byLdAQoJQWN0b3JEYXRhEikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIpCgVzdGF0ZRgCIAEoCzIaLmNhbGxib2FyZC50eXBlLnYxLlBheWxvYWQSNwoEdGFncxgDIAMoCzIpLmNhbGxib2FyZC5jb250cm9sLnYxLkFjdG9yRGF0YS5UYWdzRW50cnkSFAoMbG9nX3Bvc2l0aW9uGAQgASgEGisKCVRhZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIlgKCExvZ0VudHJ5EhAKCHBvc2l0aW9uGAEgASgEEg8KB3RpbWVfbXMYAiABKAMSKQoFdmFsdWUYAyABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5QYXlsb2FkIkwKEEV4cG9ydExvZ1JlcXVlc3QSKQoFYWN0b3IYASABKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkEg0KBWFmdGVyGAIgASgEIkQKEUV4cG9ydExvZ1Jlc3BvbnNlEi8KB2VudHJpZXMYASADKAsyHi5jYWxsYm9hcmQuY29udHJvbC52MS5Mb2dFbnRyeSJ9ChBJbXBvcnRMb2dSZXF1ZXN0EikKBWFjdG9yGAEgASgLMhouY2FsbGJvYXJkLnR5cGUudjEuQWN0b3JJZBIvCgdlbnRyaWVzGAIgAygLMh4uY2FsbGJvYXJkLmNvbnRyb2wudjEuTG9nRW50cnkSDQoFYWZ0ZXIYAyABKAQiJQoRSW1wb3J0TG9nUmVzcG9uc2USEAoIcG9zaXRpb24YASABKAQi8AEKE0V4cG9ydEFjdG9yc1JlcXVlc3QSDgoGc3lzdGVtGAEgASgJEgwKBHR5cGUYAiABKAkSEgoKa2V5X3ByZWZpeBgDIAEoCRIQCghvbmx5X2tleRgEIAEoCRJBCgR0YWdzGAUgAygLMjMuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0QWN0b3JzUmVxdWVzdC5UYWdzRW50cnkSEQoJYWZ0ZXJfa2V5GAYgASgJEhIKCm5hbWVzX29ubHkYByABKAgaKwoJVGFnc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiXwoURXhwb3J0QWN0b3JzUmVzcG9uc2USLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEhYKDm5leHRfYWZ0ZXJfa2V5GAIgASgJIm4KE0ltcG9ydEFjdG9yc1JlcXVlc3QSLwoGYWN0b3JzGAEgAygLMh8uY2FsbGJvYXJkLmNvbnRyb2wudjEuQWN0b3JEYXRhEg8KB3JlcGxhY2UYAiABKAgSFQoNdmFsaWRhdGVfb25seRgDIAEoCCJLChRJbXBvcnRBY3RvcnNSZXNwb25zZRIzCgdyZXN1bHRzGAEgAygOMiIuY2FsbGJvYXJkLmNvbnRyb2wudjEuSW1wb3J0UmVzdWx0IkAKElB1cmdlQWN0b3JzUmVxdWVzdBIqCgZhY3RvcnMYASADKAsyGi5jYWxsYm9hcmQudHlwZS52MS5BY3RvcklkIhUKE1B1cmdlQWN0b3JzUmVzcG9uc2UiFQoTQ3JlYXRlQmFja3VwUmVxdWVzdCI2ChRDcmVhdGVCYWNrdXBSZXNwb25zZRINCgVjaHVuaxgBIAEoDBIPCgd3YXJuaW5nGAIgASgJKp0BCgxJbXBvcnRSZXN1bHQSHQoZSU1QT1JUX1JFU1VMVF9VTlNQRUNJRklFRBAAEhkKFUlNUE9SVF9SRVNVTFRfQ1JFQVRFRBABEhoKFklNUE9SVF9SRVNVTFRfUkVQTEFDRUQQAhIbChdJTVBPUlRfUkVTVUxUX1VOQ0hBTkdFRBADEhoKFklNUE9SVF9SRVNVTFRfQ09ORkxJQ1QQBDKZBAoLRGF0YVNlcnZpY2USawoMRXhwb3J0QWN0b3JzEikuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0QWN0b3JzUmVxdWVzdBoqLmNhbGxib2FyZC5jb250cm9sLnYxLkV4cG9ydEFjdG9yc1Jlc3BvbnNlIgSg5xgEEmsKDEltcG9ydEFjdG9ycxIpLmNhbGxib2FyZC5jb250cm9sLnYxLkltcG9ydEFjdG9yc1JlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5JbXBvcnRBY3RvcnNSZXNwb25zZSIEoOcYBRJiCglFeHBvcnRMb2cSJi5jYWxsYm9hcmQuY29udHJvbC52MS5FeHBvcnRMb2dSZXF1ZXN0GicuY2FsbGJvYXJkLmNvbnRyb2wudjEuRXhwb3J0TG9nUmVzcG9uc2UiBKDnGAQSYgoJSW1wb3J0TG9nEiYuY2FsbGJvYXJkLmNvbnRyb2wudjEuSW1wb3J0TG9nUmVxdWVzdBonLmNhbGxib2FyZC5jb250cm9sLnYxLkltcG9ydExvZ1Jlc3BvbnNlIgSg5xgFEmgKC1B1cmdlQWN0b3JzEiguY2FsbGJvYXJkLmNvbnRyb2wudjEuUHVyZ2VBY3RvcnNSZXF1ZXN0GikuY2FsbGJvYXJkLmNvbnRyb2wudjEuUHVyZ2VBY3RvcnNSZXNwb25zZSIEoOcYBTJ+Cg1CYWNrdXBTZXJ2aWNlEm0KDENyZWF0ZUJhY2t1cBIpLmNhbGxib2FyZC5jb250cm9sLnYxLkNyZWF0ZUJhY2t1cFJlcXVlc3QaKi5jYWxsYm9hcmQuY29udHJvbC52MS5DcmVhdGVCYWNrdXBSZXNwb25zZSIEoOcYBjABQhsKF2lvLmNhbGxib2FyZC5jb250cm9sLnYxUAFiBnByb3RvMw",
   [file_callboard_options_v1_permission, file_callboard_type_v1_type],
 );
 
@@ -24,11 +24,85 @@ export type ActorData = Message<"callboard.control.v1.ActorData"> & {
 
   /** The actor's tags. */
   tags: { [key: string]: string };
+
+  /** The position of the last log entry that was committed with this state, or 0 if the log is empty. Imports ignore it. */
+  logPosition: bigint;
 };
 
 /** Describes the message callboard.control.v1.ActorData. Use `create(ActorDataSchema)` to create one. */
 export const ActorDataSchema: GenMessage<ActorData> = /*@__PURE__*/
   messageDesc(file_callboard_control_v1_data, 0);
+
+/** One entry of an actor's log. */
+export type LogEntry = Message<"callboard.control.v1.LogEntry"> & {
+  /** The entry's position, starting at 1. */
+  position: bigint;
+
+  /** When the entry was appended, in Unix milliseconds. */
+  timeMs: bigint;
+
+  /** The entry as its host encoded it. */
+  value?: Payload | undefined;
+};
+
+/** Describes the message callboard.control.v1.LogEntry. Use `create(LogEntrySchema)` to create one. */
+export const LogEntrySchema: GenMessage<LogEntry> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 1);
+
+/** The request for ExportLog. */
+export type ExportLogRequest = Message<"callboard.control.v1.ExportLogRequest"> & {
+  /** The actor. */
+  actor?: ActorId | undefined;
+
+  /** The position after which the page starts. */
+  after: bigint;
+};
+
+/** Describes the message callboard.control.v1.ExportLogRequest. Use `create(ExportLogRequestSchema)` to create one. */
+export const ExportLogRequestSchema: GenMessage<ExportLogRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 2);
+
+/** A page of a log. */
+export type ExportLogResponse = Message<"callboard.control.v1.ExportLogResponse"> & {
+  /** The entries, in order. Empty at the end of the log. */
+  entries: LogEntry[];
+};
+
+/** Describes the message callboard.control.v1.ExportLogResponse. Use `create(ExportLogResponseSchema)` to create one. */
+export const ExportLogResponseSchema: GenMessage<ExportLogResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 3);
+
+/** The request for ImportLog. */
+export type ImportLogRequest = Message<"callboard.control.v1.ImportLogRequest"> & {
+  /** The actor. */
+  actor?: ActorId | undefined;
+
+  /**
+   * Consecutive entries, within the limits for one turn. They keep their times. They also keep their positions, unless
+   * the actor has used these positions before; then they get the next free ones.
+   */
+  entries: LogEntry[];
+
+  /**
+   * The position of the log's last entry, after which the entries are appended. The request fails if the log ends
+   * elsewhere. 0 deletes the existing entries first.
+   */
+  after: bigint;
+};
+
+/** Describes the message callboard.control.v1.ImportLogRequest. Use `create(ImportLogRequestSchema)` to create one. */
+export const ImportLogRequestSchema: GenMessage<ImportLogRequest> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 4);
+
+/** The result of ImportLog. */
+export type ImportLogResponse = Message<"callboard.control.v1.ImportLogResponse"> & {
+  /** The position of the log's last entry. */
+  position: bigint;
+};
+
+/** Describes the message callboard.control.v1.ImportLogResponse. Use `create(ImportLogResponseSchema)` to create one. */
+export const ImportLogResponseSchema: GenMessage<ImportLogResponse> = /*@__PURE__*/
+  messageDesc(file_callboard_control_v1_data, 5);
 
 /** Asks for a page of actors that meet all conditions. */
 export type ExportActorsRequest = Message<"callboard.control.v1.ExportActorsRequest"> & {
@@ -56,7 +130,7 @@ export type ExportActorsRequest = Message<"callboard.control.v1.ExportActorsRequ
 
 /** Describes the message callboard.control.v1.ExportActorsRequest. Use `create(ExportActorsRequestSchema)` to create one. */
 export const ExportActorsRequestSchema: GenMessage<ExportActorsRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 1);
+  messageDesc(file_callboard_control_v1_data, 6);
 
 /** A page of actors. */
 export type ExportActorsResponse = Message<"callboard.control.v1.ExportActorsResponse"> & {
@@ -69,7 +143,7 @@ export type ExportActorsResponse = Message<"callboard.control.v1.ExportActorsRes
 
 /** Describes the message callboard.control.v1.ExportActorsResponse. Use `create(ExportActorsResponseSchema)` to create one. */
 export const ExportActorsResponseSchema: GenMessage<ExportActorsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 2);
+  messageDesc(file_callboard_control_v1_data, 7);
 
 /** A batch of actors. */
 export type ImportActorsRequest = Message<"callboard.control.v1.ImportActorsRequest"> & {
@@ -85,7 +159,7 @@ export type ImportActorsRequest = Message<"callboard.control.v1.ImportActorsRequ
 
 /** Describes the message callboard.control.v1.ImportActorsRequest. Use `create(ImportActorsRequestSchema)` to create one. */
 export const ImportActorsRequestSchema: GenMessage<ImportActorsRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 3);
+  messageDesc(file_callboard_control_v1_data, 8);
 
 /** The results of an import batch. */
 export type ImportActorsResponse = Message<"callboard.control.v1.ImportActorsResponse"> & {
@@ -95,7 +169,7 @@ export type ImportActorsResponse = Message<"callboard.control.v1.ImportActorsRes
 
 /** Describes the message callboard.control.v1.ImportActorsResponse. Use `create(ImportActorsResponseSchema)` to create one. */
 export const ImportActorsResponseSchema: GenMessage<ImportActorsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 4);
+  messageDesc(file_callboard_control_v1_data, 9);
 
 /** Actors to be purged. */
 export type PurgeActorsRequest = Message<"callboard.control.v1.PurgeActorsRequest"> & {
@@ -105,7 +179,7 @@ export type PurgeActorsRequest = Message<"callboard.control.v1.PurgeActorsReques
 
 /** Describes the message callboard.control.v1.PurgeActorsRequest. Use `create(PurgeActorsRequestSchema)` to create one. */
 export const PurgeActorsRequestSchema: GenMessage<PurgeActorsRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 5);
+  messageDesc(file_callboard_control_v1_data, 10);
 
 /** Confirms that the actors were purged or did not exist. */
 export type PurgeActorsResponse = Message<"callboard.control.v1.PurgeActorsResponse"> & {
@@ -113,7 +187,7 @@ export type PurgeActorsResponse = Message<"callboard.control.v1.PurgeActorsRespo
 
 /** Describes the message callboard.control.v1.PurgeActorsResponse. Use `create(PurgeActorsResponseSchema)` to create one. */
 export const PurgeActorsResponseSchema: GenMessage<PurgeActorsResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 6);
+  messageDesc(file_callboard_control_v1_data, 11);
 
 /** The request for CreateBackup. */
 export type CreateBackupRequest = Message<"callboard.control.v1.CreateBackupRequest"> & {
@@ -121,7 +195,7 @@ export type CreateBackupRequest = Message<"callboard.control.v1.CreateBackupRequ
 
 /** Describes the message callboard.control.v1.CreateBackupRequest. Use `create(CreateBackupRequestSchema)` to create one. */
 export const CreateBackupRequestSchema: GenMessage<CreateBackupRequest> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 7);
+  messageDesc(file_callboard_control_v1_data, 12);
 
 /** A piece of a backup. */
 export type CreateBackupResponse = Message<"callboard.control.v1.CreateBackupResponse"> & {
@@ -134,7 +208,7 @@ export type CreateBackupResponse = Message<"callboard.control.v1.CreateBackupRes
 
 /** Describes the message callboard.control.v1.CreateBackupResponse. Use `create(CreateBackupResponseSchema)` to create one. */
 export const CreateBackupResponseSchema: GenMessage<CreateBackupResponse> = /*@__PURE__*/
-  messageDesc(file_callboard_control_v1_data, 8);
+  messageDesc(file_callboard_control_v1_data, 13);
 
 /** The result of importing one actor. */
 export const ImportResult = {
@@ -176,6 +250,18 @@ export const DataService: GenService<{
     methodKind: "unary";
     input: typeof ImportActorsRequestSchema;
     output: typeof ImportActorsResponseSchema;
+  };
+  /** Reads one page of an actor's log, oldest entry first. */
+  exportLog: {
+    methodKind: "unary";
+    input: typeof ExportLogRequestSchema;
+    output: typeof ExportLogResponseSchema;
+  };
+  /** Replaces or extends an actor's log. The entries are durable when the method returns. */
+  importLog: {
+    methodKind: "unary";
+    input: typeof ImportLogRequestSchema;
+    output: typeof ImportLogResponseSchema;
   };
   /** Deletes actors as DeleteActor does, takes them out of memory, and lets all their stored outcomes expire. */
   purgeActors: {

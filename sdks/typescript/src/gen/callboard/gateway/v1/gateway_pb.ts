@@ -21,7 +21,11 @@ export type InvokeRequest = Message<"callboard.gateway.v1.InvokeRequest"> & {
   /** The actor to call. */
   actor?: ActorId | undefined;
 
-  /** The name of the action. */
+  /**
+   * The name of the action, or of a declared query. A query is called with an empty actor key. The node also serves two
+   * built-in actions with JSON arguments: `$query` runs an ad-hoc query, and `$log` reads the actor's log. Called with
+   * StreamAction, a query is live, and `$log` follows the log.
+   */
   action: string;
 
   /** The argument. Unset means "no argument". */

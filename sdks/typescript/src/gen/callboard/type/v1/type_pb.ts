@@ -9,7 +9,7 @@ import { file_google_protobuf_any } from "@bufbuild/protobuf/wkt";
 
 /** Describes the file callboard/type/v1/type.proto. */
 export const file_callboard_type_v1_type: GenFile = /*@__PURE__*/ fileDesc(
-  "ChxjYWxsYm9hcmQvdHlwZS92MS90eXBlLnByb3RvEhFjYWxsYm9hcmQudHlwZS52MRoZZ29vZ2xlL3Byb3RvYnVmL2FueS5wcm90byI0CgdBY3RvcklkEg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCSI/CgdQYXlsb2FkEhQKDGNvbnRlbnRfdHlwZRgBIAEoCRIQCgh0eXBlX3VybBgCIAEoCRIMCgRkYXRhGAMgASgMIrUDCglDYWxsRXJyb3ISDAoEY29kZRgBIAEoBRIOCgZyZWFzb24YAiABKAkSDwoHbWVzc2FnZRgDIAEoCRInCgVyZXRyeRgEIAEoDjIYLmNhbGxib2FyZC50eXBlLnYxLlJldHJ5EhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEhIKCmZyb21fYWN0b3IYBiABKAgSPAoIbWV0YWRhdGEYByADKAsyKi5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3IuTWV0YWRhdGFFbnRyeRIlCgdkZXRhaWxzGAggAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIPCgdjcmFzaGVkGAkgASgIEkcKDnJlcGx5X21ldGFkYXRhGAogAygLMi8uY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yLlJlcGx5TWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSUmVwbHlNZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEimQIKEEFjdGlvbkRlZmluaXRpb24SDAoEbmFtZRgBIAEoCRISCgppbnB1dF90eXBlGAIgASgJEhMKC291dHB1dF90eXBlGAMgASgJEhEKCXJlYWRfb25seRgEIAEoCBIXCg9zcGVjdWxhdGlvbl9vZmYYBSABKAgSLQoFcmV0cnkYBiABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5SZXRyeVBvbGljeRIXCg90dXJuX3RpbWVvdXRfbXMYByABKAQSEQoJc3RyZWFtaW5nGAggASgIEhAKCGludGVybmFsGAkgASgIEhkKEWlucHV0X2pzb25fc2NoZW1hGAogASgJEhoKEm91dHB1dF9qc29uX3NjaGVtYRgLIAEoCSJcCgtSZXRyeVBvbGljeRIUCgxhdHRlbXB0c19tYXgYASABKA0SEAoIcGF1c2VfbXMYAiABKAQSFAoMcGF1c2VfbWF4X21zGAMgASgEEg8KB3JlYXNvbnMYBCADKAki8gUKE0FjdG9yVHlwZURlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIlCgRraW5kGAIgASgOMhcuY2FsbGJvYXJkLnR5cGUudjEuS2luZBIxCgpkdXJhYmlsaXR5GAMgASgOMh0uY2FsbGJvYXJkLnR5cGUudjEuRHVyYWJpbGl0eRI0CgdhY3Rpb25zGAQgAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuQWN0aW9uRGVmaW5pdGlvbhISCgpzdGF0ZV90eXBlGAUgASgJEg8KB3NlcnZpY2UYBiABKAkSFwoPaWRsZV90aW1lb3V0X21zGAcgASgEEhwKFHNuYXBzaG90X2ludGVydmFsX21zGAggASgEEhcKD3R1cm5fdGltZW91dF9tcxgJIAEoBBIVCg1tYWlsYm94X2xpbWl0GAogASgNEg4KBnNoYXJkcxgLIAEoDRIXCg9zcGVjdWxhdGlvbl9vZmYYDCABKAgSMgoGdGltZXJzGA0gAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuVGltZXJEZWZpbml0aW9uEj0KDXN1YnNjcmlwdGlvbnMYDiADKAsyJi5jYWxsYm9hcmQudHlwZS52MS5DaGFubmVsU3Vic2NyaXB0aW9uEhAKCHBvb2xfbWluGA8gASgNEhAKCHBvb2xfbWF4GBAgASgNEhkKEWhpc3RvcnlfcmV2aXNpb25zGBEgASgNEhYKDmhpc3RvcnlfYWdlX21zGBIgASgEEhUKDXN0YXRlX3ZlcnNpb24YEyABKA0SEwoLb3V0Y29tZXNfbXMYFCABKAQSRgoIY29tbWVudHMYFSADKAsyNC5jYWxsYm9hcmQudHlwZS52MS5BY3RvclR5cGVEZWZpbml0aW9uLkNvbW1lbnRzRW50cnkSGQoRc3RhdGVfanNvbl9zY2hlbWEYFiABKAkaLwoNQ29tbWVudHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIjYKD1RpbWVyRGVmaW5pdGlvbhIOCgZhY3Rpb24YASABKAkSEwoLaW50ZXJ2YWxfbXMYAiABKAQiYwoTQ2hhbm5lbFN1YnNjcmlwdGlvbhIPCgdjaGFubmVsGAEgASgJEg4KBmFjdGlvbhgCIAEoCRIrCgdkZWxpdmVyGAMgASgOMhouY2FsbGJvYXJkLnR5cGUudjEuRGVsaXZlciIvCgtOb2RlQWRkcmVzcxIPCgdub2RlX2lkGAEgASgEEg8KB2FkZHJlc3MYAiABKAkqUgoFUmV0cnkSFQoRUkVUUllfVU5TUEVDSUZJRUQQABIPCgtSRVRSWV9ORVZFUhABEg4KClJFVFJZX1NBRkUQAhIRCg1SRVRSWV9TQU1FX0lEEAMqTwoES2luZBIUChBLSU5EX1VOU1BFQ0lGSUVEEAASDgoKS0lORF9OQU1FRBABEhAKDEtJTkRfVU5OQU1FRBACEg8KC0tJTkRfUE9PTEVEEAMqcgoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASFgoSRFVSQUJJTElUWV9EVVJBQkxFEAESFwoTRFVSQUJJTElUWV9TTkFQU0hPVBACEhcKE0RVUkFCSUxJVFlfVk9MQVRJTEUQAypJCgdEZWxpdmVyEhcKE0RFTElWRVJfVU5TUEVDSUZJRUQQABISCg5ERUxJVkVSX0FDVElWRRABEhEKDURFTElWRVJfRVZFUlkQAkIYChRpby5jYWxsYm9hcmQudHlwZS52MVABYgZwcm90bzM",
+  "ChxjYWxsYm9hcmQvdHlwZS92MS90eXBlLnByb3RvEhFjYWxsYm9hcmQudHlwZS52MRoZZ29vZ2xlL3Byb3RvYnVmL2FueS5wcm90byI0CgdBY3RvcklkEg4KBnN5c3RlbRgBIAEoCRIMCgR0eXBlGAIgASgJEgsKA2tleRgDIAEoCSI/CgdQYXlsb2FkEhQKDGNvbnRlbnRfdHlwZRgBIAEoCRIQCgh0eXBlX3VybBgCIAEoCRIMCgRkYXRhGAMgASgMIrUDCglDYWxsRXJyb3ISDAoEY29kZRgBIAEoBRIOCgZyZWFzb24YAiABKAkSDwoHbWVzc2FnZRgDIAEoCRInCgVyZXRyeRgEIAEoDjIYLmNhbGxib2FyZC50eXBlLnYxLlJldHJ5EhYKDnJldHJ5X2FmdGVyX21zGAUgASgNEhIKCmZyb21fYWN0b3IYBiABKAgSPAoIbWV0YWRhdGEYByADKAsyKi5jYWxsYm9hcmQudHlwZS52MS5DYWxsRXJyb3IuTWV0YWRhdGFFbnRyeRIlCgdkZXRhaWxzGAggAygLMhQuZ29vZ2xlLnByb3RvYnVmLkFueRIPCgdjcmFzaGVkGAkgASgIEkcKDnJlcGx5X21ldGFkYXRhGAogAygLMi8uY2FsbGJvYXJkLnR5cGUudjEuQ2FsbEVycm9yLlJlcGx5TWV0YWRhdGFFbnRyeRovCg1NZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEaNAoSUmVwbHlNZXRhZGF0YUVudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEimQIKEEFjdGlvbkRlZmluaXRpb24SDAoEbmFtZRgBIAEoCRISCgppbnB1dF90eXBlGAIgASgJEhMKC291dHB1dF90eXBlGAMgASgJEhEKCXJlYWRfb25seRgEIAEoCBIXCg9zcGVjdWxhdGlvbl9vZmYYBSABKAgSLQoFcmV0cnkYBiABKAsyHi5jYWxsYm9hcmQudHlwZS52MS5SZXRyeVBvbGljeRIXCg90dXJuX3RpbWVvdXRfbXMYByABKAQSEQoJc3RyZWFtaW5nGAggASgIEhAKCGludGVybmFsGAkgASgIEhkKEWlucHV0X2pzb25fc2NoZW1hGAogASgJEhoKEm91dHB1dF9qc29uX3NjaGVtYRgLIAEoCSJcCgtSZXRyeVBvbGljeRIUCgxhdHRlbXB0c19tYXgYASABKA0SEAoIcGF1c2VfbXMYAiABKAQSFAoMcGF1c2VfbWF4X21zGAMgASgEEg8KB3JlYXNvbnMYBCADKAkivwcKE0FjdG9yVHlwZURlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIlCgRraW5kGAIgASgOMhcuY2FsbGJvYXJkLnR5cGUudjEuS2luZBIxCgpkdXJhYmlsaXR5GAMgASgOMh0uY2FsbGJvYXJkLnR5cGUudjEuRHVyYWJpbGl0eRI0CgdhY3Rpb25zGAQgAygLMiMuY2FsbGJvYXJkLnR5cGUudjEuQWN0aW9uRGVmaW5pdGlvbhISCgpzdGF0ZV90eXBlGAUgASgJEg8KB3NlcnZpY2UYBiABKAkSFwoPaWRsZV90aW1lb3V0X21zGAcgASgEEhwKFHNuYXBzaG90X2ludGVydmFsX21zGAggASgEEhcKD3R1cm5fdGltZW91dF9tcxgJIAEoBBIVCg1tYWlsYm94X2xpbWl0GAogASgNEg4KBnNoYXJkcxgLIAEoDRIXCg9zcGVjdWxhdGlvbl9vZmYYDCABKAgSMgoGdGltZXJzGA0gAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuVGltZXJEZWZpbml0aW9uEj0KDXN1YnNjcmlwdGlvbnMYDiADKAsyJi5jYWxsYm9hcmQudHlwZS52MS5DaGFubmVsU3Vic2NyaXB0aW9uEhAKCHBvb2xfbWluGA8gASgNEhAKCHBvb2xfbWF4GBAgASgNEhkKEWhpc3RvcnlfcmV2aXNpb25zGBEgASgNEhYKDmhpc3RvcnlfYWdlX21zGBIgASgEEhUKDXN0YXRlX3ZlcnNpb24YEyABKA0SEwoLb3V0Y29tZXNfbXMYFCABKAQSRgoIY29tbWVudHMYFSADKAsyNC5jYWxsYm9hcmQudHlwZS52MS5BY3RvclR5cGVEZWZpbml0aW9uLkNvbW1lbnRzRW50cnkSGQoRc3RhdGVfanNvbl9zY2hlbWEYFiABKAkSMwoHaW5kZXhlcxgXIAMoCzIiLmNhbGxib2FyZC50eXBlLnYxLkluZGV4RGVmaW5pdGlvbhIzCgdxdWVyaWVzGBggAygLMiIuY2FsbGJvYXJkLnR5cGUudjEuUXVlcnlEZWZpbml0aW9uEjQKB3NvdXJjZXMYGSADKAsyIy5jYWxsYm9hcmQudHlwZS52MS5Tb3VyY2VEZWZpbml0aW9uEisKA2xvZxgaIAEoCzIeLmNhbGxib2FyZC50eXBlLnYxLkxvZ1NldHRpbmdzGi8KDUNvbW1lbnRzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASIvCg9JbmRleERlZmluaXRpb24SDAoEbmFtZRgBIAEoCRIOCgZmaWVsZHMYAiABKAkifAoPUXVlcnlEZWZpbml0aW9uEgwKBG5hbWUYASABKAkSCwoDc3FsGAIgASgJEhIKCmlucHV0X3R5cGUYAyABKAkSEwoLb3V0cHV0X3R5cGUYBCABKAkSEgoKcm93c19maWVsZBgFIAEoCRIRCglwYWdlX3NpemUYBiABKA0ieQoQU291cmNlRGVmaW5pdGlvbhIMCgR0eXBlGAEgASgJEg4KBmFjdGlvbhgCIAEoCRILCgNrZXkYAyABKAkSDgoGZmllbGRzGAQgAygJEhYKDnNvdXJjZV9hY3Rpb25zGAUgAygJEhIKCnN0YXRlX29ubHkYBiABKAgiSAoLTG9nU2V0dGluZ3MSEwoLbWF4X2VudHJpZXMYASABKAQSEgoKbWF4X2FnZV9tcxgCIAEoBBIQCghpbnRlcm5hbBgDIAEoCCI2Cg9UaW1lckRlZmluaXRpb24SDgoGYWN0aW9uGAEgASgJEhMKC2ludGVydmFsX21zGAIgASgEImMKE0NoYW5uZWxTdWJzY3JpcHRpb24SDwoHY2hhbm5lbBgBIAEoCRIOCgZhY3Rpb24YAiABKAkSKwoHZGVsaXZlchgDIAEoDjIaLmNhbGxib2FyZC50eXBlLnYxLkRlbGl2ZXIiLwoLTm9kZUFkZHJlc3MSDwoHbm9kZV9pZBgBIAEoBBIPCgdhZGRyZXNzGAIgASgJKlIKBVJldHJ5EhUKEVJFVFJZX1VOU1BFQ0lGSUVEEAASDwoLUkVUUllfTkVWRVIQARIOCgpSRVRSWV9TQUZFEAISEQoNUkVUUllfU0FNRV9JRBADKk8KBEtpbmQSFAoQS0lORF9VTlNQRUNJRklFRBAAEg4KCktJTkRfTkFNRUQQARIQCgxLSU5EX1VOTkFNRUQQAhIPCgtLSU5EX1BPT0xFRBADKnIKCkR1cmFiaWxpdHkSGgoWRFVSQUJJTElUWV9VTlNQRUNJRklFRBAAEhYKEkRVUkFCSUxJVFlfRFVSQUJMRRABEhcKE0RVUkFCSUxJVFlfU05BUFNIT1QQAhIXChNEVVJBQklMSVRZX1ZPTEFUSUxFEAMqSQoHRGVsaXZlchIXChNERUxJVkVSX1VOU1BFQ0lGSUVEEAASEgoOREVMSVZFUl9BQ1RJVkUQARIRCg1ERUxJVkVSX0VWRVJZEAJCGAoUaW8uY2FsbGJvYXJkLnR5cGUudjFQAWIGcHJvdG8z",
   [file_google_protobuf_any],
 );
 
@@ -270,11 +270,115 @@ export type ActorTypeDefinition = Message<"callboard.type.v1.ActorTypeDefinition
    * may total at most 1 MiB.
    */
   stateJsonSchema: string;
+
+  /**
+   * The indexes of a durable type, at most 16. This field and the next three need protocol version 1.2. An older node
+   * ignores them, so a host must not register them with such a node. The node adds the declarations that it finds in
+   * the options of `service`.
+   */
+  indexes: IndexDefinition[];
+
+  /** The declared queries of a durable type. */
+  queries: QueryDefinition[];
+
+  /** The types whose changes this type receives. A durable type with sources is a projection. */
+  sources: SourceDefinition[];
+
+  /** The settings of each actor's log. Unset means that entries are kept until the actor is deleted. */
+  log?: LogSettings | undefined;
 };
 
 /** Describes the message callboard.type.v1.ActorTypeDefinition. Use `create(ActorTypeDefinitionSchema)` to create one. */
 export const ActorTypeDefinitionSchema: GenMessage<ActorTypeDefinition> = /*@__PURE__*/
   messageDesc(file_callboard_type_v1_type, 5);
+
+/** An index on fields of the state, or on tags. */
+export type IndexDefinition = Message<"callboard.type.v1.IndexDefinition"> & {
+  /** The index's name within its type. */
+  name: string;
+
+  /** The indexed fields, separated by commas, such as "status, endsAt timestamp desc". */
+  fields: string;
+};
+
+/** Describes the message callboard.type.v1.IndexDefinition. Use `create(IndexDefinitionSchema)` to create one. */
+export const IndexDefinitionSchema: GenMessage<IndexDefinition> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 6);
+
+/**
+ * A query that callers run by name, like an action of the type with an empty actor key. The node runs it without a
+ * host.
+ */
+export type QueryDefinition = Message<"callboard.type.v1.QueryDefinition"> & {
+  /** The query's name. It must differ from the names of the type's actions. */
+  name: string;
+
+  /** The query, such as "SELECT * WHERE seller = :seller ORDER BY price". */
+  sql: string;
+
+  /** Full name of the protobuf request message, whose fields are the parameters. Empty for JSON. */
+  inputType: string;
+
+  /** Full name of the protobuf reply message. Empty for JSON. */
+  outputType: string;
+
+  /** The repeated field of the reply that receives the rows. Empty means the reply's only repeated field. */
+  rowsField: string;
+
+  /** The number of rows per page if the caller specifies none. 0 means 100, or the query's LIMIT if it has one. */
+  pageSize: number;
+};
+
+/** Describes the message callboard.type.v1.QueryDefinition. Use `create(QueryDefinitionSchema)` to create one. */
+export const QueryDefinitionSchema: GenMessage<QueryDefinition> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 7);
+
+/** A source of a projection: a durable type of the same system, whose committed changes the projection receives. */
+export type SourceDefinition = Message<"callboard.type.v1.SourceDefinition"> & {
+  /** The source type. */
+  type: string;
+
+  /** The projection's action that receives each change. The node makes this action internal. */
+  action: string;
+
+  /**
+   * The field of the source's state whose value is the key of the receiving actor, such as "customer.id". Empty means
+   * the source actor's key. A NAMED projection has one actor, and leaves this field empty.
+   */
+  key: string;
+
+  /**
+   * The top-level fields of the state that a change includes. Empty means all fields. If these fields and the key keep
+   * their values, no change is sent.
+   */
+  fields: string[];
+
+  /** If not empty, the projection receives every successful turn of these actions and nothing else. */
+  sourceActions: string[];
+
+  /** True if the action's argument is the source's new state instead of a change. Deletions are then not sent. */
+  stateOnly: boolean;
+};
+
+/** Describes the message callboard.type.v1.SourceDefinition. Use `create(SourceDefinitionSchema)` to create one. */
+export const SourceDefinitionSchema: GenMessage<SourceDefinition> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 8);
+
+/** The settings of the log that each durable actor has. */
+export type LogSettings = Message<"callboard.type.v1.LogSettings"> & {
+  /** The number of entries that each actor keeps. 0 means no limit. */
+  maxEntries: bigint;
+
+  /** How long entries are kept, in milliseconds. 0 means no limit. */
+  maxAgeMs: bigint;
+
+  /** True if only actors, and principals with the viewer role, may read the log. */
+  internal: boolean;
+};
+
+/** Describes the message callboard.type.v1.LogSettings. Use `create(LogSettingsSchema)` to create one. */
+export const LogSettingsSchema: GenMessage<LogSettings> = /*@__PURE__*/
+  messageDesc(file_callboard_type_v1_type, 9);
 
 /**
  * An action that runs at a fixed interval while the actor is in memory. If the actor falls behind, the missed ticks are
@@ -290,7 +394,7 @@ export type TimerDefinition = Message<"callboard.type.v1.TimerDefinition"> & {
 
 /** Describes the message callboard.type.v1.TimerDefinition. Use `create(TimerDefinitionSchema)` to create one. */
 export const TimerDefinitionSchema: GenMessage<TimerDefinition> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 6);
+  messageDesc(file_callboard_type_v1_type, 10);
 
 /** An actor type's subscription to a channel. */
 export type ChannelSubscription = Message<"callboard.type.v1.ChannelSubscription"> & {
@@ -309,7 +413,7 @@ export type ChannelSubscription = Message<"callboard.type.v1.ChannelSubscription
 
 /** Describes the message callboard.type.v1.ChannelSubscription. Use `create(ChannelSubscriptionSchema)` to create one. */
 export const ChannelSubscriptionSchema: GenMessage<ChannelSubscription> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 7);
+  messageDesc(file_callboard_type_v1_type, 11);
 
 /** The id and address of a cluster node. */
 export type NodeAddress = Message<"callboard.type.v1.NodeAddress"> & {
@@ -322,7 +426,7 @@ export type NodeAddress = Message<"callboard.type.v1.NodeAddress"> & {
 
 /** Describes the message callboard.type.v1.NodeAddress. Use `create(NodeAddressSchema)` to create one. */
 export const NodeAddressSchema: GenMessage<NodeAddress> = /*@__PURE__*/
-  messageDesc(file_callboard_type_v1_type, 8);
+  messageDesc(file_callboard_type_v1_type, 12);
 
 /** Whether the same call may be sent again. */
 export const Retry = {

@@ -64,7 +64,10 @@ class InvokeRequest(_message.Message):
         """The actor to call."""
         ...
     action: _builtins.str
-    """The name of the action."""
+    """The name of the action, or of a declared query. A query is called with an empty actor key. The node also serves two
+    built-in actions with JSON arguments: `$query` runs an ad-hoc query, and `$log` reads the actor's log. Called with
+    StreamAction, a query is live, and `$log` follows the log.
+    """
     @_builtins.property
     def payload(self) -> _callboard_type_v1_type_pb2.Payload:
         """The argument, encoded."""

@@ -273,7 +273,9 @@ class Welcome(_message.Message):
     protocol_major: _builtins.int
     """The protocol's major version that the session speaks."""
     protocol_minor: _builtins.int
-    """The highest minor version that the node knows. Version 1 adds internal actions and named timers."""
+    """The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
+    indexes, queries, projections and logs.
+    """
     server_version: _builtins.str
     """The server's version, for display."""
     @_builtins.property
@@ -662,6 +664,7 @@ class Workflow(_message.Message):
     DEACTIVATE_FIELD_NUMBER: _typing.Literal[6]
     DELETE_FIELD_NUMBER: _typing.Literal[7]
     TIMERS_FIELD_NUMBER: _typing.Literal[8]
+    LOG_FIELD_NUMBER: _typing.Literal[9]
     @_builtins.property
     def effects(self) -> _containers.RepeatedCompositeFieldContainer[Effect]:
         """The one-way calls to make. A turn may have at most 1,024 effects and broadcasts in total."""
@@ -695,6 +698,15 @@ class Workflow(_message.Message):
         changes a timer.
         """
         ...
+    @_builtins.property
+    def log(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_type_v1_type_pb2.Payload]:
+        """The entries to append to the actor's log, in order: at most 1,024 entries of 256 KiB each, and 1 MiB in total. Only
+        durable types have logs.
+
+        A node with a protocol version below 1.2 ignores this field. With such a node, the host must fail any turn that
+        appends an entry.
+        """
+        ...
     def __init__(
         self,
         *,
@@ -706,6 +718,7 @@ class Workflow(_message.Message):
         deactivate: _builtins.bool | None = ...,
         delete: _builtins.bool | None = ...,
         timers: _abc.Iterable[TimerChange] | None = ...,
+        log: _abc.Iterable[_callboard_type_v1_type_pb2.Payload] | None = ...,
     ) -> None: ...
     def HasField(self, field_name: _typing.Literal["pipe", "forward", "next"]) -> _builtins.bool: ...
     def WhichOneof(self, oneof_group: _typing.Literal["next"]) -> _typing.Literal["pipe", "forward"] | None: ...

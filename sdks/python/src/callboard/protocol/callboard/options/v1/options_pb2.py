@@ -13,20 +13,25 @@ _pool = _descriptor_pool.Default()
 try:
     _pool.AddSerializedFile(
         b"\x0a\"callboard/options/v1/options.proto\x12\x14callboard.options.v1\x1a\x1ccallboard/ty"
-        b"pe/v1/type.proto\x1a google/protobuf/descriptor.proto\"\xbe\x02\x0a\x0cActorOptions\x12"
+        b"pe/v1/type.proto\x1a google/protobuf/descriptor.proto\"\xd6\x03\x0a\x0cActorOptions\x12"
         b"\x0c\x0a\x04name\x18\x01 \x01(\x09\x12%\x0a\x04kind\x18\x02 \x01(\x0e2\x17.callboard.typ"
         b"e.v1.Kind\x121\x0a\x0adurability\x18\x03 \x01(\x0e2\x1d.callboard.type.v1.Durability\x12"
         b"\x12\x0a\x0astate_type\x18\x04 \x01(\x09\x12\x17\x0a\x0fidle_timeout_ms\x18\x05 \x01("
         b"\x04\x12\x1c\x0a\x14snapshot_interval_ms\x18\x06 \x01(\x04\x12\x17\x0a\x0fturn_timeout_m"
         b"s\x18\x07 \x01(\x04\x12\x15\x0a\x0dmailbox_limit\x18\x08 \x01(\x0d\x12\x0e\x0a\x06shards"
         b"\x18\x09 \x01(\x0d\x12\x17\x0a\x0fspeculation_off\x18\x0a \x01(\x08\x12\x10\x0a\x08pool_"
-        b"min\x18\x0b \x01(\x0d\x12\x10\x0a\x08pool_max\x18\x0c \x01(\x0d\":\x0a\x0dActionOptions"
-        b"\x12\x17\x0a\x0fspeculation_off\x18\x01 \x01(\x08\x12\x10\x0a\x08internal\x18\x02 \x01("
-        b"\x08:T\x0a\x05actor\x12\x1f.google.protobuf.ServiceOptions\x18\xf1\x8c\x03 \x01(\x0b2\"."
-        b"callboard.options.v1.ActorOptions:U\x0a\x06action\x12\x1e.google.protobuf.MethodOptions"
-        b"\x18\xf2\x8c\x03 \x01(\x0b2#.callboard.options.v1.ActionOptions:1\x0a\x08actor_id\x12"
-        b"\x1d.google.protobuf.FieldOptions\x18\xf3\x8c\x03 \x01(\x08B\x1b\x0a\x17io.callboard.opt"
-        b"ions.v1P\x01b\x06proto3"
+        b"min\x18\x0b \x01(\x0d\x12\x10\x0a\x08pool_max\x18\x0c \x01(\x0d\x123\x0a\x07indexes\x18"
+        b"\x0d \x03(\x0b2\".callboard.type.v1.IndexDefinition\x124\x0a\x07sources\x18\x0e \x03("
+        b"\x0b2#.callboard.type.v1.SourceDefinition\x12+\x0a\x03log\x18\x0f \x01(\x0b2\x1e.callboa"
+        b"rd.type.v1.LogSettings\"B\x0a\x0cQueryOptions\x12\x0b\x0a\x03sql\x18\x01 \x01(\x09\x12"
+        b"\x12\x0a\x0arows_field\x18\x02 \x01(\x09\x12\x11\x0a\x09page_size\x18\x03 \x01(\x0d\":"
+        b"\x0a\x0dActionOptions\x12\x17\x0a\x0fspeculation_off\x18\x01 \x01(\x08\x12\x10\x0a\x08in"
+        b"ternal\x18\x02 \x01(\x08:T\x0a\x05actor\x12\x1f.google.protobuf.ServiceOptions\x18\xf1"
+        b"\x8c\x03 \x01(\x0b2\".callboard.options.v1.ActorOptions:U\x0a\x06action\x12\x1e.google.p"
+        b"rotobuf.MethodOptions\x18\xf2\x8c\x03 \x01(\x0b2#.callboard.options.v1.ActionOptions:S"
+        b"\x0a\x05query\x12\x1e.google.protobuf.MethodOptions\x18\xf5\x8c\x03 \x01(\x0b2\".callboa"
+        b"rd.options.v1.QueryOptions:1\x0a\x08actor_id\x12\x1d.google.protobuf.FieldOptions\x18"
+        b"\xf3\x8c\x03 \x01(\x08B\x1b\x0a\x17io.callboard.options.v1P\x01b\x06proto3"
     )
 except TypeError as _refused:
     # Another module may have registered a different version of this file. Use it if it has the same types.
@@ -35,17 +40,21 @@ except TypeError as _refused:
     except KeyError:
         raise _refused from None
     _types = {*_known.message_types_by_name, *_known.enum_types_by_name}
-    if _known.package != "callboard.options.v1" or not _types.issuperset(["ActorOptions", "ActionOptions"]):
+    if _known.package != "callboard.options.v1" or not _types.issuperset(["ActorOptions", "QueryOptions", "ActionOptions"]):
         raise
 DESCRIPTOR = _pool.FindFileByName("callboard/options/v1/options.proto")
 
 ActorOptions = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ActorOptions"])
 ActorOptions.__module__ = __name__
+QueryOptions = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["QueryOptions"])
+QueryOptions.__module__ = __name__
 ActionOptions = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ActionOptions"])
 ActionOptions.__module__ = __name__
 actor = DESCRIPTOR.extensions_by_name["actor"]
 ACTOR_FIELD_NUMBER = 50801
 action = DESCRIPTOR.extensions_by_name["action"]
 ACTION_FIELD_NUMBER = 50802
+query = DESCRIPTOR.extensions_by_name["query"]
+QUERY_FIELD_NUMBER = 50805
 actor_id = DESCRIPTOR.extensions_by_name["actor_id"]
 ACTOR_ID_FIELD_NUMBER = 50803

@@ -34,6 +34,9 @@ class ActorOptions(_message.Message):
     SPECULATION_OFF_FIELD_NUMBER: _typing.Literal[10]
     POOL_MIN_FIELD_NUMBER: _typing.Literal[11]
     POOL_MAX_FIELD_NUMBER: _typing.Literal[12]
+    INDEXES_FIELD_NUMBER: _typing.Literal[13]
+    SOURCES_FIELD_NUMBER: _typing.Literal[14]
+    LOG_FIELD_NUMBER: _typing.Literal[15]
     name: _builtins.str
     """The type's name. Empty means the service's own name without the package."""
     kind: _builtins.int
@@ -60,6 +63,18 @@ class ActorOptions(_message.Message):
     """KIND_POOLED: instances that are always in memory. At most pool_max."""
     pool_max: _builtins.int
     """For KIND_POOLED, the maximum number of concurrent instances in the cluster; 0 means 16."""
+    @_builtins.property
+    def indexes(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_type_v1_type_pb2.IndexDefinition]:
+        """Indexes on fields of the state, or on tags."""
+        ...
+    @_builtins.property
+    def sources(self) -> _containers.RepeatedCompositeFieldContainer[_callboard_type_v1_type_pb2.SourceDefinition]:
+        """The types whose changes this type receives, which make it a projection."""
+        ...
+    @_builtins.property
+    def log(self) -> _callboard_type_v1_type_pb2.LogSettings:
+        """The settings of each actor's log."""
+        ...
     def __init__(
         self,
         *,
@@ -75,6 +90,33 @@ class ActorOptions(_message.Message):
         speculation_off: _builtins.bool | None = ...,
         pool_min: _builtins.int | None = ...,
         pool_max: _builtins.int | None = ...,
+        indexes: _abc.Iterable[_callboard_type_v1_type_pb2.IndexDefinition] | None = ...,
+        sources: _abc.Iterable[_callboard_type_v1_type_pb2.SourceDefinition] | None = ...,
+        log: _callboard_type_v1_type_pb2.LogSettings | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["log"]) -> _builtins.bool: ...
+
+
+class QueryOptions(_message.Message):
+    """Makes a method a query, which the node runs without a host. The fields of the request are its parameters. A method
+    that returns a stream is a live query.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    SQL_FIELD_NUMBER: _typing.Literal[1]
+    ROWS_FIELD_FIELD_NUMBER: _typing.Literal[2]
+    PAGE_SIZE_FIELD_NUMBER: _typing.Literal[3]
+    sql: _builtins.str
+    """The query, such as "SELECT * WHERE seller = :seller ORDER BY price"."""
+    rows_field: _builtins.str
+    """The repeated field of the reply that receives the rows. Empty means the reply's only repeated field."""
+    page_size: _builtins.int
+    """The number of rows per page if the request specifies none. 0 means 100, or the query's LIMIT if it has one."""
+    def __init__(
+        self,
+        *,
+        sql: _builtins.str | None = ...,
+        rows_field: _builtins.str | None = ...,
+        page_size: _builtins.int | None = ...,
     ) -> None: ...
 
 
@@ -101,6 +143,10 @@ ACTOR_FIELD_NUMBER: _typing.Literal[50801]
 action: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.MethodOptions, ActionOptions]
 """Describes the action."""
 ACTION_FIELD_NUMBER: _typing.Literal[50802]
+
+query: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.MethodOptions, QueryOptions]
+"""Makes the method a query instead of an action."""
+QUERY_FIELD_NUMBER: _typing.Literal[50805]
 
 actor_id: _extension_dict._ExtensionFieldDescriptor[_google_protobuf_descriptor_pb2.FieldOptions, _builtins.bool]
 """Marks the request field whose value is the actor's key."""

@@ -36,7 +36,7 @@ try:
         b"\x11input_json_schema\x18\x0a \x01(\x09\x12\x1a\x0a\x12output_json_schema\x18\x0b \x01("
         b"\x09\"\\\x0a\x0bRetryPolicy\x12\x14\x0a\x0cattempts_max\x18\x01 \x01(\x0d\x12\x10\x0a"
         b"\x08pause_ms\x18\x02 \x01(\x04\x12\x14\x0a\x0cpause_max_ms\x18\x03 \x01(\x04\x12\x0f\x0a"
-        b"\x07reasons\x18\x04 \x03(\x09\"\xf2\x05\x0a\x13ActorTypeDefinition\x12\x0c\x0a\x04name"
+        b"\x07reasons\x18\x04 \x03(\x09\"\xbf\x07\x0a\x13ActorTypeDefinition\x12\x0c\x0a\x04name"
         b"\x18\x01 \x01(\x09\x12%\x0a\x04kind\x18\x02 \x01(\x0e2\x17.callboard.type.v1.Kind\x121"
         b"\x0a\x0adurability\x18\x03 \x01(\x0e2\x1d.callboard.type.v1.Durability\x124\x0a\x07actio"
         b"ns\x18\x04 \x03(\x0b2#.callboard.type.v1.ActionDefinition\x12\x12\x0a\x0astate_type\x18"
@@ -50,21 +50,33 @@ try:
         b"isions\x18\x11 \x01(\x0d\x12\x16\x0a\x0ehistory_age_ms\x18\x12 \x01(\x04\x12\x15\x0a\x0d"
         b"state_version\x18\x13 \x01(\x0d\x12\x13\x0a\x0boutcomes_ms\x18\x14 \x01(\x04\x12F\x0a"
         b"\x08comments\x18\x15 \x03(\x0b24.callboard.type.v1.ActorTypeDefinition.CommentsEntry\x12"
-        b"\x19\x0a\x11state_json_schema\x18\x16 \x01(\x09\x1a/\x0a\x0dCommentsEntry\x12\x0b\x0a"
-        b"\x03key\x18\x01 \x01(\x09\x12\x0d\x0a\x05value\x18\x02 \x01(\x09:\x028\x01\"6\x0a\x0fTim"
-        b"erDefinition\x12\x0e\x0a\x06action\x18\x01 \x01(\x09\x12\x13\x0a\x0binterval_ms\x18\x02 "
-        b"\x01(\x04\"c\x0a\x13ChannelSubscription\x12\x0f\x0a\x07channel\x18\x01 \x01(\x09\x12\x0e"
-        b"\x0a\x06action\x18\x02 \x01(\x09\x12+\x0a\x07deliver\x18\x03 \x01(\x0e2\x1a.callboard.ty"
-        b"pe.v1.Deliver\"/\x0a\x0bNodeAddress\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\x12\x0f\x0a"
-        b"\x07address\x18\x02 \x01(\x09*R\x0a\x05Retry\x12\x15\x0a\x11RETRY_UNSPECIFIED\x10\x00"
-        b"\x12\x0f\x0a\x0bRETRY_NEVER\x10\x01\x12\x0e\x0a\x0aRETRY_SAFE\x10\x02\x12\x11\x0a\x0dRET"
-        b"RY_SAME_ID\x10\x03*O\x0a\x04Kind\x12\x14\x0a\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\x0a\x0a"
-        b"KIND_NAMED\x10\x01\x12\x10\x0a\x0cKIND_UNNAMED\x10\x02\x12\x0f\x0a\x0bKIND_POOLED\x10"
-        b"\x03*r\x0a\x0aDurability\x12\x1a\x0a\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x16\x0a\x12DU"
-        b"RABILITY_DURABLE\x10\x01\x12\x17\x0a\x13DURABILITY_SNAPSHOT\x10\x02\x12\x17\x0a\x13DURAB"
-        b"ILITY_VOLATILE\x10\x03*I\x0a\x07Deliver\x12\x17\x0a\x13DELIVER_UNSPECIFIED\x10\x00\x12"
-        b"\x12\x0a\x0eDELIVER_ACTIVE\x10\x01\x12\x11\x0a\x0dDELIVER_EVERY\x10\x02B\x18\x0a\x14io.c"
-        b"allboard.type.v1P\x01b\x06proto3"
+        b"\x19\x0a\x11state_json_schema\x18\x16 \x01(\x09\x123\x0a\x07indexes\x18\x17 \x03(\x0b2\""
+        b".callboard.type.v1.IndexDefinition\x123\x0a\x07queries\x18\x18 \x03(\x0b2\".callboard.ty"
+        b"pe.v1.QueryDefinition\x124\x0a\x07sources\x18\x19 \x03(\x0b2#.callboard.type.v1.SourceDe"
+        b"finition\x12+\x0a\x03log\x18\x1a \x01(\x0b2\x1e.callboard.type.v1.LogSettings\x1a/\x0a"
+        b"\x0dCommentsEntry\x12\x0b\x0a\x03key\x18\x01 \x01(\x09\x12\x0d\x0a\x05value\x18\x02 \x01"
+        b"(\x09:\x028\x01\"/\x0a\x0fIndexDefinition\x12\x0c\x0a\x04name\x18\x01 \x01(\x09\x12\x0e"
+        b"\x0a\x06fields\x18\x02 \x01(\x09\"|\x0a\x0fQueryDefinition\x12\x0c\x0a\x04name\x18\x01 "
+        b"\x01(\x09\x12\x0b\x0a\x03sql\x18\x02 \x01(\x09\x12\x12\x0a\x0ainput_type\x18\x03 \x01("
+        b"\x09\x12\x13\x0a\x0boutput_type\x18\x04 \x01(\x09\x12\x12\x0a\x0arows_field\x18\x05 \x01"
+        b"(\x09\x12\x11\x0a\x09page_size\x18\x06 \x01(\x0d\"y\x0a\x10SourceDefinition\x12\x0c\x0a"
+        b"\x04type\x18\x01 \x01(\x09\x12\x0e\x0a\x06action\x18\x02 \x01(\x09\x12\x0b\x0a\x03key"
+        b"\x18\x03 \x01(\x09\x12\x0e\x0a\x06fields\x18\x04 \x03(\x09\x12\x16\x0a\x0esource_actions"
+        b"\x18\x05 \x03(\x09\x12\x12\x0a\x0astate_only\x18\x06 \x01(\x08\"H\x0a\x0bLogSettings\x12"
+        b"\x13\x0a\x0bmax_entries\x18\x01 \x01(\x04\x12\x12\x0a\x0amax_age_ms\x18\x02 \x01(\x04"
+        b"\x12\x10\x0a\x08internal\x18\x03 \x01(\x08\"6\x0a\x0fTimerDefinition\x12\x0e\x0a\x06acti"
+        b"on\x18\x01 \x01(\x09\x12\x13\x0a\x0binterval_ms\x18\x02 \x01(\x04\"c\x0a\x13ChannelSubsc"
+        b"ription\x12\x0f\x0a\x07channel\x18\x01 \x01(\x09\x12\x0e\x0a\x06action\x18\x02 \x01(\x09"
+        b"\x12+\x0a\x07deliver\x18\x03 \x01(\x0e2\x1a.callboard.type.v1.Deliver\"/\x0a\x0bNodeAddr"
+        b"ess\x12\x0f\x0a\x07node_id\x18\x01 \x01(\x04\x12\x0f\x0a\x07address\x18\x02 \x01(\x09*R"
+        b"\x0a\x05Retry\x12\x15\x0a\x11RETRY_UNSPECIFIED\x10\x00\x12\x0f\x0a\x0bRETRY_NEVER\x10"
+        b"\x01\x12\x0e\x0a\x0aRETRY_SAFE\x10\x02\x12\x11\x0a\x0dRETRY_SAME_ID\x10\x03*O\x0a\x04Kin"
+        b"d\x12\x14\x0a\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\x0a\x0aKIND_NAMED\x10\x01\x12\x10\x0a"
+        b"\x0cKIND_UNNAMED\x10\x02\x12\x0f\x0a\x0bKIND_POOLED\x10\x03*r\x0a\x0aDurability\x12\x1a"
+        b"\x0a\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x16\x0a\x12DURABILITY_DURABLE\x10\x01\x12\x17"
+        b"\x0a\x13DURABILITY_SNAPSHOT\x10\x02\x12\x17\x0a\x13DURABILITY_VOLATILE\x10\x03*I\x0a\x07"
+        b"Deliver\x12\x17\x0a\x13DELIVER_UNSPECIFIED\x10\x00\x12\x12\x0a\x0eDELIVER_ACTIVE\x10\x01"
+        b"\x12\x11\x0a\x0dDELIVER_EVERY\x10\x02B\x18\x0a\x14io.callboard.type.v1P\x01b\x06proto3"
     )
 except TypeError as _refused:
     # Another module may have registered a different version of this file. Use it if it has the same types.
@@ -73,7 +85,7 @@ except TypeError as _refused:
     except KeyError:
         raise _refused from None
     _types = {*_known.message_types_by_name, *_known.enum_types_by_name}
-    if _known.package != "callboard.type.v1" or not _types.issuperset(["ActorId", "Payload", "CallError", "ActionDefinition", "RetryPolicy", "ActorTypeDefinition", "TimerDefinition", "ChannelSubscription", "NodeAddress", "Retry", "Kind", "Durability", "Deliver"]):
+    if _known.package != "callboard.type.v1" or not _types.issuperset(["ActorId", "Payload", "CallError", "ActionDefinition", "RetryPolicy", "ActorTypeDefinition", "IndexDefinition", "QueryDefinition", "SourceDefinition", "LogSettings", "TimerDefinition", "ChannelSubscription", "NodeAddress", "Retry", "Kind", "Durability", "Deliver"]):
         raise
 DESCRIPTOR = _pool.FindFileByName("callboard/type/v1/type.proto")
 
@@ -98,6 +110,14 @@ RetryPolicy = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name[
 RetryPolicy.__module__ = __name__
 ActorTypeDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ActorTypeDefinition"])
 ActorTypeDefinition.__module__ = __name__
+IndexDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["IndexDefinition"])
+IndexDefinition.__module__ = __name__
+QueryDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["QueryDefinition"])
+QueryDefinition.__module__ = __name__
+SourceDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["SourceDefinition"])
+SourceDefinition.__module__ = __name__
+LogSettings = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["LogSettings"])
+LogSettings.__module__ = __name__
 TimerDefinition = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["TimerDefinition"])
 TimerDefinition.__module__ = __name__
 ChannelSubscription = _message_factory.GetMessageClass(DESCRIPTOR.message_types_by_name["ChannelSubscription"])

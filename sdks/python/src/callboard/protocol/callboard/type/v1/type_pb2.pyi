@@ -324,6 +324,10 @@ class ActorTypeDefinition(_message.Message):
     OUTCOMES_MS_FIELD_NUMBER: _typing.Literal[20]
     COMMENTS_FIELD_NUMBER: _typing.Literal[21]
     STATE_JSON_SCHEMA_FIELD_NUMBER: _typing.Literal[22]
+    INDEXES_FIELD_NUMBER: _typing.Literal[23]
+    QUERIES_FIELD_NUMBER: _typing.Literal[24]
+    SOURCES_FIELD_NUMBER: _typing.Literal[25]
+    LOG_FIELD_NUMBER: _typing.Literal[26]
     name: _builtins.str
     """The type's name within its system, 1 to 128 bytes."""
     kind: _builtins.int
@@ -393,6 +397,25 @@ class ActorTypeDefinition(_message.Message):
     """The JSON Schema of a JSON state, in the same format as ActionDefinition.input_json_schema. The schemas of one type
     may total at most 1 MiB.
     """
+    @_builtins.property
+    def indexes(self) -> _containers.RepeatedCompositeFieldContainer[IndexDefinition]:
+        """The indexes of a durable type, at most 16. This field and the next three need protocol version 1.2. An older node
+        ignores them, so a host must not register them with such a node. The node adds the declarations that it finds in
+        the options of `service`.
+        """
+        ...
+    @_builtins.property
+    def queries(self) -> _containers.RepeatedCompositeFieldContainer[QueryDefinition]:
+        """The declared queries of a durable type."""
+        ...
+    @_builtins.property
+    def sources(self) -> _containers.RepeatedCompositeFieldContainer[SourceDefinition]:
+        """The types whose changes this type receives. A durable type with sources is a projection."""
+        ...
+    @_builtins.property
+    def log(self) -> LogSettings:
+        """The settings of each actor's log. Unset means that entries are kept until the actor is deleted."""
+        ...
     def __init__(
         self,
         *,
@@ -418,6 +441,125 @@ class ActorTypeDefinition(_message.Message):
         outcomes_ms: _builtins.int | None = ...,
         comments: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         state_json_schema: _builtins.str | None = ...,
+        indexes: _abc.Iterable[IndexDefinition] | None = ...,
+        queries: _abc.Iterable[QueryDefinition] | None = ...,
+        sources: _abc.Iterable[SourceDefinition] | None = ...,
+        log: LogSettings | None = ...,
+    ) -> None: ...
+    def HasField(self, field_name: _typing.Literal["log"]) -> _builtins.bool: ...
+
+
+class IndexDefinition(_message.Message):
+    """An index on fields of the state, or on tags."""
+    DESCRIPTOR: _descriptor.Descriptor
+    NAME_FIELD_NUMBER: _typing.Literal[1]
+    FIELDS_FIELD_NUMBER: _typing.Literal[2]
+    name: _builtins.str
+    """The index's name within its type."""
+    fields: _builtins.str
+    """The indexed fields, separated by commas, such as "status, endsAt timestamp desc"."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str | None = ...,
+        fields: _builtins.str | None = ...,
+    ) -> None: ...
+
+
+class QueryDefinition(_message.Message):
+    """A query that callers run by name, like an action of the type with an empty actor key. The node runs it without a
+    host.
+    """
+    DESCRIPTOR: _descriptor.Descriptor
+    NAME_FIELD_NUMBER: _typing.Literal[1]
+    SQL_FIELD_NUMBER: _typing.Literal[2]
+    INPUT_TYPE_FIELD_NUMBER: _typing.Literal[3]
+    OUTPUT_TYPE_FIELD_NUMBER: _typing.Literal[4]
+    ROWS_FIELD_FIELD_NUMBER: _typing.Literal[5]
+    PAGE_SIZE_FIELD_NUMBER: _typing.Literal[6]
+    name: _builtins.str
+    """The query's name. It must differ from the names of the type's actions."""
+    sql: _builtins.str
+    """The query, such as "SELECT * WHERE seller = :seller ORDER BY price"."""
+    input_type: _builtins.str
+    """Full name of the protobuf request message, whose fields are the parameters. Empty for JSON."""
+    output_type: _builtins.str
+    """Full name of the protobuf reply message. Empty for JSON."""
+    rows_field: _builtins.str
+    """The repeated field of the reply that receives the rows. Empty means the reply's only repeated field."""
+    page_size: _builtins.int
+    """The number of rows per page if the caller specifies none. 0 means 100, or the query's LIMIT if it has one."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str | None = ...,
+        sql: _builtins.str | None = ...,
+        input_type: _builtins.str | None = ...,
+        output_type: _builtins.str | None = ...,
+        rows_field: _builtins.str | None = ...,
+        page_size: _builtins.int | None = ...,
+    ) -> None: ...
+
+
+class SourceDefinition(_message.Message):
+    """A source of a projection: a durable type of the same system, whose committed changes the projection receives."""
+    DESCRIPTOR: _descriptor.Descriptor
+    TYPE_FIELD_NUMBER: _typing.Literal[1]
+    ACTION_FIELD_NUMBER: _typing.Literal[2]
+    KEY_FIELD_NUMBER: _typing.Literal[3]
+    FIELDS_FIELD_NUMBER: _typing.Literal[4]
+    SOURCE_ACTIONS_FIELD_NUMBER: _typing.Literal[5]
+    STATE_ONLY_FIELD_NUMBER: _typing.Literal[6]
+    type: _builtins.str
+    """The source type."""
+    action: _builtins.str
+    """The projection's action that receives each change. The node makes this action internal."""
+    key: _builtins.str
+    """The field of the source's state whose value is the key of the receiving actor, such as "customer.id". Empty means
+    the source actor's key. A NAMED projection has one actor, and leaves this field empty.
+    """
+    @_builtins.property
+    def fields(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The top-level fields of the state that a change includes. Empty means all fields. If these fields and the key keep
+        their values, no change is sent.
+        """
+        ...
+    @_builtins.property
+    def source_actions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """If not empty, the projection receives every successful turn of these actions and nothing else."""
+        ...
+    state_only: _builtins.bool
+    """True if the action's argument is the source's new state instead of a change. Deletions are then not sent."""
+    def __init__(
+        self,
+        *,
+        type: _builtins.str | None = ...,
+        action: _builtins.str | None = ...,
+        key: _builtins.str | None = ...,
+        fields: _abc.Iterable[_builtins.str] | None = ...,
+        source_actions: _abc.Iterable[_builtins.str] | None = ...,
+        state_only: _builtins.bool | None = ...,
+    ) -> None: ...
+
+
+class LogSettings(_message.Message):
+    """The settings of the log that each durable actor has."""
+    DESCRIPTOR: _descriptor.Descriptor
+    MAX_ENTRIES_FIELD_NUMBER: _typing.Literal[1]
+    MAX_AGE_MS_FIELD_NUMBER: _typing.Literal[2]
+    INTERNAL_FIELD_NUMBER: _typing.Literal[3]
+    max_entries: _builtins.int
+    """The number of entries that each actor keeps. 0 means no limit."""
+    max_age_ms: _builtins.int
+    """How long entries are kept, in milliseconds. 0 means no limit."""
+    internal: _builtins.bool
+    """True if only actors, and principals with the viewer role, may read the log."""
+    def __init__(
+        self,
+        *,
+        max_entries: _builtins.int | None = ...,
+        max_age_ms: _builtins.int | None = ...,
+        internal: _builtins.bool | None = ...,
     ) -> None: ...
 
 

@@ -1,0 +1,69 @@
+"""The test kit's in-memory log of one actor."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any
+
+from ..actorlog import LogEntry
+from ..codec import JSON, any_payload, any_value
+from ..declarations import LogSettings
+from ..errors import CallError, Code
+from ..protocol.callboard.host.v1.host_pb2 import Workflow
+from ..protocol.callboard.type.v1.type_pb2 import Payload
+
+PAGE_ENTRIES_DEFAULT = 100
+PAGE_ENTRIES_MAX = 1000
+
+
+class MemoryLog:
+    """Keeps committed entries, and serves `$log` as a node does."""
+
+    def __init__(self, settings: LogSettings | None) -> None:
+        self._settings = settings or LogSettings()
+        self._entries: list[LogEntry[Payload]] = []
+        self._position = 0
+
+    def commit(self, workflow: Workflow, now: datetime) -> None:
+        """Applies a committed turn."""
+        for value in workflow.log:
+            self._position += 1
+            self._entries.append(LogEntry(self._position, now, value))
+        if workflow.delete:
+            self._entries.clear()
+        elif self._settings.max_entries:
+            del self._entries[: -self._settings.max_entries]
+
+    def entries(self, now: datetime) -> list[LogEntry[Payload]]:
+        """Returns the entries that have not expired, oldest first."""
+        age = self._settings.max_age
+        return [one for one in self._entries if not age or now - one.time <= age]
+
+    def read(self, request: Mapping[str, Any], now: datetime) -> Payload:
+        """Returns the reply to a `$log` call."""
+        after, before = request.get("after", 0), request.get("before") or self._position + 1
+        limit = min(request.get("limit") or PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX)
+        if min(after, before, limit) < 0:
+            text = "after, before and limit must not be negative"
+            raise CallError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", text)
+        found = [one for one in self.entries(now) if after < one.position < before]
+        if request.get("newestFirst"):
+            found.reverse()
+        page = [_to_json(one) for one in found[:limit]]
+        return any_payload({"entries": page, "more": len(found) > limit})
+
+
+def _to_json(entry: LogEntry[Payload]) -> dict[str, Any]:
+    payload = entry.value
+    common = {"position": entry.position, "time": entry.time}
+    if payload.content_type == JSON:
+        return {**common, "value": any_value(payload)}
+    return {
+        **common,
+        "value": None,
+        "contentType": payload.content_type,
+        "typeUrl": payload.type_url,
+        "data": base64.b64encode(payload.data).decode(),
+    }
