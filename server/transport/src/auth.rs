@@ -118,6 +118,20 @@ impl Authenticator {
         Ok(self.authenticate_method(request, method)?.needing(Permission::Call))
     }
 
+    /// Creates the context for one more request on a connection that [`authenticate`](Self::authenticate) has admitted.
+    /// The new context watches only its own targets, so losing one permission does not end the other requests.
+    ///
+    /// # Errors
+    /// Fails if the credentials have expired or were revoked, or if the caller no longer has any role.
+    pub fn next_request(&self, auth: &AuthContext) -> Result<AuthContext, CallError> {
+        if !self.0.is_required {
+            return Ok(AuthContext::TRUSTED);
+        }
+        let method = Method { path: auth.method, needs: RequiredPermission::Any, streams: true };
+        self.0.rules.with(|access| self.admit(access, &auth.caller, method))?;
+        Ok(AuthContext::of_method(auth.caller.clone(), auth.needs, method, &self.0.rules))
+    }
+
     /// Returns a future that resolves to an error when the caller loses the permission to keep its stream open.
     #[must_use]
     pub fn until_revoked(&self, auth: AuthContext) -> BoxFuture<'static, CallError> {
@@ -218,6 +232,7 @@ impl Authenticator {
             // Their handlers check for the specific permission, such as `publish`.
             RequiredPermission::One(Permission::Call) => {
                 Permission::OF_CALLERS.into_iter().any(|any| access.has_somewhere(caller, any))
+                    || method.serves_queries() && access.has_somewhere(caller, Permission::View)
             }
             RequiredPermission::One(permission) => access.has_somewhere(caller, permission),
         };

@@ -42,6 +42,13 @@ impl Method {
         self.needs == RequiredPermission::Public && self.path.is_empty()
     }
 
+    /// Returns true if the method can carry ad-hoc queries and log reads, for which the viewer role is enough. Requests
+    /// over HTTP have no path here.
+    pub(super) fn serves_queries(self) -> bool {
+        let name = self.path.strip_prefix("/callboard.gateway.v1.GatewayService/");
+        self.path.is_empty() || matches!(name, Some("Invoke" | "InvokeStream" | "StreamAction"))
+    }
+
     /// Returns true if calls of the method are written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
         matches!(self.needs, RequiredPermission::One(Permission::Operate | Permission::Admin))
