@@ -19,6 +19,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::{
     compat::{self, BreakingChange},
     descriptors::{Descriptors, is_callboard_name},
+    options,
 };
 
 /// The maximum number of breaking changes listed in an error or a log line. `types diff` lists all of them.
@@ -29,7 +30,7 @@ const BREAKS_SHOWN: usize = 50;
 pub struct Candidate {
     /// The definition to register.
     pub definition: TypeDefinition,
-    /// The message types of the state and the actions.
+    /// The message types of the state, the actions and the query methods.
     pub interface: Interface,
     /// The fingerprint of the schema.
     pub schema: u64,
@@ -84,7 +85,13 @@ impl Candidate {
             ));
         }
         compat::add_methods(&mut interface, pool);
-        interface.actions.retain(|name, _| definition.actions.contains_key(name));
+        // Query methods stay in the interface, so that their messages are kept and compared like those of actions.
+        let service = pool.get_service_by_name(&interface.service);
+        let queries = service.iter().flat_map(|it| it.methods().filter(options::is_query));
+        let queries: BTreeSet<String> = queries.map(|method| method.name().to_owned()).collect();
+        interface
+            .actions
+            .retain(|name, _| definition.actions.contains_key(name) || queries.contains(name));
         let Interface { service, state_type, state_version, actions, .. } = &interface;
         let mut lines = vec![format!("{service} {state_type} {state_version}")];
         for (name, Signature { input_type, output_type, streaming }) in actions {
