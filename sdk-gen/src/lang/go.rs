@@ -3,6 +3,7 @@
 mod actors;
 mod packages;
 mod plugins;
+mod queries;
 
 use std::{collections::BTreeMap, path::Path};
 

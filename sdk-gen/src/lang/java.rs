@@ -8,6 +8,7 @@ mod client;
 mod definition;
 mod methods;
 mod names;
+mod queries;
 mod scope;
 
 use super::{Language, Options, OutputFile, header};
@@ -65,7 +66,8 @@ impl Language for Java {
                 if let ServiceKind::Actor(settings) = &service.kind
                     && options.layer.has_actors()
                 {
-                    check_async_names(service, &mut diagnostics);
+                    check_async_names(&service.methods, &mut diagnostics);
+                    check_async_names(&service.queries, &mut diagnostics);
                     files.extend(ServiceGenerator { model, file, service, settings }.files());
                 }
                 if options.layer.has_messages() {
@@ -80,9 +82,9 @@ impl Language for Java {
 
 /// Reports rpcs that collide with the async method of another rpc. For example, the rpcs `Add` and `AddAsync` both
 /// produce a method `addAsync`, which is an error if they have the same request type.
-fn check_async_names(service: &Service, diagnostics: &mut Vec<Diagnostic>) {
-    for method in &service.methods {
-        let clash = service.methods.iter().find(|other| {
+fn check_async_names(methods: &[Method], diagnostics: &mut Vec<Diagnostic>) {
+    for method in methods {
+        let clash = methods.iter().find(|other| {
             names::method(&other.name) == format!("{}Async", names::method(&method.name))
                 && other.input == method.input
         });
@@ -113,12 +115,14 @@ struct ServiceGenerator<'a> {
 
 impl ServiceGenerator<'_> {
     fn files(&self) -> Vec<OutputFile> {
-        vec![
+        let mut files = vec![
             self.output("Actor", actor::print),
             self.output("Def", definition::print),
             self.output("Client", client::print_client),
             self.output("Ref", client::print_ref),
-        ]
+        ];
+        files.extend(queries::file(self));
+        files
     }
 
     fn output(
@@ -140,7 +144,7 @@ impl ServiceGenerator<'_> {
     fn suppress(&self, scope: &mut Scope<'_>, printer: &mut Printer) {
         let state = self.settings.state_type.iter();
         let deprecated = state
-            .chain(self.service.methods.iter().flat_map(|m| [&m.input, &m.output]))
+            .chain(self.service.all_methods().flat_map(|m| [&m.input, &m.output]))
             .any(|name| names::is_deprecated(self.model, name));
         if deprecated {
             let annotation = scope.lang("SuppressWarnings");
@@ -156,11 +160,12 @@ impl ServiceGenerator<'_> {
         }
     }
 
-    /// Prints the Javadoc for an action, followed by the lines in `more`.
+    /// Prints the Javadoc for an action or query, followed by the lines in `more`.
     fn document(&self, method: &Method, printer: &mut Printer, more: &[&str]) {
         let mut lines = method.comments.lines();
         if lines.is_empty() {
-            lines.push(format!("Action {}.", method.name));
+            let is_query = self.service.queries.iter().any(|query| query.name == method.name);
+            lines.push(format!("{} {}.", if is_query { "Query" } else { "Action" }, method.name));
         }
         if method.deprecated {
             lines.extend([String::new(), "Deprecated in the proto file.".to_owned()]);

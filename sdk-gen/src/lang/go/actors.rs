@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Go, SDK, exported, packages::Layout};
+use super::{Go, SDK, exported, packages::Layout, queries};
 use crate::{
     error::Error,
     lang::{Language, OutputFile, header},
@@ -21,6 +21,7 @@ pub(super) fn declared_names(service: &Service) -> Vec<String> {
     let mut names = ["Actor", "Context", "Ref"].map(|suffix| format!("{name}{suffix}")).to_vec();
     names.extend([format!("New{name}Type"), format!("New{name}Ref")]);
     names.extend(service.methods.iter().map(|method| variable(service, method)));
+    names.extend(queries::declared_names(service));
     names
 }
 
@@ -41,6 +42,7 @@ pub(super) fn file(model: &Model, layout: Layout<'_>, file: &File) -> Result<Out
         actor.print_interface(&mut body);
         actor.print_type(model, &mut imports, &mut body);
         actor.print_ref(&mut imports, &mut body);
+        queries::print(service, settings, &mut imports, &mut body)?;
     }
     let mut out = Printer::new("\t");
     out.comment(CommentStyle::Slashes, &header(&file.path));
@@ -55,7 +57,7 @@ pub(super) fn file(model: &Model, layout: Layout<'_>, file: &File) -> Result<Out
 }
 
 /// The imports of one file.
-struct Imports<'a> {
+pub(super) struct Imports<'a> {
     model: &'a Model,
     layout: Layout<'a>,
     own: String,
@@ -63,12 +65,12 @@ struct Imports<'a> {
 }
 
 impl Imports<'_> {
-    fn add(&mut self, path: &str) {
+    pub(super) fn add(&mut self, path: &str) {
         self.aliases.insert(path.to_owned(), path.rsplit('/').next().unwrap_or(path).to_owned());
     }
 
     /// Returns the Go type of a message, and imports its package.
-    fn message(&mut self, full_name: &str) -> Result<String, Error> {
+    pub(super) fn message(&mut self, full_name: &str) -> Result<String, Error> {
         let found = self.model.message(full_name).zip(self.model.file_of(full_name));
         let (message, file) =
             found.ok_or_else(|| Error::Descriptors(format!("{full_name} is not a message")))?;
@@ -286,6 +288,6 @@ fn print_settings(settings: &ActorSettings, imports: &mut Imports<'_>, out: &mut
 }
 
 /// Returns a Go string literal. It is a JSON string, except that Go forbids a literal byte-order mark.
-fn quote(text: &str) -> String {
+pub(super) fn quote(text: &str) -> String {
     serde_json::Value::from(text).to_string().replace('\u{feff}', "\\ufeff")
 }

@@ -21,20 +21,25 @@ pub(super) fn print_client(
     );
     unit.suppress(scope, printer);
     printer.block(format!("public final class {class} {{"), "}", |printer| {
-        printer.line(format!("private final {caller} caller;")).blank();
-        printer.block(format!("private {class}({caller} caller) {{"), "}", |printer| {
-            printer.line("this.caller = caller;");
-        });
-        printer.blank();
-        printer.comment(
-            CommentStyle::JavaDoc,
-            &["Returns a client that makes its calls through the given caller."],
-        );
-        let open = format!("public static {class} of({caller} caller) {{");
-        printer.block(open, "}", |printer| {
-            printer.line(format!("return new {class}(caller);"));
-        });
+        print_factory(&class, &caller, printer);
         references(unit, scope, printer);
+    });
+}
+
+/// Prints the field that holds the caller, the constructor, and the method `of`.
+pub(super) fn print_factory(class: &str, caller: &str, printer: &mut Printer) {
+    printer.line(format!("private final {caller} caller;")).blank();
+    printer.block(format!("private {class}({caller} caller) {{"), "}", |printer| {
+        printer.line("this.caller = caller;");
+    });
+    printer.blank();
+    printer.comment(
+        CommentStyle::JavaDoc,
+        &["Returns a client that makes its calls through the given caller."],
+    );
+    let open = format!("public static {class} of({caller} caller) {{");
+    printer.block(open, "}", |printer| {
+        printer.line(format!("return new {class}(caller);"));
     });
 }
 

@@ -26,7 +26,7 @@ pub(super) fn print(unit: &ServiceGenerator<'_>, scope: &mut Scope<'_>, printer:
             "public static final {string} SERVICE = {};",
             literal(&unit.service.full_name)
         ));
-        for method in &unit.service.methods {
+        for method in unit.service.all_methods() {
             actions(unit, method, scope, printer);
         }
         printer.blank();

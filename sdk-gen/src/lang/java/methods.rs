@@ -9,7 +9,7 @@ use crate::{
 
 /// Returns the file for a service, or `None` if the service has no methods.
 pub(super) fn file(model: &Model, file: &File, service: &Service) -> Option<OutputFile> {
-    if service.methods.is_empty() {
+    if service.methods.is_empty() && service.queries.is_empty() {
         return None;
     }
     let mut scope = Scope::new(model, file);
@@ -26,7 +26,7 @@ pub(super) fn file(model: &Model, file: &File, service: &Service) -> Option<Outp
         printer.line(format!("@{annotation}(\"deprecation\")"));
     }
     printer.block(format!("public final class {class} {{"), "}", |printer| {
-        for method in &service.methods {
+        for method in service.all_methods() {
             descriptor(service, method, &mut scope, printer);
             printer.blank();
         }
@@ -37,8 +37,7 @@ pub(super) fn file(model: &Model, file: &File, service: &Service) -> Option<Outp
 
 fn deprecated(model: &Model, service: &Service) -> bool {
     service
-        .methods
-        .iter()
+        .all_methods()
         .flat_map(|method| [&method.input, &method.output])
         .any(|name| names::is_deprecated(model, name))
 }
