@@ -145,5 +145,5 @@ func (t *turn) Checkpoint() { t.editWorkflow(func(w *hostv1.Workflow) { w.Checkp
 // Deactivate removes the actor from memory after this turn.
 func (t *turn) Deactivate() { t.editWorkflow(func(w *hostv1.Workflow) { w.Deactivate = true }) }
 
-// Delete deletes the actor's state, tags, timers and history when this turn commits.
+// Delete deletes the actor's state, tags, timers, log and history when this turn commits.
 func (t *turn) Delete() { t.editWorkflow(func(w *hostv1.Workflow) { w.Delete = true }) }

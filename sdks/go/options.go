@@ -24,6 +24,7 @@ type options struct {
 	dueAtMs           int64
 	metadata          map[string]string
 	onReplyMetadata   func(map[string]string)
+	queryArgument     map[string]any
 }
 
 // The options of each operation.
@@ -35,7 +36,17 @@ var (
 	tellOptions      = append([]string{"InSystem"}, timerOptions...)
 	pipeOptions      = []string{"InSystem"}
 	broadcastOptions = []string{"Metadata"}
+	readOptions      = []string{"InSystem", "Metadata", "Timeout"}
+	queryOptions     = append([]string{"Cursor", "PageSize"}, readOptions...)
+	adHocOptions     = append([]string{"AllowScan", "ScanBudget"}, queryOptions...)
 )
+
+func (o Option) check(allowed []string) error {
+	if !slices.Contains(allowed, o.name) {
+		return fmt.Errorf("the option %s does not apply to this operation, which accepts %v", o.name, allowed)
+	}
+	return nil
+}
 
 // Timeout limits a call, including its retries. Unlike with a context's deadline, a client then waits briefly for the
 // node's own error, which says why the call took too long.
@@ -83,8 +94,8 @@ type outgoing struct {
 func newOutgoing(to ActorID, name string, value any, opts []Option, allowed []string) (_ *outgoing, err error) {
 	out := &outgoing{name: name}
 	for _, option := range opts {
-		if !slices.Contains(allowed, option.name) {
-			return nil, fmt.Errorf("the option %s does not apply to this operation, which accepts %v", option.name, allowed)
+		if err := option.check(allowed); err != nil {
+			return nil, err
 		}
 		option.apply(&out.options)
 	}

@@ -23,6 +23,7 @@ type registry struct {
 	runners     map[string]func(stored *Payload) runner
 	files       []*descriptorpb.FileDescriptorProto
 	hasInternal bool
+	withQueries []string // the types that need minorWithQueries
 }
 
 func newRegistry(system string, types []AnyType) (r *registry, err error) {
@@ -60,12 +61,17 @@ func (t *Type[S]) register(r *registry) error {
 	}
 	definition := t.definition()
 	definition.StateType = r.include(descriptorOf[*S]())
+	var service protoreflect.ServiceDescriptor
 	if t.Service != "" {
-		service, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(t.Service))
+		found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(t.Service))
 		if err != nil {
 			return fmt.Errorf("actor type %q: service %s: %w", t.Name, t.Service, err)
 		}
-		definition.Service = r.include(service)
+		definition.Service = r.include(found)
+		service, _ = found.(protoreflect.ServiceDescriptor)
+	}
+	if hasDeclarations(definition, service) {
+		r.withQueries = append(r.withQueries, t.Name)
 	}
 	actions := map[string]*boundAction[S]{}
 	for _, handler := range t.Actions {
@@ -94,7 +100,7 @@ func (t *Type[S]) validate(r *registry) error {
 		return errors.New("a pool has no state; use callboard.None as its state type")
 	case t.Migrate != nil && t.StateVersion == 0:
 		return errors.New("its Migrate would never run; set StateVersion")
-	case min(t.IdleTimeout, t.SnapshotInterval, t.TurnTimeout, t.Outcomes, t.HistoryAge) < 0:
+	case min(t.IdleTimeout, t.SnapshotInterval, t.TurnTimeout, t.Outcomes, t.HistoryAge, t.Log.MaxAge) < 0:
 		return errors.New("a duration is negative")
 	}
 	for _, handler := range t.Actions {
@@ -122,6 +128,7 @@ func (t *Type[S]) definition() *typev1.ActorTypeDefinition {
 	for _, s := range t.Subscriptions {
 		d.Subscriptions = append(d.Subscriptions, &typev1.ChannelSubscription{Channel: s.Channel, Action: s.Action, Deliver: s.Deliver})
 	}
+	t.addDeclarations(d)
 	return d
 }
 

@@ -61,18 +61,21 @@ func (r *retrier) next(failure *Error) (time.Duration, error) {
 	case failure.is("CONNECTION_LOST") && remaining <= 0:
 		return 0, r.final(deadlineExceeded(failure))
 	}
-	limit := backoff.RejectedMax
-	if failure.Code == codes.Unavailable && !failure.FromActor {
-		limit = backoff.ReconnectMax
-	}
 	// Near the deadline, the delay is shortened to leave time for one more attempt.
-	delay := max(min(r.backoff.Next(limit), max(remaining/2, backoff.First)), failure.RetryAfter)
+	delay := max(min(r.backoff.Next(backoffLimit(failure)), max(remaining/2, backoff.First)), failure.RetryAfter)
 	if failure.Retry == RetryNever || r.committed || failure.RetryAfter >= remaining || time.Since(r.started)+delay > retryDurationMax {
 		return 0, r.final(r.withEarlierAttempts(failure))
 	}
 	r.last = failure
 	r.mayHaveRun = r.mayHaveRun || failure.Retry == RetrySameID
 	return delay, nil
+}
+
+func backoffLimit(failure *Error) time.Duration {
+	if failure.Code == codes.Unavailable && !failure.FromActor {
+		return backoff.ReconnectMax
+	}
+	return backoff.RejectedMax
 }
 
 // withEarlierAttempts corrects a refusal, which describes only the last attempt. An action's own error needs no

@@ -17,7 +17,9 @@ import (
 const (
 	protocolMajor = 1
 	// minorWithTimers is the minor version that added named timers and internal actions. Older nodes ignore both.
-	minorWithTimers  = 1
+	minorWithTimers = 1
+	// minorWithQueries added indexes, queries, projections and logs. Older nodes ignore them.
+	minorWithQueries = 2
 	handshakeTimeout = 10 * time.Second
 )
 
@@ -156,6 +158,9 @@ func (s *session) register(ctx context.Context, welcome *hostv1.Welcome) error {
 		return fmt.Errorf("%w: it speaks protocol %d, and this SDK speaks %d", errRejected, welcome.ProtocolMajor, protocolMajor)
 	case welcome.ProtocolMinor < minorWithTimers && s.host.registry.hasInternal:
 		return fmt.Errorf("%w: it does not support internal actions; upgrade the node", errRejected)
+	case welcome.ProtocolMinor < minorWithQueries && len(s.host.registry.withQueries) > 0:
+		return fmt.Errorf("%w: it does not support the indexes, queries, sources or log settings of %v; upgrade the node",
+			errRejected, s.host.registry.withQueries)
 	case !s.host.opened(s, welcome):
 		return errDuplicate
 	}

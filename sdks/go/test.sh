@@ -56,14 +56,14 @@ step_example() { cd "$root/examples/incrementor/go" && go_tests; }
 
 # Follows the guide, with the code generator's test protos as the user's protos.
 step_guide() {
-  cp "$sdk"/testdata/*.go .
+  cp "$sdk"/testdata/guide_test.go .
   extract_guide
-  mv matrix_test.go matrix_test.later
   bash -eu install.sh
   cp -r "$root/sdk-gen/tests/matrix" proto
   cp "$root"/sdk-gen/tests/editions/*.proto proto
+  sed /go_package/d "$root/sdk-gen/tests/queries/lots.proto" >proto/lots.proto
   bash -eu generate.sh
-  mv matrix_test.later matrix_test.go
+  cp "$sdk"/testdata/{matrix,lots}_test.go .
   diff /dev/null <(find gen -name '*_actor.pb.go' -exec gofmt -d {} + 2>&1)
   go vet ./...
   go_tests

@@ -100,6 +100,8 @@ func (t *turn) seal(reply any, streaming bool) (_ *hostv1.TurnResult, err error)
 		err = t.failure
 	case len(t.workflow.GetTimers()) > 0 && t.executor.nodeMinor < minorWithTimers:
 		err = sdkError(codes.FailedPrecondition, "PROTOCOL_VERSION", "the node does not support named timers; upgrade the node")
+	case len(t.workflow.GetLog()) > 0 && t.executor.nodeMinor < minorWithQueries:
+		err = sdkError(codes.FailedPrecondition, "PROTOCOL_VERSION", "the node does not support logs; upgrade the node")
 	case t.workflow.GetNext() == nil:
 		payload, err = encode("reply", reply)
 	case streaming:

@@ -50,6 +50,14 @@ type Type[S any] struct {
 	Timers        map[string]time.Duration
 	Subscriptions []Subscription
 
+	// Indexes maps names to indexed fields, such as "status, endsAt timestamp". The fields have their stored names.
+	Indexes map[string]string
+	// Queries maps names to queries, such as "SELECT * WHERE status = :status". See [NewQuery].
+	Queries map[string]string
+	// Sources make the type a projection.
+	Sources []Source
+	Log     LogSettings
+
 	IdleTimeout      time.Duration // how long an actor stays in memory without a call
 	SnapshotInterval time.Duration // how often a Snapshot actor is saved
 	TurnTimeout      time.Duration // how long a turn may run without a heartbeat

@@ -95,7 +95,9 @@ type ActorData struct {
 	// The actor's state as its host encoded it; unset if it has none. The state's version is part of the content type.
 	State *typev1.Payload `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// The actor's tags.
-	Tags          map[string]string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Tags map[string]string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The position of the last log entry that was committed with this state, or 0 if the log is empty. Imports ignore it.
+	LogPosition   uint64 `protobuf:"varint,4,opt,name=log_position,json=logPosition,proto3" json:"log_position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -151,6 +153,290 @@ func (x *ActorData) GetTags() map[string]string {
 	return nil
 }
 
+func (x *ActorData) GetLogPosition() uint64 {
+	if x != nil {
+		return x.LogPosition
+	}
+	return 0
+}
+
+// One entry of an actor's log.
+type LogEntry struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The entry's position, starting at 1.
+	Position uint64 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	// When the entry was appended, in Unix milliseconds.
+	TimeMs int64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// The entry as its host encoded it.
+	Value         *typev1.Payload `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogEntry) Reset() {
+	*x = LogEntry{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogEntry) ProtoMessage() {}
+
+func (x *LogEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogEntry.ProtoReflect.Descriptor instead.
+func (*LogEntry) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LogEntry) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *LogEntry) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *LogEntry) GetValue() *typev1.Payload {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+// The request for ExportLog.
+type ExportLogRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The actor.
+	Actor *typev1.ActorId `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
+	// The position after which the page starts.
+	After         uint64 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportLogRequest) Reset() {
+	*x = ExportLogRequest{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportLogRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportLogRequest) ProtoMessage() {}
+
+func (x *ExportLogRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportLogRequest.ProtoReflect.Descriptor instead.
+func (*ExportLogRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ExportLogRequest) GetActor() *typev1.ActorId {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
+}
+
+func (x *ExportLogRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+// A page of a log.
+type ExportLogResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The entries, in order. Empty at the end of the log.
+	Entries       []*LogEntry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportLogResponse) Reset() {
+	*x = ExportLogResponse{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportLogResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportLogResponse) ProtoMessage() {}
+
+func (x *ExportLogResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportLogResponse.ProtoReflect.Descriptor instead.
+func (*ExportLogResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ExportLogResponse) GetEntries() []*LogEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// The request for ImportLog.
+type ImportLogRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The actor.
+	Actor *typev1.ActorId `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
+	// Consecutive entries, within the limits for one turn. They keep their times. They also keep their positions, unless
+	// the actor has used these positions before; then they get the next free ones.
+	Entries []*LogEntry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
+	// The position of the log's last entry, after which the entries are appended. The request fails if the log ends
+	// elsewhere. 0 deletes the existing entries first.
+	After         uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportLogRequest) Reset() {
+	*x = ImportLogRequest{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportLogRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportLogRequest) ProtoMessage() {}
+
+func (x *ImportLogRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportLogRequest.ProtoReflect.Descriptor instead.
+func (*ImportLogRequest) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ImportLogRequest) GetActor() *typev1.ActorId {
+	if x != nil {
+		return x.Actor
+	}
+	return nil
+}
+
+func (x *ImportLogRequest) GetEntries() []*LogEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+func (x *ImportLogRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+// The result of ImportLog.
+type ImportLogResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The position of the log's last entry.
+	Position      uint64 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportLogResponse) Reset() {
+	*x = ImportLogResponse{}
+	mi := &file_callboard_control_v1_data_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportLogResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportLogResponse) ProtoMessage() {}
+
+func (x *ImportLogResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_control_v1_data_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportLogResponse.ProtoReflect.Descriptor instead.
+func (*ImportLogResponse) Descriptor() ([]byte, []int) {
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ImportLogResponse) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
 // Asks for a page of actors that meet all conditions.
 type ExportActorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -174,7 +460,7 @@ type ExportActorsRequest struct {
 
 func (x *ExportActorsRequest) Reset() {
 	*x = ExportActorsRequest{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[1]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -186,7 +472,7 @@ func (x *ExportActorsRequest) String() string {
 func (*ExportActorsRequest) ProtoMessage() {}
 
 func (x *ExportActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[1]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -199,7 +485,7 @@ func (x *ExportActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportActorsRequest.ProtoReflect.Descriptor instead.
 func (*ExportActorsRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{1}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExportActorsRequest) GetSystem() string {
@@ -264,7 +550,7 @@ type ExportActorsResponse struct {
 
 func (x *ExportActorsResponse) Reset() {
 	*x = ExportActorsResponse{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -276,7 +562,7 @@ func (x *ExportActorsResponse) String() string {
 func (*ExportActorsResponse) ProtoMessage() {}
 
 func (x *ExportActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[2]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -289,7 +575,7 @@ func (x *ExportActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportActorsResponse.ProtoReflect.Descriptor instead.
 func (*ExportActorsResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{2}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExportActorsResponse) GetActors() []*ActorData {
@@ -321,7 +607,7 @@ type ImportActorsRequest struct {
 
 func (x *ImportActorsRequest) Reset() {
 	*x = ImportActorsRequest{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -333,7 +619,7 @@ func (x *ImportActorsRequest) String() string {
 func (*ImportActorsRequest) ProtoMessage() {}
 
 func (x *ImportActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[3]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -346,7 +632,7 @@ func (x *ImportActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportActorsRequest.ProtoReflect.Descriptor instead.
 func (*ImportActorsRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{3}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ImportActorsRequest) GetActors() []*ActorData {
@@ -381,7 +667,7 @@ type ImportActorsResponse struct {
 
 func (x *ImportActorsResponse) Reset() {
 	*x = ImportActorsResponse{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -393,7 +679,7 @@ func (x *ImportActorsResponse) String() string {
 func (*ImportActorsResponse) ProtoMessage() {}
 
 func (x *ImportActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[4]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -406,7 +692,7 @@ func (x *ImportActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportActorsResponse.ProtoReflect.Descriptor instead.
 func (*ImportActorsResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{4}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ImportActorsResponse) GetResults() []ImportResult {
@@ -427,7 +713,7 @@ type PurgeActorsRequest struct {
 
 func (x *PurgeActorsRequest) Reset() {
 	*x = PurgeActorsRequest{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -439,7 +725,7 @@ func (x *PurgeActorsRequest) String() string {
 func (*PurgeActorsRequest) ProtoMessage() {}
 
 func (x *PurgeActorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[5]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -452,7 +738,7 @@ func (x *PurgeActorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeActorsRequest.ProtoReflect.Descriptor instead.
 func (*PurgeActorsRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{5}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PurgeActorsRequest) GetActors() []*typev1.ActorId {
@@ -471,7 +757,7 @@ type PurgeActorsResponse struct {
 
 func (x *PurgeActorsResponse) Reset() {
 	*x = PurgeActorsResponse{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -483,7 +769,7 @@ func (x *PurgeActorsResponse) String() string {
 func (*PurgeActorsResponse) ProtoMessage() {}
 
 func (x *PurgeActorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[6]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -496,7 +782,7 @@ func (x *PurgeActorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeActorsResponse.ProtoReflect.Descriptor instead.
 func (*PurgeActorsResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{6}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{11}
 }
 
 // The request for CreateBackup.
@@ -508,7 +794,7 @@ type CreateBackupRequest struct {
 
 func (x *CreateBackupRequest) Reset() {
 	*x = CreateBackupRequest{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[7]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +806,7 @@ func (x *CreateBackupRequest) String() string {
 func (*CreateBackupRequest) ProtoMessage() {}
 
 func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[7]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +819,7 @@ func (x *CreateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupRequest.ProtoReflect.Descriptor instead.
 func (*CreateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{7}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{12}
 }
 
 // A piece of a backup.
@@ -549,7 +835,7 @@ type CreateBackupResponse struct {
 
 func (x *CreateBackupResponse) Reset() {
 	*x = CreateBackupResponse{}
-	mi := &file_callboard_control_v1_data_proto_msgTypes[8]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +847,7 @@ func (x *CreateBackupResponse) String() string {
 func (*CreateBackupResponse) ProtoMessage() {}
 
 func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_control_v1_data_proto_msgTypes[8]
+	mi := &file_callboard_control_v1_data_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +860,7 @@ func (x *CreateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBackupResponse.ProtoReflect.Descriptor instead.
 func (*CreateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{8}
+	return file_callboard_control_v1_data_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CreateBackupResponse) GetChunk() []byte {
@@ -595,14 +881,30 @@ var File_callboard_control_v1_data_proto protoreflect.FileDescriptor
 
 const file_callboard_control_v1_data_proto_rawDesc = "" +
 	"\n" +
-	"\x1fcallboard/control/v1/data.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"\xc7\x01\n" +
+	"\x1fcallboard/control/v1/data.proto\x12\x14callboard.control.v1\x1a%callboard/options/v1/permission.proto\x1a\x1ccallboard/type/v1/type.proto\"\xdd\x01\n" +
 	"\tActorData\x12)\n" +
 	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\x12)\n" +
 	"\x05state\x18\x02 \x01(\v2\x1a.callboard.type.v1.Payload\x127\n" +
-	"\x04tags\x18\x03 \x03(\v2).callboard.control.v1.ActorData.TagsEntry\x1a+\n" +
+	"\x04tags\x18\x03 \x03(\v2).callboard.control.v1.ActorData.TagsEntry\x12\x14\n" +
+	"\flog_position\x18\x04 \x01(\x04\x1a+\n" +
 	"\tTagsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
-	"\x05value\x18\x02 \x01(\t:\x028\x01\"\xf0\x01\n" +
+	"\x05value\x18\x02 \x01(\t:\x028\x01\"X\n" +
+	"\bLogEntry\x12\x10\n" +
+	"\bposition\x18\x01 \x01(\x04\x12\x0f\n" +
+	"\atime_ms\x18\x02 \x01(\x03\x12)\n" +
+	"\x05value\x18\x03 \x01(\v2\x1a.callboard.type.v1.Payload\"L\n" +
+	"\x10ExportLogRequest\x12)\n" +
+	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\x12\r\n" +
+	"\x05after\x18\x02 \x01(\x04\"D\n" +
+	"\x11ExportLogResponse\x12/\n" +
+	"\aentries\x18\x01 \x03(\v2\x1e.callboard.control.v1.LogEntry\"}\n" +
+	"\x10ImportLogRequest\x12)\n" +
+	"\x05actor\x18\x01 \x01(\v2\x1a.callboard.type.v1.ActorId\x12/\n" +
+	"\aentries\x18\x02 \x03(\v2\x1e.callboard.control.v1.LogEntry\x12\r\n" +
+	"\x05after\x18\x03 \x01(\x04\"%\n" +
+	"\x11ImportLogResponse\x12\x10\n" +
+	"\bposition\x18\x01 \x01(\x04\"\xf0\x01\n" +
 	"\x13ExportActorsRequest\x12\x0e\n" +
 	"\x06system\x18\x01 \x01(\t\x12\f\n" +
 	"\x04type\x18\x02 \x01(\t\x12\x12\n" +
@@ -637,10 +939,12 @@ const file_callboard_control_v1_data_proto_rawDesc = "" +
 	"\x15IMPORT_RESULT_CREATED\x10\x01\x12\x1a\n" +
 	"\x16IMPORT_RESULT_REPLACED\x10\x02\x12\x1b\n" +
 	"\x17IMPORT_RESULT_UNCHANGED\x10\x03\x12\x1a\n" +
-	"\x16IMPORT_RESULT_CONFLICT\x10\x042\xd1\x02\n" +
+	"\x16IMPORT_RESULT_CONFLICT\x10\x042\x99\x04\n" +
 	"\vDataService\x12k\n" +
 	"\fExportActors\x12).callboard.control.v1.ExportActorsRequest\x1a*.callboard.control.v1.ExportActorsResponse\"\x04\xa0\xe7\x18\x04\x12k\n" +
-	"\fImportActors\x12).callboard.control.v1.ImportActorsRequest\x1a*.callboard.control.v1.ImportActorsResponse\"\x04\xa0\xe7\x18\x05\x12h\n" +
+	"\fImportActors\x12).callboard.control.v1.ImportActorsRequest\x1a*.callboard.control.v1.ImportActorsResponse\"\x04\xa0\xe7\x18\x05\x12b\n" +
+	"\tExportLog\x12&.callboard.control.v1.ExportLogRequest\x1a'.callboard.control.v1.ExportLogResponse\"\x04\xa0\xe7\x18\x04\x12b\n" +
+	"\tImportLog\x12&.callboard.control.v1.ImportLogRequest\x1a'.callboard.control.v1.ImportLogResponse\"\x04\xa0\xe7\x18\x05\x12h\n" +
 	"\vPurgeActors\x12(.callboard.control.v1.PurgeActorsRequest\x1a).callboard.control.v1.PurgeActorsResponse\"\x04\xa0\xe7\x18\x052~\n" +
 	"\rBackupService\x12m\n" +
 	"\fCreateBackup\x12).callboard.control.v1.CreateBackupRequest\x1a*.callboard.control.v1.CreateBackupResponse\"\x04\xa0\xe7\x18\x060\x01B\x1b\n" +
@@ -659,45 +963,59 @@ func file_callboard_control_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_control_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_callboard_control_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_callboard_control_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_callboard_control_v1_data_proto_goTypes = []any{
 	(ImportResult)(0),            // 0: callboard.control.v1.ImportResult
 	(*ActorData)(nil),            // 1: callboard.control.v1.ActorData
-	(*ExportActorsRequest)(nil),  // 2: callboard.control.v1.ExportActorsRequest
-	(*ExportActorsResponse)(nil), // 3: callboard.control.v1.ExportActorsResponse
-	(*ImportActorsRequest)(nil),  // 4: callboard.control.v1.ImportActorsRequest
-	(*ImportActorsResponse)(nil), // 5: callboard.control.v1.ImportActorsResponse
-	(*PurgeActorsRequest)(nil),   // 6: callboard.control.v1.PurgeActorsRequest
-	(*PurgeActorsResponse)(nil),  // 7: callboard.control.v1.PurgeActorsResponse
-	(*CreateBackupRequest)(nil),  // 8: callboard.control.v1.CreateBackupRequest
-	(*CreateBackupResponse)(nil), // 9: callboard.control.v1.CreateBackupResponse
-	nil,                          // 10: callboard.control.v1.ActorData.TagsEntry
-	nil,                          // 11: callboard.control.v1.ExportActorsRequest.TagsEntry
-	(*typev1.ActorId)(nil),       // 12: callboard.type.v1.ActorId
-	(*typev1.Payload)(nil),       // 13: callboard.type.v1.Payload
+	(*LogEntry)(nil),             // 2: callboard.control.v1.LogEntry
+	(*ExportLogRequest)(nil),     // 3: callboard.control.v1.ExportLogRequest
+	(*ExportLogResponse)(nil),    // 4: callboard.control.v1.ExportLogResponse
+	(*ImportLogRequest)(nil),     // 5: callboard.control.v1.ImportLogRequest
+	(*ImportLogResponse)(nil),    // 6: callboard.control.v1.ImportLogResponse
+	(*ExportActorsRequest)(nil),  // 7: callboard.control.v1.ExportActorsRequest
+	(*ExportActorsResponse)(nil), // 8: callboard.control.v1.ExportActorsResponse
+	(*ImportActorsRequest)(nil),  // 9: callboard.control.v1.ImportActorsRequest
+	(*ImportActorsResponse)(nil), // 10: callboard.control.v1.ImportActorsResponse
+	(*PurgeActorsRequest)(nil),   // 11: callboard.control.v1.PurgeActorsRequest
+	(*PurgeActorsResponse)(nil),  // 12: callboard.control.v1.PurgeActorsResponse
+	(*CreateBackupRequest)(nil),  // 13: callboard.control.v1.CreateBackupRequest
+	(*CreateBackupResponse)(nil), // 14: callboard.control.v1.CreateBackupResponse
+	nil,                          // 15: callboard.control.v1.ActorData.TagsEntry
+	nil,                          // 16: callboard.control.v1.ExportActorsRequest.TagsEntry
+	(*typev1.ActorId)(nil),       // 17: callboard.type.v1.ActorId
+	(*typev1.Payload)(nil),       // 18: callboard.type.v1.Payload
 }
 var file_callboard_control_v1_data_proto_depIdxs = []int32{
-	12, // 0: callboard.control.v1.ActorData.actor:type_name -> callboard.type.v1.ActorId
-	13, // 1: callboard.control.v1.ActorData.state:type_name -> callboard.type.v1.Payload
-	10, // 2: callboard.control.v1.ActorData.tags:type_name -> callboard.control.v1.ActorData.TagsEntry
-	11, // 3: callboard.control.v1.ExportActorsRequest.tags:type_name -> callboard.control.v1.ExportActorsRequest.TagsEntry
-	1,  // 4: callboard.control.v1.ExportActorsResponse.actors:type_name -> callboard.control.v1.ActorData
-	1,  // 5: callboard.control.v1.ImportActorsRequest.actors:type_name -> callboard.control.v1.ActorData
-	0,  // 6: callboard.control.v1.ImportActorsResponse.results:type_name -> callboard.control.v1.ImportResult
-	12, // 7: callboard.control.v1.PurgeActorsRequest.actors:type_name -> callboard.type.v1.ActorId
-	2,  // 8: callboard.control.v1.DataService.ExportActors:input_type -> callboard.control.v1.ExportActorsRequest
-	4,  // 9: callboard.control.v1.DataService.ImportActors:input_type -> callboard.control.v1.ImportActorsRequest
-	6,  // 10: callboard.control.v1.DataService.PurgeActors:input_type -> callboard.control.v1.PurgeActorsRequest
-	8,  // 11: callboard.control.v1.BackupService.CreateBackup:input_type -> callboard.control.v1.CreateBackupRequest
-	3,  // 12: callboard.control.v1.DataService.ExportActors:output_type -> callboard.control.v1.ExportActorsResponse
-	5,  // 13: callboard.control.v1.DataService.ImportActors:output_type -> callboard.control.v1.ImportActorsResponse
-	7,  // 14: callboard.control.v1.DataService.PurgeActors:output_type -> callboard.control.v1.PurgeActorsResponse
-	9,  // 15: callboard.control.v1.BackupService.CreateBackup:output_type -> callboard.control.v1.CreateBackupResponse
-	12, // [12:16] is the sub-list for method output_type
-	8,  // [8:12] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	17, // 0: callboard.control.v1.ActorData.actor:type_name -> callboard.type.v1.ActorId
+	18, // 1: callboard.control.v1.ActorData.state:type_name -> callboard.type.v1.Payload
+	15, // 2: callboard.control.v1.ActorData.tags:type_name -> callboard.control.v1.ActorData.TagsEntry
+	18, // 3: callboard.control.v1.LogEntry.value:type_name -> callboard.type.v1.Payload
+	17, // 4: callboard.control.v1.ExportLogRequest.actor:type_name -> callboard.type.v1.ActorId
+	2,  // 5: callboard.control.v1.ExportLogResponse.entries:type_name -> callboard.control.v1.LogEntry
+	17, // 6: callboard.control.v1.ImportLogRequest.actor:type_name -> callboard.type.v1.ActorId
+	2,  // 7: callboard.control.v1.ImportLogRequest.entries:type_name -> callboard.control.v1.LogEntry
+	16, // 8: callboard.control.v1.ExportActorsRequest.tags:type_name -> callboard.control.v1.ExportActorsRequest.TagsEntry
+	1,  // 9: callboard.control.v1.ExportActorsResponse.actors:type_name -> callboard.control.v1.ActorData
+	1,  // 10: callboard.control.v1.ImportActorsRequest.actors:type_name -> callboard.control.v1.ActorData
+	0,  // 11: callboard.control.v1.ImportActorsResponse.results:type_name -> callboard.control.v1.ImportResult
+	17, // 12: callboard.control.v1.PurgeActorsRequest.actors:type_name -> callboard.type.v1.ActorId
+	7,  // 13: callboard.control.v1.DataService.ExportActors:input_type -> callboard.control.v1.ExportActorsRequest
+	9,  // 14: callboard.control.v1.DataService.ImportActors:input_type -> callboard.control.v1.ImportActorsRequest
+	3,  // 15: callboard.control.v1.DataService.ExportLog:input_type -> callboard.control.v1.ExportLogRequest
+	5,  // 16: callboard.control.v1.DataService.ImportLog:input_type -> callboard.control.v1.ImportLogRequest
+	11, // 17: callboard.control.v1.DataService.PurgeActors:input_type -> callboard.control.v1.PurgeActorsRequest
+	13, // 18: callboard.control.v1.BackupService.CreateBackup:input_type -> callboard.control.v1.CreateBackupRequest
+	8,  // 19: callboard.control.v1.DataService.ExportActors:output_type -> callboard.control.v1.ExportActorsResponse
+	10, // 20: callboard.control.v1.DataService.ImportActors:output_type -> callboard.control.v1.ImportActorsResponse
+	4,  // 21: callboard.control.v1.DataService.ExportLog:output_type -> callboard.control.v1.ExportLogResponse
+	6,  // 22: callboard.control.v1.DataService.ImportLog:output_type -> callboard.control.v1.ImportLogResponse
+	12, // 23: callboard.control.v1.DataService.PurgeActors:output_type -> callboard.control.v1.PurgeActorsResponse
+	14, // 24: callboard.control.v1.BackupService.CreateBackup:output_type -> callboard.control.v1.CreateBackupResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_callboard_control_v1_data_proto_init() }
@@ -711,7 +1029,7 @@ func file_callboard_control_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_control_v1_data_proto_rawDesc), len(file_callboard_control_v1_data_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

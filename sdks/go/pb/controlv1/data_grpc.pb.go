@@ -24,6 +24,8 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	DataService_ExportActors_FullMethodName = "/callboard.control.v1.DataService/ExportActors"
 	DataService_ImportActors_FullMethodName = "/callboard.control.v1.DataService/ImportActors"
+	DataService_ExportLog_FullMethodName    = "/callboard.control.v1.DataService/ExportLog"
+	DataService_ImportLog_FullMethodName    = "/callboard.control.v1.DataService/ImportLog"
 	DataService_PurgeActors_FullMethodName  = "/callboard.control.v1.DataService/PurgeActors"
 )
 
@@ -41,6 +43,10 @@ type DataServiceClient interface {
 	ExportActors(ctx context.Context, in *ExportActorsRequest, opts ...grpc.CallOption) (*ExportActorsResponse, error)
 	// Sets the state and tags of actors. The changes are durable when the method returns.
 	ImportActors(ctx context.Context, in *ImportActorsRequest, opts ...grpc.CallOption) (*ImportActorsResponse, error)
+	// Reads one page of an actor's log, oldest entry first.
+	ExportLog(ctx context.Context, in *ExportLogRequest, opts ...grpc.CallOption) (*ExportLogResponse, error)
+	// Replaces or extends an actor's log. The entries are durable when the method returns.
+	ImportLog(ctx context.Context, in *ImportLogRequest, opts ...grpc.CallOption) (*ImportLogResponse, error)
 	// Deletes actors as DeleteActor does, takes them out of memory, and lets all their stored outcomes expire.
 	PurgeActors(ctx context.Context, in *PurgeActorsRequest, opts ...grpc.CallOption) (*PurgeActorsResponse, error)
 }
@@ -73,6 +79,26 @@ func (c *dataServiceClient) ImportActors(ctx context.Context, in *ImportActorsRe
 	return out, nil
 }
 
+func (c *dataServiceClient) ExportLog(ctx context.Context, in *ExportLogRequest, opts ...grpc.CallOption) (*ExportLogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportLogResponse)
+	err := c.cc.Invoke(ctx, DataService_ExportLog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *dataServiceClient) ImportLog(ctx context.Context, in *ImportLogRequest, opts ...grpc.CallOption) (*ImportLogResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportLogResponse)
+	err := c.cc.Invoke(ctx, DataService_ImportLog_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *dataServiceClient) PurgeActors(ctx context.Context, in *PurgeActorsRequest, opts ...grpc.CallOption) (*PurgeActorsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(PurgeActorsResponse)
@@ -97,6 +123,10 @@ type DataServiceServer interface {
 	ExportActors(context.Context, *ExportActorsRequest) (*ExportActorsResponse, error)
 	// Sets the state and tags of actors. The changes are durable when the method returns.
 	ImportActors(context.Context, *ImportActorsRequest) (*ImportActorsResponse, error)
+	// Reads one page of an actor's log, oldest entry first.
+	ExportLog(context.Context, *ExportLogRequest) (*ExportLogResponse, error)
+	// Replaces or extends an actor's log. The entries are durable when the method returns.
+	ImportLog(context.Context, *ImportLogRequest) (*ImportLogResponse, error)
 	// Deletes actors as DeleteActor does, takes them out of memory, and lets all their stored outcomes expire.
 	PurgeActors(context.Context, *PurgeActorsRequest) (*PurgeActorsResponse, error)
 	mustEmbedUnimplementedDataServiceServer()
@@ -114,6 +144,12 @@ func (UnimplementedDataServiceServer) ExportActors(context.Context, *ExportActor
 }
 func (UnimplementedDataServiceServer) ImportActors(context.Context, *ImportActorsRequest) (*ImportActorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ImportActors not implemented")
+}
+func (UnimplementedDataServiceServer) ExportLog(context.Context, *ExportLogRequest) (*ExportLogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExportLog not implemented")
+}
+func (UnimplementedDataServiceServer) ImportLog(context.Context, *ImportLogRequest) (*ImportLogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportLog not implemented")
 }
 func (UnimplementedDataServiceServer) PurgeActors(context.Context, *PurgeActorsRequest) (*PurgeActorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PurgeActors not implemented")
@@ -175,6 +211,42 @@ func _DataService_ImportActors_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DataService_ExportLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportLogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServiceServer).ExportLog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataService_ExportLog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServiceServer).ExportLog(ctx, req.(*ExportLogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _DataService_ImportLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportLogRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DataServiceServer).ImportLog(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DataService_ImportLog_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DataServiceServer).ImportLog(ctx, req.(*ImportLogRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _DataService_PurgeActors_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PurgeActorsRequest)
 	if err := dec(in); err != nil {
@@ -207,6 +279,14 @@ var DataService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ImportActors",
 			Handler:    _DataService_ImportActors_Handler,
+		},
+		{
+			MethodName: "ExportLog",
+			Handler:    _DataService_ExportLog_Handler,
+		},
+		{
+			MethodName: "ImportLog",
+			Handler:    _DataService_ImportLog_Handler,
 		},
 		{
 			MethodName: "PurgeActors",

@@ -88,7 +88,9 @@ type InvokeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The actor to call.
 	Actor *typev1.ActorId `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
-	// The name of the action.
+	// The name of the action, or of a declared query. A query is called with an empty actor key. The node also serves two
+	// built-in actions with JSON arguments: `$query` runs an ad-hoc query, and `$log` reads the actor's log. Called with
+	// StreamAction, a query is live, and `$log` follows the log.
 	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	// The argument. Unset means "no argument".
 	//

@@ -740,7 +740,8 @@ type Welcome struct {
 	NodeId uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// The protocol's major version that the session speaks.
 	ProtocolMajor uint32 `protobuf:"varint,3,opt,name=protocol_major,json=protocolMajor,proto3" json:"protocol_major,omitempty"`
-	// The highest minor version that the node knows. Version 1 adds internal actions and named timers.
+	// The highest minor version that the node knows. Version 1 adds internal actions and named timers. Version 2 adds
+	// indexes, queries, projections and logs.
 	ProtocolMinor uint32 `protobuf:"varint,4,opt,name=protocol_minor,json=protocolMinor,proto3" json:"protocol_minor,omitempty"`
 	// The server's version, for display.
 	ServerVersion string `protobuf:"bytes,5,opt,name=server_version,json=serverVersion,proto3" json:"server_version,omitempty"`
@@ -1719,7 +1720,13 @@ type Workflow struct {
 	//
 	// A node with a protocol version below 1.1 ignores this field. With such a node, the host must fail any turn that
 	// changes a timer.
-	Timers        []*TimerChange `protobuf:"bytes,8,rep,name=timers,proto3" json:"timers,omitempty"`
+	Timers []*TimerChange `protobuf:"bytes,8,rep,name=timers,proto3" json:"timers,omitempty"`
+	// The entries to append to the actor's log, in order: at most 1,024 entries of 256 KiB each, and 1 MiB in total. Only
+	// durable types have logs.
+	//
+	// A node with a protocol version below 1.2 ignores this field. With such a node, the host must fail any turn that
+	// appends an entry.
+	Log           []*typev1.Payload `protobuf:"bytes,9,rep,name=log,proto3" json:"log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1817,6 +1824,13 @@ func (x *Workflow) GetDelete() bool {
 func (x *Workflow) GetTimers() []*TimerChange {
 	if x != nil {
 		return x.Timers
+	}
+	return nil
+}
+
+func (x *Workflow) GetLog() []*typev1.Payload {
+	if x != nil {
+		return x.Log
 	}
 	return nil
 }
@@ -3115,7 +3129,7 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"TurnWindow\x12\x0f\n" +
 	"\aturn_id\x18\x01 \x01(\x04\x12\r\n" +
-	"\x05bytes\x18\x02 \x01(\r\"\xb5\x02\n" +
+	"\x05bytes\x18\x02 \x01(\r\"\xde\x02\n" +
 	"\bWorkflow\x12*\n" +
 	"\aeffects\x18\x01 \x03(\v2\x19.callboard.host.v1.Effect\x120\n" +
 	"\n" +
@@ -3127,7 +3141,8 @@ const file_callboard_host_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"deactivate\x18\x06 \x01(\b\x12\x0e\n" +
 	"\x06delete\x18\a \x01(\b\x12.\n" +
-	"\x06timers\x18\b \x03(\v2\x1e.callboard.host.v1.TimerChangeB\x06\n" +
+	"\x06timers\x18\b \x03(\v2\x1e.callboard.host.v1.TimerChange\x12'\n" +
+	"\x03log\x18\t \x03(\v2\x1a.callboard.type.v1.PayloadB\x06\n" +
 	"\x04next\"D\n" +
 	"\vTimerChange\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12'\n" +
@@ -3329,28 +3344,29 @@ var file_callboard_host_v1_host_proto_depIdxs = []int32{
 	19, // 49: callboard.host.v1.Workflow.pipe:type_name -> callboard.host.v1.NextCall
 	19, // 50: callboard.host.v1.Workflow.forward:type_name -> callboard.host.v1.NextCall
 	16, // 51: callboard.host.v1.Workflow.timers:type_name -> callboard.host.v1.TimerChange
-	17, // 52: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
-	48, // 53: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
-	49, // 54: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
-	41, // 55: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
-	49, // 56: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
-	42, // 57: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
-	48, // 58: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
-	43, // 59: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
-	48, // 60: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
-	49, // 61: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
-	44, // 62: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
-	49, // 63: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
-	47, // 64: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
-	48, // 65: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
-	45, // 66: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
-	0,  // 67: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
-	1,  // 68: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
-	68, // [68:69] is the sub-list for method output_type
-	67, // [67:68] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	49, // 52: callboard.host.v1.Workflow.log:type_name -> callboard.type.v1.Payload
+	17, // 53: callboard.host.v1.TimerChange.call:type_name -> callboard.host.v1.Effect
+	48, // 54: callboard.host.v1.Effect.target:type_name -> callboard.type.v1.ActorId
+	49, // 55: callboard.host.v1.Effect.payload:type_name -> callboard.type.v1.Payload
+	41, // 56: callboard.host.v1.Effect.metadata:type_name -> callboard.host.v1.Effect.MetadataEntry
+	49, // 57: callboard.host.v1.Broadcast.payload:type_name -> callboard.type.v1.Payload
+	42, // 58: callboard.host.v1.Broadcast.metadata:type_name -> callboard.host.v1.Broadcast.MetadataEntry
+	48, // 59: callboard.host.v1.NextCall.target:type_name -> callboard.type.v1.ActorId
+	43, // 60: callboard.host.v1.Tags.values:type_name -> callboard.host.v1.Tags.ValuesEntry
+	48, // 61: callboard.host.v1.TurnCall.target:type_name -> callboard.type.v1.ActorId
+	49, // 62: callboard.host.v1.TurnCall.payload:type_name -> callboard.type.v1.Payload
+	44, // 63: callboard.host.v1.TurnCall.metadata:type_name -> callboard.host.v1.TurnCall.MetadataEntry
+	49, // 64: callboard.host.v1.TurnCallResult.reply:type_name -> callboard.type.v1.Payload
+	47, // 65: callboard.host.v1.TurnCallResult.error:type_name -> callboard.type.v1.CallError
+	48, // 66: callboard.host.v1.Deactivated.actor:type_name -> callboard.type.v1.ActorId
+	45, // 67: callboard.host.v1.Topology.nodes:type_name -> callboard.type.v1.NodeAddress
+	0,  // 68: callboard.host.v1.HostService.Connect:input_type -> callboard.host.v1.ConnectRequest
+	1,  // 69: callboard.host.v1.HostService.Connect:output_type -> callboard.host.v1.ConnectResponse
+	69, // [69:70] is the sub-list for method output_type
+	68, // [68:69] is the sub-list for method input_type
+	68, // [68:68] is the sub-list for extension type_name
+	68, // [68:68] is the sub-list for extension extendee
+	0,  // [0:68] is the sub-list for field type_name
 }
 
 func init() { file_callboard_host_v1_host_proto_init() }

@@ -55,7 +55,13 @@ type ActorOptions struct {
 	// KIND_POOLED: instances that are always in memory. At most pool_max.
 	PoolMin uint32 `protobuf:"varint,11,opt,name=pool_min,json=poolMin,proto3" json:"pool_min,omitempty"`
 	// For KIND_POOLED, the maximum number of concurrent instances in the cluster; 0 means 16.
-	PoolMax       uint32 `protobuf:"varint,12,opt,name=pool_max,json=poolMax,proto3" json:"pool_max,omitempty"`
+	PoolMax uint32 `protobuf:"varint,12,opt,name=pool_max,json=poolMax,proto3" json:"pool_max,omitempty"`
+	// Indexes on fields of the state, or on tags.
+	Indexes []*typev1.IndexDefinition `protobuf:"bytes,13,rep,name=indexes,proto3" json:"indexes,omitempty"`
+	// The types whose changes this type receives, which make it a projection.
+	Sources []*typev1.SourceDefinition `protobuf:"bytes,14,rep,name=sources,proto3" json:"sources,omitempty"`
+	// The settings of each actor's log.
+	Log           *typev1.LogSettings `protobuf:"bytes,15,opt,name=log,proto3" json:"log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +180,92 @@ func (x *ActorOptions) GetPoolMax() uint32 {
 	return 0
 }
 
+func (x *ActorOptions) GetIndexes() []*typev1.IndexDefinition {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
+func (x *ActorOptions) GetSources() []*typev1.SourceDefinition {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *ActorOptions) GetLog() *typev1.LogSettings {
+	if x != nil {
+		return x.Log
+	}
+	return nil
+}
+
+// Makes a method a query, which the node runs without a host. The fields of the request are its parameters. A method
+// that returns a stream is a live query.
+type QueryOptions struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The query, such as "SELECT * WHERE seller = :seller ORDER BY price".
+	Sql string `protobuf:"bytes,1,opt,name=sql,proto3" json:"sql,omitempty"`
+	// The repeated field of the reply that receives the rows. Empty means the reply's only repeated field.
+	RowsField string `protobuf:"bytes,2,opt,name=rows_field,json=rowsField,proto3" json:"rows_field,omitempty"`
+	// The number of rows per page if the request specifies none. 0 means 100, or the query's LIMIT if it has one.
+	PageSize      uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryOptions) Reset() {
+	*x = QueryOptions{}
+	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryOptions) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryOptions) ProtoMessage() {}
+
+func (x *QueryOptions) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryOptions.ProtoReflect.Descriptor instead.
+func (*QueryOptions) Descriptor() ([]byte, []int) {
+	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *QueryOptions) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
+}
+
+func (x *QueryOptions) GetRowsField() string {
+	if x != nil {
+		return x.RowsField
+	}
+	return ""
+}
+
+func (x *QueryOptions) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
 // Describes one action. Read-only actions are marked with the standard option `idempotency_level = NO_SIDE_EFFECTS`.
 type ActionOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -187,7 +279,7 @@ type ActionOptions struct {
 
 func (x *ActionOptions) Reset() {
 	*x = ActionOptions{}
-	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	mi := &file_callboard_options_v1_options_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +291,7 @@ func (x *ActionOptions) String() string {
 func (*ActionOptions) ProtoMessage() {}
 
 func (x *ActionOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_options_v1_options_proto_msgTypes[1]
+	mi := &file_callboard_options_v1_options_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +304,7 @@ func (x *ActionOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActionOptions.ProtoReflect.Descriptor instead.
 func (*ActionOptions) Descriptor() ([]byte, []int) {
-	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{1}
+	return file_callboard_options_v1_options_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ActionOptions) GetSpeculationOff() bool {
@@ -247,6 +339,14 @@ var file_callboard_options_v1_options_proto_extTypes = []protoimpl.ExtensionInfo
 		Filename:      "callboard/options/v1/options.proto",
 	},
 	{
+		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
+		ExtensionType: (*QueryOptions)(nil),
+		Field:         50805,
+		Name:          "callboard.options.v1.query",
+		Tag:           "bytes,50805,opt,name=query",
+		Filename:      "callboard/options/v1/options.proto",
+	},
+	{
 		ExtendedType:  (*descriptorpb.FieldOptions)(nil),
 		ExtensionType: (*bool)(nil),
 		Field:         50803,
@@ -270,6 +370,10 @@ var (
 	//
 	// optional callboard.options.v1.ActionOptions action = 50802;
 	E_Action = &file_callboard_options_v1_options_proto_extTypes[1]
+	// Makes the method a query instead of an action.
+	//
+	// optional callboard.options.v1.QueryOptions query = 50805;
+	E_Query = &file_callboard_options_v1_options_proto_extTypes[2]
 )
 
 // Extension fields to descriptorpb.FieldOptions.
@@ -277,14 +381,14 @@ var (
 	// Marks the request field whose value is the actor's key.
 	//
 	// optional bool actor_id = 50803;
-	E_ActorId = &file_callboard_options_v1_options_proto_extTypes[2]
+	E_ActorId = &file_callboard_options_v1_options_proto_extTypes[3]
 )
 
 var File_callboard_options_v1_options_proto protoreflect.FileDescriptor
 
 const file_callboard_options_v1_options_proto_rawDesc = "" +
 	"\n" +
-	"\"callboard/options/v1/options.proto\x12\x14callboard.options.v1\x1a\x1ccallboard/type/v1/type.proto\x1a google/protobuf/descriptor.proto\"\xbe\x02\n" +
+	"\"callboard/options/v1/options.proto\x12\x14callboard.options.v1\x1a\x1ccallboard/type/v1/type.proto\x1a google/protobuf/descriptor.proto\"\xd6\x03\n" +
 	"\fActorOptions\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12%\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.callboard.type.v1.Kind\x121\n" +
@@ -300,12 +404,21 @@ const file_callboard_options_v1_options_proto_rawDesc = "" +
 	"\x0fspeculation_off\x18\n" +
 	" \x01(\b\x12\x10\n" +
 	"\bpool_min\x18\v \x01(\r\x12\x10\n" +
-	"\bpool_max\x18\f \x01(\r\":\n" +
+	"\bpool_max\x18\f \x01(\r\x123\n" +
+	"\aindexes\x18\r \x03(\v2\".callboard.type.v1.IndexDefinition\x124\n" +
+	"\asources\x18\x0e \x03(\v2#.callboard.type.v1.SourceDefinition\x12+\n" +
+	"\x03log\x18\x0f \x01(\v2\x1e.callboard.type.v1.LogSettings\"B\n" +
+	"\fQueryOptions\x12\v\n" +
+	"\x03sql\x18\x01 \x01(\t\x12\x12\n" +
+	"\n" +
+	"rows_field\x18\x02 \x01(\t\x12\x11\n" +
+	"\tpage_size\x18\x03 \x01(\r\":\n" +
 	"\rActionOptions\x12\x17\n" +
 	"\x0fspeculation_off\x18\x01 \x01(\b\x12\x10\n" +
 	"\binternal\x18\x02 \x01(\b:T\n" +
 	"\x05actor\x12\x1f.google.protobuf.ServiceOptions\x18\xf1\x8c\x03 \x01(\v2\".callboard.options.v1.ActorOptions:U\n" +
-	"\x06action\x12\x1e.google.protobuf.MethodOptions\x18\xf2\x8c\x03 \x01(\v2#.callboard.options.v1.ActionOptions:1\n" +
+	"\x06action\x12\x1e.google.protobuf.MethodOptions\x18\xf2\x8c\x03 \x01(\v2#.callboard.options.v1.ActionOptions:S\n" +
+	"\x05query\x12\x1e.google.protobuf.MethodOptions\x18\xf5\x8c\x03 \x01(\v2\".callboard.options.v1.QueryOptions:1\n" +
 	"\bactor_id\x12\x1d.google.protobuf.FieldOptions\x18\xf3\x8c\x03 \x01(\bB\x1b\n" +
 	"\x17io.callboard.options.v1P\x01b\x06proto3"
 
@@ -321,29 +434,38 @@ func file_callboard_options_v1_options_proto_rawDescGZIP() []byte {
 	return file_callboard_options_v1_options_proto_rawDescData
 }
 
-var file_callboard_options_v1_options_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_callboard_options_v1_options_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_callboard_options_v1_options_proto_goTypes = []any{
 	(*ActorOptions)(nil),                // 0: callboard.options.v1.ActorOptions
-	(*ActionOptions)(nil),               // 1: callboard.options.v1.ActionOptions
-	(typev1.Kind)(0),                    // 2: callboard.type.v1.Kind
-	(typev1.Durability)(0),              // 3: callboard.type.v1.Durability
-	(*descriptorpb.ServiceOptions)(nil), // 4: google.protobuf.ServiceOptions
-	(*descriptorpb.MethodOptions)(nil),  // 5: google.protobuf.MethodOptions
-	(*descriptorpb.FieldOptions)(nil),   // 6: google.protobuf.FieldOptions
+	(*QueryOptions)(nil),                // 1: callboard.options.v1.QueryOptions
+	(*ActionOptions)(nil),               // 2: callboard.options.v1.ActionOptions
+	(typev1.Kind)(0),                    // 3: callboard.type.v1.Kind
+	(typev1.Durability)(0),              // 4: callboard.type.v1.Durability
+	(*typev1.IndexDefinition)(nil),      // 5: callboard.type.v1.IndexDefinition
+	(*typev1.SourceDefinition)(nil),     // 6: callboard.type.v1.SourceDefinition
+	(*typev1.LogSettings)(nil),          // 7: callboard.type.v1.LogSettings
+	(*descriptorpb.ServiceOptions)(nil), // 8: google.protobuf.ServiceOptions
+	(*descriptorpb.MethodOptions)(nil),  // 9: google.protobuf.MethodOptions
+	(*descriptorpb.FieldOptions)(nil),   // 10: google.protobuf.FieldOptions
 }
 var file_callboard_options_v1_options_proto_depIdxs = []int32{
-	2, // 0: callboard.options.v1.ActorOptions.kind:type_name -> callboard.type.v1.Kind
-	3, // 1: callboard.options.v1.ActorOptions.durability:type_name -> callboard.type.v1.Durability
-	4, // 2: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
-	5, // 3: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
-	6, // 4: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
-	0, // 5: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
-	1, // 6: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	5, // [5:7] is the sub-list for extension type_name
-	2, // [2:5] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3,  // 0: callboard.options.v1.ActorOptions.kind:type_name -> callboard.type.v1.Kind
+	4,  // 1: callboard.options.v1.ActorOptions.durability:type_name -> callboard.type.v1.Durability
+	5,  // 2: callboard.options.v1.ActorOptions.indexes:type_name -> callboard.type.v1.IndexDefinition
+	6,  // 3: callboard.options.v1.ActorOptions.sources:type_name -> callboard.type.v1.SourceDefinition
+	7,  // 4: callboard.options.v1.ActorOptions.log:type_name -> callboard.type.v1.LogSettings
+	8,  // 5: callboard.options.v1.actor:extendee -> google.protobuf.ServiceOptions
+	9,  // 6: callboard.options.v1.action:extendee -> google.protobuf.MethodOptions
+	9,  // 7: callboard.options.v1.query:extendee -> google.protobuf.MethodOptions
+	10, // 8: callboard.options.v1.actor_id:extendee -> google.protobuf.FieldOptions
+	0,  // 9: callboard.options.v1.actor:type_name -> callboard.options.v1.ActorOptions
+	2,  // 10: callboard.options.v1.action:type_name -> callboard.options.v1.ActionOptions
+	1,  // 11: callboard.options.v1.query:type_name -> callboard.options.v1.QueryOptions
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	9,  // [9:12] is the sub-list for extension type_name
+	5,  // [5:9] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_callboard_options_v1_options_proto_init() }
@@ -357,8 +479,8 @@ func file_callboard_options_v1_options_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_options_v1_options_proto_rawDesc), len(file_callboard_options_v1_options_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
-			NumExtensions: 3,
+			NumMessages:   3,
+			NumExtensions: 4,
 			NumServices:   0,
 		},
 		GoTypes:           file_callboard_options_v1_options_proto_goTypes,

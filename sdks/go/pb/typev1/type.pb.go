@@ -788,8 +788,18 @@ type ActorTypeDefinition struct {
 	// The JSON Schema of a JSON state, in the same format as ActionDefinition.input_json_schema. The schemas of one type
 	// may total at most 1 MiB.
 	StateJsonSchema string `protobuf:"bytes,22,opt,name=state_json_schema,json=stateJsonSchema,proto3" json:"state_json_schema,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The indexes of a durable type, at most 16. This field and the next three need protocol version 1.2. An older node
+	// ignores them, so a host must not register them with such a node. The node adds the declarations that it finds in
+	// the options of `service`.
+	Indexes []*IndexDefinition `protobuf:"bytes,23,rep,name=indexes,proto3" json:"indexes,omitempty"`
+	// The declared queries of a durable type.
+	Queries []*QueryDefinition `protobuf:"bytes,24,rep,name=queries,proto3" json:"queries,omitempty"`
+	// The types whose changes this type receives. A durable type with sources is a projection.
+	Sources []*SourceDefinition `protobuf:"bytes,25,rep,name=sources,proto3" json:"sources,omitempty"`
+	// The settings of each actor's log. Unset means that entries are kept until the actor is deleted.
+	Log           *LogSettings `protobuf:"bytes,26,opt,name=log,proto3" json:"log,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ActorTypeDefinition) Reset() {
@@ -976,6 +986,338 @@ func (x *ActorTypeDefinition) GetStateJsonSchema() string {
 	return ""
 }
 
+func (x *ActorTypeDefinition) GetIndexes() []*IndexDefinition {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
+func (x *ActorTypeDefinition) GetQueries() []*QueryDefinition {
+	if x != nil {
+		return x.Queries
+	}
+	return nil
+}
+
+func (x *ActorTypeDefinition) GetSources() []*SourceDefinition {
+	if x != nil {
+		return x.Sources
+	}
+	return nil
+}
+
+func (x *ActorTypeDefinition) GetLog() *LogSettings {
+	if x != nil {
+		return x.Log
+	}
+	return nil
+}
+
+// An index on fields of the state, or on tags.
+type IndexDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index's name within its type.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The indexed fields, separated by commas, such as "status, endsAt timestamp desc".
+	Fields        string `protobuf:"bytes,2,opt,name=fields,proto3" json:"fields,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IndexDefinition) Reset() {
+	*x = IndexDefinition{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IndexDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IndexDefinition) ProtoMessage() {}
+
+func (x *IndexDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IndexDefinition.ProtoReflect.Descriptor instead.
+func (*IndexDefinition) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *IndexDefinition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *IndexDefinition) GetFields() string {
+	if x != nil {
+		return x.Fields
+	}
+	return ""
+}
+
+// A query that callers run by name, like an action of the type with an empty actor key. The node runs it without a
+// host.
+type QueryDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The query's name. It must differ from the names of the type's actions.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The query, such as "SELECT * WHERE seller = :seller ORDER BY price".
+	Sql string `protobuf:"bytes,2,opt,name=sql,proto3" json:"sql,omitempty"`
+	// Full name of the protobuf request message, whose fields are the parameters. Empty for JSON.
+	InputType string `protobuf:"bytes,3,opt,name=input_type,json=inputType,proto3" json:"input_type,omitempty"`
+	// Full name of the protobuf reply message. Empty for JSON.
+	OutputType string `protobuf:"bytes,4,opt,name=output_type,json=outputType,proto3" json:"output_type,omitempty"`
+	// The repeated field of the reply that receives the rows. Empty means the reply's only repeated field.
+	RowsField string `protobuf:"bytes,5,opt,name=rows_field,json=rowsField,proto3" json:"rows_field,omitempty"`
+	// The number of rows per page if the caller specifies none. 0 means 100, or the query's LIMIT if it has one.
+	PageSize      uint32 `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryDefinition) Reset() {
+	*x = QueryDefinition{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryDefinition) ProtoMessage() {}
+
+func (x *QueryDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryDefinition.ProtoReflect.Descriptor instead.
+func (*QueryDefinition) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *QueryDefinition) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *QueryDefinition) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
+}
+
+func (x *QueryDefinition) GetInputType() string {
+	if x != nil {
+		return x.InputType
+	}
+	return ""
+}
+
+func (x *QueryDefinition) GetOutputType() string {
+	if x != nil {
+		return x.OutputType
+	}
+	return ""
+}
+
+func (x *QueryDefinition) GetRowsField() string {
+	if x != nil {
+		return x.RowsField
+	}
+	return ""
+}
+
+func (x *QueryDefinition) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+// A source of a projection: a durable type of the same system, whose committed changes the projection receives.
+type SourceDefinition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The source type.
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// The projection's action that receives each change. The node makes this action internal.
+	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
+	// The field of the source's state whose value is the key of the receiving actor, such as "customer.id". Empty means
+	// the source actor's key. A NAMED projection has one actor, and leaves this field empty.
+	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// The top-level fields of the state that a change includes. Empty means all fields. If these fields and the key keep
+	// their values, no change is sent.
+	Fields []string `protobuf:"bytes,4,rep,name=fields,proto3" json:"fields,omitempty"`
+	// If not empty, the projection receives every successful turn of these actions and nothing else.
+	SourceActions []string `protobuf:"bytes,5,rep,name=source_actions,json=sourceActions,proto3" json:"source_actions,omitempty"`
+	// True if the action's argument is the source's new state instead of a change. Deletions are then not sent.
+	StateOnly     bool `protobuf:"varint,6,opt,name=state_only,json=stateOnly,proto3" json:"state_only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SourceDefinition) Reset() {
+	*x = SourceDefinition{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SourceDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SourceDefinition) ProtoMessage() {}
+
+func (x *SourceDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SourceDefinition.ProtoReflect.Descriptor instead.
+func (*SourceDefinition) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SourceDefinition) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *SourceDefinition) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *SourceDefinition) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *SourceDefinition) GetFields() []string {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
+func (x *SourceDefinition) GetSourceActions() []string {
+	if x != nil {
+		return x.SourceActions
+	}
+	return nil
+}
+
+func (x *SourceDefinition) GetStateOnly() bool {
+	if x != nil {
+		return x.StateOnly
+	}
+	return false
+}
+
+// The settings of the log that each durable actor has.
+type LogSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of entries that each actor keeps. 0 means no limit.
+	MaxEntries uint64 `protobuf:"varint,1,opt,name=max_entries,json=maxEntries,proto3" json:"max_entries,omitempty"`
+	// How long entries are kept, in milliseconds. 0 means no limit.
+	MaxAgeMs uint64 `protobuf:"varint,2,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`
+	// True if only actors, and principals with the viewer role, may read the log.
+	Internal      bool `protobuf:"varint,3,opt,name=internal,proto3" json:"internal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogSettings) Reset() {
+	*x = LogSettings{}
+	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogSettings) ProtoMessage() {}
+
+func (x *LogSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_callboard_type_v1_type_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogSettings.ProtoReflect.Descriptor instead.
+func (*LogSettings) Descriptor() ([]byte, []int) {
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *LogSettings) GetMaxEntries() uint64 {
+	if x != nil {
+		return x.MaxEntries
+	}
+	return 0
+}
+
+func (x *LogSettings) GetMaxAgeMs() uint64 {
+	if x != nil {
+		return x.MaxAgeMs
+	}
+	return 0
+}
+
+func (x *LogSettings) GetInternal() bool {
+	if x != nil {
+		return x.Internal
+	}
+	return false
+}
+
 // An action that runs at a fixed interval while the actor is in memory. If the actor falls behind, the missed ticks are
 // merged into one call. An actor of a NAMED type with timers stays in memory.
 type TimerDefinition struct {
@@ -990,7 +1332,7 @@ type TimerDefinition struct {
 
 func (x *TimerDefinition) Reset() {
 	*x = TimerDefinition{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1344,7 @@ func (x *TimerDefinition) String() string {
 func (*TimerDefinition) ProtoMessage() {}
 
 func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[6]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1357,7 @@ func (x *TimerDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimerDefinition.ProtoReflect.Descriptor instead.
 func (*TimerDefinition) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{6}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TimerDefinition) GetAction() string {
@@ -1048,7 +1390,7 @@ type ChannelSubscription struct {
 
 func (x *ChannelSubscription) Reset() {
 	*x = ChannelSubscription{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1402,7 @@ func (x *ChannelSubscription) String() string {
 func (*ChannelSubscription) ProtoMessage() {}
 
 func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[7]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1415,7 @@ func (x *ChannelSubscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChannelSubscription.ProtoReflect.Descriptor instead.
 func (*ChannelSubscription) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{7}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChannelSubscription) GetChannel() string {
@@ -1110,7 +1452,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1464,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_callboard_type_v1_type_proto_msgTypes[8]
+	mi := &file_callboard_type_v1_type_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1477,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{8}
+	return file_callboard_type_v1_type_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -1202,7 +1544,7 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\fattempts_max\x18\x01 \x01(\r\x12\x10\n" +
 	"\bpause_ms\x18\x02 \x01(\x04\x12\x14\n" +
 	"\fpause_max_ms\x18\x03 \x01(\x04\x12\x0f\n" +
-	"\areasons\x18\x04 \x03(\t\"\xf2\x05\n" +
+	"\areasons\x18\x04 \x03(\t\"\xbf\a\n" +
 	"\x13ActorTypeDefinition\x12\f\n" +
 	"\x04name\x18\x01 \x01(\t\x12%\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.callboard.type.v1.Kind\x121\n" +
@@ -1228,10 +1570,39 @@ const file_callboard_type_v1_type_proto_rawDesc = "" +
 	"\rstate_version\x18\x13 \x01(\r\x12\x13\n" +
 	"\voutcomes_ms\x18\x14 \x01(\x04\x12F\n" +
 	"\bcomments\x18\x15 \x03(\v24.callboard.type.v1.ActorTypeDefinition.CommentsEntry\x12\x19\n" +
-	"\x11state_json_schema\x18\x16 \x01(\t\x1a/\n" +
+	"\x11state_json_schema\x18\x16 \x01(\t\x123\n" +
+	"\aindexes\x18\x17 \x03(\v2\".callboard.type.v1.IndexDefinition\x123\n" +
+	"\aqueries\x18\x18 \x03(\v2\".callboard.type.v1.QueryDefinition\x124\n" +
+	"\asources\x18\x19 \x03(\v2#.callboard.type.v1.SourceDefinition\x12+\n" +
+	"\x03log\x18\x1a \x01(\v2\x1e.callboard.type.v1.LogSettings\x1a/\n" +
 	"\rCommentsEntry\x12\v\n" +
 	"\x03key\x18\x01 \x01(\t\x12\r\n" +
-	"\x05value\x18\x02 \x01(\t:\x028\x01\"6\n" +
+	"\x05value\x18\x02 \x01(\t:\x028\x01\"/\n" +
+	"\x0fIndexDefinition\x12\f\n" +
+	"\x04name\x18\x01 \x01(\t\x12\x0e\n" +
+	"\x06fields\x18\x02 \x01(\t\"|\n" +
+	"\x0fQueryDefinition\x12\f\n" +
+	"\x04name\x18\x01 \x01(\t\x12\v\n" +
+	"\x03sql\x18\x02 \x01(\t\x12\x12\n" +
+	"\n" +
+	"input_type\x18\x03 \x01(\t\x12\x13\n" +
+	"\voutput_type\x18\x04 \x01(\t\x12\x12\n" +
+	"\n" +
+	"rows_field\x18\x05 \x01(\t\x12\x11\n" +
+	"\tpage_size\x18\x06 \x01(\r\"y\n" +
+	"\x10SourceDefinition\x12\f\n" +
+	"\x04type\x18\x01 \x01(\t\x12\x0e\n" +
+	"\x06action\x18\x02 \x01(\t\x12\v\n" +
+	"\x03key\x18\x03 \x01(\t\x12\x0e\n" +
+	"\x06fields\x18\x04 \x03(\t\x12\x16\n" +
+	"\x0esource_actions\x18\x05 \x03(\t\x12\x12\n" +
+	"\n" +
+	"state_only\x18\x06 \x01(\b\"H\n" +
+	"\vLogSettings\x12\x13\n" +
+	"\vmax_entries\x18\x01 \x01(\x04\x12\x12\n" +
+	"\n" +
+	"max_age_ms\x18\x02 \x01(\x04\x12\x10\n" +
+	"\binternal\x18\x03 \x01(\b\"6\n" +
 	"\x0fTimerDefinition\x12\x0e\n" +
 	"\x06action\x18\x01 \x01(\t\x12\x13\n" +
 	"\vinterval_ms\x18\x02 \x01(\x04\"c\n" +
@@ -1279,7 +1650,7 @@ func file_callboard_type_v1_type_proto_rawDescGZIP() []byte {
 }
 
 var file_callboard_type_v1_type_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_callboard_type_v1_type_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_callboard_type_v1_type_proto_goTypes = []any{
 	(Retry)(0),                  // 0: callboard.type.v1.Retry
 	(Kind)(0),                   // 1: callboard.type.v1.Kind
@@ -1291,32 +1662,40 @@ var file_callboard_type_v1_type_proto_goTypes = []any{
 	(*ActionDefinition)(nil),    // 7: callboard.type.v1.ActionDefinition
 	(*RetryPolicy)(nil),         // 8: callboard.type.v1.RetryPolicy
 	(*ActorTypeDefinition)(nil), // 9: callboard.type.v1.ActorTypeDefinition
-	(*TimerDefinition)(nil),     // 10: callboard.type.v1.TimerDefinition
-	(*ChannelSubscription)(nil), // 11: callboard.type.v1.ChannelSubscription
-	(*NodeAddress)(nil),         // 12: callboard.type.v1.NodeAddress
-	nil,                         // 13: callboard.type.v1.CallError.MetadataEntry
-	nil,                         // 14: callboard.type.v1.CallError.ReplyMetadataEntry
-	nil,                         // 15: callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	(*anypb.Any)(nil),           // 16: google.protobuf.Any
+	(*IndexDefinition)(nil),     // 10: callboard.type.v1.IndexDefinition
+	(*QueryDefinition)(nil),     // 11: callboard.type.v1.QueryDefinition
+	(*SourceDefinition)(nil),    // 12: callboard.type.v1.SourceDefinition
+	(*LogSettings)(nil),         // 13: callboard.type.v1.LogSettings
+	(*TimerDefinition)(nil),     // 14: callboard.type.v1.TimerDefinition
+	(*ChannelSubscription)(nil), // 15: callboard.type.v1.ChannelSubscription
+	(*NodeAddress)(nil),         // 16: callboard.type.v1.NodeAddress
+	nil,                         // 17: callboard.type.v1.CallError.MetadataEntry
+	nil,                         // 18: callboard.type.v1.CallError.ReplyMetadataEntry
+	nil,                         // 19: callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	(*anypb.Any)(nil),           // 20: google.protobuf.Any
 }
 var file_callboard_type_v1_type_proto_depIdxs = []int32{
 	0,  // 0: callboard.type.v1.CallError.retry:type_name -> callboard.type.v1.Retry
-	13, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
-	16, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
-	14, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
+	17, // 1: callboard.type.v1.CallError.metadata:type_name -> callboard.type.v1.CallError.MetadataEntry
+	20, // 2: callboard.type.v1.CallError.details:type_name -> google.protobuf.Any
+	18, // 3: callboard.type.v1.CallError.reply_metadata:type_name -> callboard.type.v1.CallError.ReplyMetadataEntry
 	8,  // 4: callboard.type.v1.ActionDefinition.retry:type_name -> callboard.type.v1.RetryPolicy
 	1,  // 5: callboard.type.v1.ActorTypeDefinition.kind:type_name -> callboard.type.v1.Kind
 	2,  // 6: callboard.type.v1.ActorTypeDefinition.durability:type_name -> callboard.type.v1.Durability
 	7,  // 7: callboard.type.v1.ActorTypeDefinition.actions:type_name -> callboard.type.v1.ActionDefinition
-	10, // 8: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
-	11, // 9: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
-	15, // 10: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
-	3,  // 11: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	14, // 8: callboard.type.v1.ActorTypeDefinition.timers:type_name -> callboard.type.v1.TimerDefinition
+	15, // 9: callboard.type.v1.ActorTypeDefinition.subscriptions:type_name -> callboard.type.v1.ChannelSubscription
+	19, // 10: callboard.type.v1.ActorTypeDefinition.comments:type_name -> callboard.type.v1.ActorTypeDefinition.CommentsEntry
+	10, // 11: callboard.type.v1.ActorTypeDefinition.indexes:type_name -> callboard.type.v1.IndexDefinition
+	11, // 12: callboard.type.v1.ActorTypeDefinition.queries:type_name -> callboard.type.v1.QueryDefinition
+	12, // 13: callboard.type.v1.ActorTypeDefinition.sources:type_name -> callboard.type.v1.SourceDefinition
+	13, // 14: callboard.type.v1.ActorTypeDefinition.log:type_name -> callboard.type.v1.LogSettings
+	3,  // 15: callboard.type.v1.ChannelSubscription.deliver:type_name -> callboard.type.v1.Deliver
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_callboard_type_v1_type_proto_init() }
@@ -1330,7 +1709,7 @@ func file_callboard_type_v1_type_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_callboard_type_v1_type_proto_rawDesc), len(file_callboard_type_v1_type_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   12,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,66 @@
+package callboard
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"callboard.invalid/callboard/pb/optionsv1"
+	"callboard.invalid/callboard/pb/typev1"
+)
+
+// Source is a durable type whose committed changes a projection receives.
+type Source struct {
+	Type          string
+	Action        string   // the projection's action, which takes a [Change]; the node makes it internal
+	Key           string   // the field whose value is the receiving actor's key; the default is the source's key
+	Fields        []string // the top-level fields that a change includes; the default is all
+	SourceActions []string // if set, the projection receives every successful turn of these actions, and nothing else
+	StateOnly     bool     // the action takes the source's new state instead of a change; deletions are not sent
+}
+
+// LogSettings configures the log of each actor. Zero means no limit.
+type LogSettings struct {
+	MaxEntries uint64
+	MaxAge     time.Duration
+	Internal   bool // only actors and principals with the viewer role may read the log
+}
+
+// addDeclarations adds the indexes, queries, sources and log settings. The node validates them.
+func (t *Type[S]) addDeclarations(d *typev1.ActorTypeDefinition) {
+	for _, name := range slices.Sorted(maps.Keys(t.Indexes)) {
+		d.Indexes = append(d.Indexes, &typev1.IndexDefinition{Name: name, Fields: t.Indexes[name]})
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Queries)) {
+		d.Queries = append(d.Queries, &typev1.QueryDefinition{Name: name, Sql: t.Queries[name]})
+	}
+	for _, s := range t.Sources {
+		d.Sources = append(d.Sources, &typev1.SourceDefinition{
+			Type: s.Type, Action: s.Action, Key: s.Key, StateOnly: s.StateOnly,
+			Fields: slices.Clone(s.Fields), SourceActions: slices.Clone(s.SourceActions),
+		})
+	}
+	if t.Log != (LogSettings{}) {
+		d.Log = &typev1.LogSettings{MaxEntries: t.Log.MaxEntries, MaxAgeMs: millis(t.Log.MaxAge), Internal: t.Log.Internal}
+	}
+}
+
+// hasDeclarations reports whether a type or its service, which may be nil, needs minorWithQueries.
+func hasDeclarations(d *typev1.ActorTypeDefinition, service protoreflect.ServiceDescriptor) bool {
+	if len(d.Indexes)+len(d.Queries)+len(d.Sources) > 0 || d.Log != nil {
+		return true
+	}
+	if service == nil {
+		return false
+	}
+	for i := range service.Methods().Len() {
+		if proto.HasExtension(service.Methods().Get(i).Options(), optionsv1.E_Query) {
+			return true
+		}
+	}
+	actor := proto.GetExtension(service.Options(), optionsv1.E_Actor).(*optionsv1.ActorOptions)
+	return len(actor.GetIndexes())+len(actor.GetSources()) > 0 || actor.GetLog() != nil
+}
