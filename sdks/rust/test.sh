@@ -41,9 +41,9 @@ guide() {
 }
 
 matrix() {
-  local protos=$root/sdk-gen/tests/matrix
+  local protos=$root/sdk-gen/tests/matrix queries=$root/sdk-gen/tests/queries
   rm -rf gen && guide_manifest >Cargo.toml && cp -R "$root/sdks/rust/matrix/." . &&
-    callboard gen --lang rust -I "$protos" --out gen "$protos" &&
+    callboard gen --lang rust -I "$protos" -I "$queries" --out gen "$protos" "$queries/lots.proto" &&
     { echo '[' && find "$PWD/gen" -name '*.descriptors.rs' -exec printf 'include!("%s"),\n' {} + && echo ']'; } >gen/all.rs &&
     cargo run --quiet
 }

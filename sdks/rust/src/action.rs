@@ -6,7 +6,7 @@ use callboard_proto::host::v1::workflow::Next;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Call, Codec, Error, Payload, Sender,
+    Call, Codec, Error, Payload, Query, Sender,
     codec::{CODEC_ERROR, Decoder, Encoder, always_copy},
     error::with_causes,
     raw::TurnOutput,
@@ -45,6 +45,11 @@ impl<A, R> Action<A, R> {
     pub fn to(self, key: &str, argument: &A) -> Call<R> {
         let payload = self.argument.encoder.encode("argument", argument);
         Call::new([self.actor_type, key, self.name], payload, self.reply.decoder)
+    }
+
+    /// Describes a run of the declared query that has this name and these types.
+    pub fn query(self, parameters: &A) -> Query<R> {
+        Query(self.to("", parameters))
     }
 }
 

@@ -5,7 +5,8 @@ mod dispatch;
 use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use callboard_proto::types::v1::{
-    ActionDefinition, ActorTypeDefinition, ChannelSubscription, Kind, TimerDefinition,
+    ActionDefinition, ActorTypeDefinition, ChannelSubscription, IndexDefinition, Kind,
+    QueryDefinition, TimerDefinition,
 };
 use futures::{FutureExt, TryFutureExt};
 use serde::{Serialize, de::DeserializeOwned};
@@ -15,7 +16,7 @@ use tonic::Extensions;
 use self::dispatch::Route;
 use crate::{
     ActionFn, ActionResult, Codec, Context, Deliver, Durability, Error, IntoAction, Json, Payload,
-    PayloadExt, Result, RetryPolicy, StreamFn, action::Signature, codec::Encoder,
+    PayloadExt, Result, RetryPolicy, Source, StreamFn, action::Signature, codec::Encoder,
     descriptors::Descriptors, raw::BoxFuture, state::StateCodec, time::millis,
 };
 
@@ -200,6 +201,36 @@ impl<S: Default + Send + Sync + 'static> ActorType<S> {
     pub fn keep_history(mut self, revisions: u32, age: Duration) -> Self {
         self.definition.history_revisions = revisions;
         self.configure(|definition| definition.history_age_ms = millis(age))
+    }
+
+    /// Declares an index on fields of the state or on tags, such as `"status, ends_at timestamp"`.
+    pub fn index(self, name: impl Into<String>, fields: impl Into<String>) -> Self {
+        let index = IndexDefinition { name: name.into(), fields: fields.into() };
+        self.configure(|definition| definition.indexes.push(index))
+    }
+
+    /// Declares a query that callers run by name, such as `"SELECT * WHERE status = :status"`.
+    pub fn query(self, name: impl AsRef<str>, sql: impl Into<String>) -> Self {
+        let query =
+            QueryDefinition { name: name.as_ref().into(), sql: sql.into(), ..<_>::default() };
+        self.configure(|definition| definition.queries.push(query))
+    }
+
+    /// Makes the type a projection that receives the changes of another type.
+    pub fn source(self, source: Source) -> Self {
+        self.configure(|definition| definition.sources.push(source.0))
+    }
+
+    /// Sets how many log entries each actor keeps, and for how long. Zero means no limit.
+    pub fn keep_log(mut self, entries: u64, age: Duration) -> Self {
+        let log = self.definition.log.get_or_insert_default();
+        (log.max_entries, log.max_age_ms) = (entries, millis(age));
+        self
+    }
+
+    /// Lets only actors, and principals with the viewer role, read the logs.
+    pub fn internal_log(self) -> Self {
+        self.configure(|definition| definition.log.get_or_insert_default().internal = true)
     }
 
     /// Runs an action without an argument at a fixed interval, while the actor is in memory.

@@ -17,12 +17,18 @@ use crate::{
 /// A call that has not been made yet: a target, an action, an argument and options. `R` is the type of the reply.
 ///
 /// An argument that cannot be encoded, or an option that does not apply, is reported when the call is made.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 #[must_use = "a call does nothing until it is passed to a client or a context"]
 pub struct Call<R> {
     request: InvokeRequest,
-    payload: Result<Payload>,
+    pub(crate) payload: Result<Payload>,
     pub(crate) reply: Decoder<R>,
+}
+
+impl<R> Clone for Call<R> {
+    fn clone(&self) -> Self {
+        Self { request: self.request.clone(), payload: self.payload.clone(), reply: self.reply }
+    }
 }
 
 impl<R: DeserializeOwned> Call<R> {

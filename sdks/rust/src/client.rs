@@ -1,4 +1,4 @@
-//! The typed client: calls, streaming calls and channels.
+//! The typed client: calls, streaming calls, queries, logs and channels.
 
 use std::{
     future::ready,
@@ -13,10 +13,11 @@ use callboard_proto::gateway::v1::{
     channel_message::Body, invoke_response, publish_request, stream_action_response,
     subscribe_response,
 };
-use futures::{Stream, StreamExt, TryStreamExt};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 
 use crate::{
-    ActorId, Call, ClientOptions, Error, Json, Message, Metadata, Payload, Result,
+    ActorId, Call, ClientOptions, Error, Json, LogEntry, LogPage, LogRead, Message, Metadata, Page,
+    Payload, Query, Result,
     codec::{Decoder, Encoder, codec_error},
     raw::{self, BoxStream},
 };
@@ -88,6 +89,61 @@ impl Client {
             GetStateRequest { actor: Some(ActorId { system, r#type, key }), ..<_>::default() };
         let get = |channel, request| async { raw::gateway(channel).get_state(request).await };
         Ok(self.raw.rpc(request, get).await?.state)
+    }
+
+    /// Runs a query and returns one page. The page reflects every call that was acknowledged before.
+    pub async fn query<R>(&self, query: Query<R>) -> Result<R> {
+        self.read(query.0).await
+    }
+
+    /// Returns the rows of all pages. An actor that changes between two pages may appear twice or not at all.
+    pub fn query_all<T: Send + 'static>(
+        &self,
+        query: Query<Page<T>>,
+    ) -> BoxStream<'static, Result<T>> {
+        let pages = stream::try_unfold(Some((self.clone(), query)), |next| async {
+            let Some((client, query)) = next else { return Ok::<_, Error>(None) };
+            let page = client.query(query.clone()).await?;
+            let next = page.next_cursor.map(|cursor| (client, query.cursor(&cursor)));
+            Ok(Some((stream::iter(page.rows).map(Ok), next)))
+        });
+        pages.try_flatten().boxed()
+    }
+
+    /// Runs a live query. The stream has the current page, and then the whole page again after it has changed.
+    ///
+    /// It reconnects after a lost connection, which can repeat a page. Dropping the stream ends the subscription.
+    pub async fn watch<R: 'static>(
+        &self,
+        query: Query<R>,
+    ) -> Result<BoxStream<'static, Result<R>>> {
+        let decoder = query.0.reply;
+        let pages = self.raw.watch(query.0.into_request(&self.system, InvokeMode::Sync)?).await?;
+        Ok(pages.map(move |page| decoder.decode("reply", &page?)).boxed())
+    }
+
+    /// Reads one page of an actor's log without activating the actor.
+    pub async fn read_log(&self, actor_type: &str, key: &str, read: LogRead) -> Result<LogPage> {
+        self.read(read.into_call(actor_type, key)).await
+    }
+
+    /// Follows an actor's log, starting after a position. 0 starts with the oldest entry.
+    ///
+    /// The stream resumes after a lost connection, without repeating or skipping an entry.
+    pub async fn follow_log(
+        &self,
+        actor_type: &str,
+        key: &str,
+        after: u64,
+    ) -> Result<BoxStream<'static, Result<LogEntry>>> {
+        let [system, r#type, key] = [&self.system, actor_type, key].map(str::to_owned);
+        self.raw.follow_log(ActorId { system, r#type, key }, after).await
+    }
+
+    async fn read<R>(&self, call: Call<R>) -> Result<R> {
+        let decoder = call.reply;
+        let response = self.raw.query(call.into_request(&self.system, InvokeMode::Sync)?).await?;
+        decode_reply(decoder, response.reply)
     }
 
     /// Publishes a message. Returns once its delivery to all exactly-once subscribers is guaranteed.
@@ -211,13 +267,16 @@ fn received(message: ChannelMessage) -> Result<Event> {
 }
 
 fn decode_reply<R>(decoder: Decoder<R>, reply: Option<invoke_response::Reply>) -> Result<R> {
-    let payload = match reply {
+    decoder.decode("reply", &reply_payload(reply)?)
+}
+
+pub(crate) fn reply_payload(reply: Option<invoke_response::Reply>) -> Result<Payload> {
+    Ok(match reply {
         None => Payload::default(),
         Some(invoke_response::Reply::Payload(payload)) => payload,
         Some(invoke_response::Reply::Json(value)) => payload(Body::Json(value))?,
         Some(invoke_response::Reply::JsonText(text)) => payload(Body::JsonText(text))?,
-    };
-    decoder.decode("reply", &payload)
+    })
 }
 
 fn payload(body: Body) -> Result<Payload> {

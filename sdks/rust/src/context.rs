@@ -9,11 +9,12 @@ use std::{
 
 use callboard_proto::host::v1::{Broadcast, TimerChange, Workflow, workflow::Next};
 use parking_lot::Mutex;
+use serde::Serialize;
 use tonic::Extensions;
 
 use crate::{
-    ActionError, ActionResult, ActorId, Call, Error, Message, Metadata, Payload, Result,
-    action::Exit, call::check_side_effect, codec::Encoder, raw::TurnHandle,
+    ActionError, ActionResult, ActorId, Call, Codec, Error, LogPage, LogRead, Message, Metadata,
+    Payload, Query, Result, action::Exit, call::check_side_effect, codec::Encoder, raw::TurnHandle,
 };
 
 /// An actor's state and the operations of one turn.
@@ -104,6 +105,32 @@ impl<S> Context<S> {
         decoder.decode("reply", &self.handle.call(call.into_nested()?).await?)
     }
 
+    /// Runs a declared query, which does not see this turn's changes. It counts as a [`call`](Self::call).
+    pub async fn query<R>(&self, query: Query<R>) -> Result<R> {
+        self.call(query.0).await
+    }
+
+    /// Reads the entries that earlier turns appended to this actor's log. It counts as a [`call`](Self::call).
+    pub async fn read_log(&self, read: LogRead) -> Result<LogPage> {
+        self.call(read.into_call(&self.handle.actor().r#type, self.key())).await
+    }
+
+    /// Appends a JSON entry to this actor's log when the turn commits.
+    pub fn append_log(&mut self, entry: &impl Serialize) {
+        self.append(Encoder::JSON, entry);
+    }
+
+    /// Like [`append_log`](Self::append_log), with any codec.
+    pub fn append_log_with<T>(&mut self, codec: Codec<T>, entry: &T) {
+        self.append(codec.encoder, entry);
+    }
+
+    fn append<T>(&mut self, encoder: Encoder<T>, entry: &T) {
+        // An entry always has a value, so `()` is written as null.
+        let data = (encoder.write)("entry", entry);
+        self.record(data, |workflow, data| workflow.log.push(encoder.payload(data)));
+    }
+
     /// Makes a one-way call after the turn has committed.
     pub fn tell<R>(&mut self, call: Call<R>) {
         let effect = call.into_effect(&self.handle.actor().system);
@@ -149,7 +176,7 @@ impl<S> Context<S> {
         self.record(Ok(()), |workflow, ()| workflow.deactivate = true);
     }
 
-    /// Deletes the actor's state, tags, history and timers when this turn commits.
+    /// Deletes the actor's state, tags, history, log and timers when this turn commits.
     pub fn delete(&mut self) {
         self.record(Ok(()), |workflow, ()| workflow.delete = true);
     }

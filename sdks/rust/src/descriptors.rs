@@ -25,9 +25,11 @@ impl Descriptors {
     ) -> Result<Option<MessageDescriptor>, String> {
         let actions = definition.actions.iter();
         let names = actions.flat_map(|action| [&action.input_type, &action.output_type]);
+        let queries = definition.queries.iter();
+        let names = names.chain(queries.flat_map(|query| [&query.input_type, &query.output_type]));
         let names: Vec<_> =
             names.chain([&definition.state_type]).filter(|n| !n.is_empty()).collect();
-        if names.is_empty() {
+        if names.is_empty() && definition.service.is_empty() {
             return Ok(None);
         }
         let pool = self.load(files).map_err(|error| format!("a descriptor is invalid: {error}"))?;

@@ -5,6 +5,7 @@
 //! | define actors | [`ActorType`], [`Action`], [`Context`] |
 //! | run them | [`Host::builder`] |
 //! | call them | [`Client`], [`Call`] |
+//! | query them, and read their logs | [`Query`], [`LogRead`] |
 //! | test them | [`testing::TestNode`] |
 //! | work with types that are known only at run time | [`raw`] |
 //!
@@ -32,6 +33,9 @@ mod context;
 mod descriptors;
 mod error;
 mod host;
+mod log;
+mod projection;
+mod query;
 pub mod raw;
 mod state;
 pub mod testing;
@@ -51,6 +55,9 @@ pub use connection::Connection;
 pub use context::{Context, Sender};
 pub use error::{Error, Result};
 pub use host::HostBuilder;
+pub use log::{LogEntry, LogPage, LogRead};
+pub use projection::{Change, ChangeSource, Source};
+pub use query::{Page, Query, Row};
 pub use raw::{ClientOptions, Health, Host, HostOptions, Mode, Transport};
 pub use tonic::Code;
 

@@ -36,6 +36,11 @@ pub use host::{
 
 pub use crate::connection::{Channel, routing_from_env, variable};
 
+/// The built-in action that runs an ad-hoc query.
+pub const QUERY_ACTION: &str = "$query";
+/// The built-in action that reads an actor's log.
+pub const LOG_ACTION: &str = "$log";
+
 /// The largest gRPC message that the SDK accepts. Nodes enforce lower limits of their own.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
 

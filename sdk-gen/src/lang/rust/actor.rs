@@ -1,8 +1,8 @@
-//! Prints the reference and the trait of each actor service.
+//! Prints the reference, the queries and the trait of each actor service.
 //!
 //! All paths are absolute, because a message may be named `String`, `Send` or `Default`.
 
-use super::naming::{message_path, screaming, service_names, snake};
+use super::naming::{message_path, pascal, screaming, service_names, snake};
 use crate::{
     model::{ActorKind, ActorSettings, Comments, Durability, File, Method, Model, Service},
     printer::Printer,
@@ -16,6 +16,9 @@ pub(super) fn print(printer: &mut Printer, model: &Model, file: &File) {
         let [actor, reference] = service_names(&service.name);
         let generator = Generator { model, file, service, settings, actor, reference };
         generator.reference(printer.blank());
+        if !service.queries.is_empty() {
+            generator.queries(printer.blank());
+        }
         generator.actor(printer.blank());
     }
 }
@@ -54,8 +57,7 @@ impl Generator<'_> {
         let (input, output) = (self.path(&method.input), self.path(&method.output));
         let action = format!("::callboard::Action<{input}, {output}> = ::callboard::Action::new(");
         printer.block(format!("pub const {constant}: {action}"), ");", |printer| {
-            printer.line(format!("{:?},\n{:?},", self.settings.type_name, method.name));
-            printer.line(format!("{},\n{},", codec(&method.input), codec(&method.output)));
+            self.arguments(printer, method);
         });
         doc(printer.blank(), &method.comments);
         printer.lines((method.deprecated || self.service.deprecated).then_some("#[deprecated]"));
@@ -63,6 +65,38 @@ impl Generator<'_> {
             "pub fn {name}(&self, request: &{input}) -> ::callboard::Call<{output}> {{\n    \
              Self::{constant}.to(&self.0, request)\n}}"
         ));
+    }
+
+    fn queries(&self, printer: &mut Printer) {
+        let service = &self.service.name;
+        let name = pascal(&format!("{service}_queries"));
+        printer.line(format!("/// Describes queries of `{service}`. `Client::query` runs one, and `Client::watch` runs it live."));
+        printer.lines([ALLOW, "#[derive(Clone, Copy, Debug)]"]);
+        printer.line(format!("pub struct {name};")).blank().line(ALLOW);
+        printer.block(format!("impl {name} {{"), "}", |printer| {
+            for (index, method) in self.service.queries.iter().enumerate() {
+                self.query(printer.blanks(index.min(1)), method);
+            }
+        });
+    }
+
+    fn query(&self, printer: &mut Printer, method: &Method) {
+        let (input, output) = (self.path(&method.input), self.path(&method.output));
+        let name = snake(&method.name);
+        doc(printer, &method.comments);
+        printer.lines((method.deprecated || self.service.deprecated).then_some("#[deprecated]"));
+        let open = format!("pub fn {name}(request: &{input}) -> ::callboard::Query<{output}> {{");
+        printer.block(open, "}", |printer| {
+            printer
+                .block("::callboard::Action::new(", ")", |printer| self.arguments(printer, method));
+            printer.line(".query(request)");
+        });
+    }
+
+    /// Prints the arguments of `Action::new`.
+    fn arguments(&self, printer: &mut Printer, method: &Method) {
+        printer.line(format!("{:?},\n{:?},", self.settings.type_name, method.name));
+        printer.line(format!("{},\n{},", codec(&method.input), codec(&method.output)));
     }
 
     fn actor(&self, printer: &mut Printer) {

@@ -1,5 +1,7 @@
 //! Compiles the generated code for `sdk-gen/tests/matrix`, and runs each kind of actor on a node. `test.sh` builds it.
 
+mod queries;
+
 #[allow(dead_code, deprecated, reason = "most messages are only compiled")]
 mod pb {
     include!(concat!(env!("OUT_DIR"), "/modules.rs"));
@@ -81,5 +83,5 @@ async fn main() -> callboard::Result<()> {
         let lines: Vec<_> = client.stream(call).await?.try_collect().await?;
         assert_eq!(lines, [Line { number: 7, ..Line::default() }]);
     }
-    Ok(())
+    queries::run().await
 }

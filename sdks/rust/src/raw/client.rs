@@ -4,6 +4,7 @@ mod call_stream;
 mod direct;
 mod nodes;
 mod order;
+mod queries;
 mod retries;
 mod routes;
 mod streams;

@@ -8,6 +8,7 @@ mod discovery;
 mod environment;
 mod executor;
 mod handler;
+mod protocol;
 mod results;
 mod search;
 mod session;

@@ -159,6 +159,9 @@ async fn mistakes_in_a_definition_are_reported_at_startup() {
         (host(ActorType::json("Other").action(PUSH, push)), r#"declared for the type "Log""#),
         (Host::builder().actor(undescribed), "shop.Missing is not in"),
         (host(log().every(HOUR, "tock")), "tock"),
+        (host(log().query("cheap", "SELECT * WHERE price <")), "cheap"),
+        (host(log().query("mine", "SELECT * WHERE seller = :seller")), "seller"),
+        (host(log().index("by_price", "price sideways")), "sideways"),
     ] {
         let error = TestNode::start_program(&program(), host).await.unwrap_err();
         assert!(error.message().contains(mistake), "{error}");

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use callboard::{Client, ClientOptions, Connection, Result, Transport};
+use callboard::{Client, ClientOptions, Connection, LogRead, Page, Query, Result, Transport};
 use futures::future::{poll_immediate, try_join_all};
 use tokio::sync::Barrier;
 
@@ -70,4 +70,10 @@ fn all_futures_can_move_between_threads() {
     let (client, call) = (Client::new(Connection::new("")).unwrap(), || PUSH.to("k", &1));
     assert_send((client.call(call()), client.send(call()), client.stream(call())));
     assert_send((client.state("Log", "k"), client.subscribe(&[]), host(log()).serve()));
+    let query = || Query::<Page<u32>>::json("Log", "all", &());
+    assert_send((client.query(query()), client.query_all(query()), client.watch(query())));
+    assert_send((
+        client.read_log("Log", "k", LogRead::default()),
+        client.follow_log("Log", "k", 0),
+    ));
 }

@@ -4,6 +4,9 @@
 
 mod actors;
 mod calls;
+mod link;
+mod logs;
+mod queries;
 mod security;
 
 use callboard::{Action, ActionResult, ActorType, Context, Host, HostBuilder, testing::TestNode};

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// A response stream, and the route on which it was opened.
-type Responses<T> = (Streaming<T>, Route);
+pub(super) type Responses<T> = (Streaming<T>, Route);
 
 impl Client {
     /// Calls a streaming action and waits for its first item. The last item of the stream is `End` or an error.
@@ -47,7 +47,7 @@ impl Client {
         Ok(stream::iter([Ok(first)]).chain(rest).fuse().boxed())
     }
 
-    async fn open_action(
+    pub(super) async fn open_action(
         &self,
         call: InvokeRequest,
     ) -> Result<(ActionItem, Responses<StreamActionResponse>)> {
@@ -57,7 +57,7 @@ impl Client {
         Ok((self.next_action_item(&mut responses).await?, responses))
     }
 
-    async fn next_action_item(
+    pub(super) async fn next_action_item(
         &self,
         responses: &mut Responses<StreamActionResponse>,
     ) -> Result<ActionItem> {
@@ -107,6 +107,13 @@ impl Client {
     }
 }
 
+pub(super) async fn wait_to_resume(backoff: &mut Backoff, error: &Error) {
+    tracing::debug!(?error, "the subscription was interrupted; resuming");
+    let unavailable = error.code() == Code::Unavailable;
+    let delay = if unavailable { backoff.reconnect() } else { backoff.rejection() };
+    sleep(delay.max(error.retry_after().unwrap_or_default())).await;
+}
+
 struct Subscription {
     client: Client,
     request: SubscribeRequest,
@@ -118,10 +125,7 @@ impl Subscription {
         let mut backoff = Backoff::default();
         let mut next = self.client.next_item(&mut self.responses, |response| response.item).await;
         while let Some(error) = next.as_ref().err().filter(|error| error.retry() != Retry::Never) {
-            tracing::debug!(?error, "the subscription was interrupted; resuming");
-            let unavailable = error.code() == Code::Unavailable;
-            let delay = if unavailable { backoff.reconnect() } else { backoff.rejection() };
-            sleep(delay.max(error.retry_after().unwrap_or_default())).await;
+            wait_to_resume(&mut backoff, error).await;
             next = self.client.open_channels(&self.request).await.map(|(first, responses)| {
                 self.responses = responses;
                 first

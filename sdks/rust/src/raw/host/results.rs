@@ -6,18 +6,25 @@ use callboard_proto::{
 };
 use prost::Message;
 
-use super::{TurnHandle, TurnOutput, executor::Link, session::PROTOCOL_MINOR};
-use crate::{Code, Error, Metadata, Payload, Result, error::SizeLimit};
+use super::{TurnHandle, TurnOutput, executor::Link, protocol};
+use crate::{Error, Metadata, Payload, Result, error::SizeLimit};
 
 /// The maximum total of tells, broadcasts and timer changes in one turn.
 const SIDE_EFFECTS_MAX: usize = 1024;
+const LOG_TURN_ENTRIES_MAX: usize = 1024;
+const LOG_TURN_BYTES_MAX: u32 = 1 << 20;
+const LOG_ENTRY_BYTES_MAX: u32 = 256 << 10;
 const METADATA_BYTES_MAX: u32 = 8 << 10;
 /// The length at which an error's message and stack trace are truncated.
 const ERROR_TEXT_BYTES_MAX: usize = 8 << 10;
 /// The space in a gRPC message for the headers around a frame.
 const FRAME_HEADER_BYTES: usize = 64;
 
-pub(super) fn finish(link: &Link, turn: &TurnHandle, output: TurnOutput) -> TurnResult {
+pub(super) fn finish(link: &Link, turn: &TurnHandle, mut output: TurnOutput) -> TurnResult {
+    let appends = output.workflow.as_ref().is_some_and(|workflow| !workflow.log.is_empty());
+    if appends && turn.turn().read_only && output.outcome.is_ok() {
+        output = TurnOutput::error(Error::crash("a read-only action cannot append to the log"));
+    }
     let mut result = build(turn, output);
     if let Err(error) = check_limits(link, &result) {
         result = build(turn, TurnOutput::error(error));
@@ -83,10 +90,12 @@ fn check_limits(link: &Link, result: &TurnResult) -> Result<()> {
 
 fn check_workflow(link: &Link, workflow: &Workflow) -> Result<()> {
     let Workflow { effects, broadcasts, timers, .. } = workflow;
-    if !timers.is_empty() && link.protocol_minor < PROTOCOL_MINOR {
-        let message = "the node does not support named timers; upgrade the node";
-        return Err(Error::platform(Code::FailedPrecondition, "PROTOCOL_VERSION", message));
+    if !timers.is_empty() && link.protocol_minor < protocol::MINOR_TIMERS {
+        return Err(protocol::unsupported(
+            "the node does not support named timers; upgrade the node",
+        ));
     }
+    check_log(link, &workflow.log)?;
     if effects.len() + broadcasts.len() + timers.len() > SIDE_EFFECTS_MAX {
         let error = Error::invalid(format!(
             "a turn can have at most {SIDE_EFFECTS_MAX} tells, broadcasts and timer changes in total; \
@@ -98,6 +107,23 @@ fn check_workflow(link: &Link, workflow: &Workflow) -> Result<()> {
         link.check_payload("argument", call.payload.as_ref())?;
     }
     broadcasts.iter().try_for_each(|sent| link.check_payload("message", sent.payload.as_ref()))
+}
+
+fn check_log(link: &Link, entries: &[Payload]) -> Result<()> {
+    if !entries.is_empty() && link.protocol_minor < protocol::MINOR_QUERIES {
+        return Err(protocol::unsupported(
+            "the node does not support actor logs; upgrade the node",
+        ));
+    }
+    if entries.len() > LOG_TURN_ENTRIES_MAX {
+        let error = Error::invalid(format!(
+            "a turn can append at most {LOG_TURN_ENTRIES_MAX} log entries; split the work over several turns"
+        ));
+        return Err(error.into_turn_error().into());
+    }
+    let sizes = entries.iter().map(|entry| entry.data.len());
+    SizeLimit::Payload.check("log entry", sizes.clone().max().unwrap_or(0), LOG_ENTRY_BYTES_MAX)?;
+    SizeLimit::Payload.check("turn's addition to the log", sizes.sum(), LOG_TURN_BYTES_MAX)
 }
 
 pub(super) fn check_reply_metadata(metadata: &Metadata) -> Result<()> {

@@ -18,15 +18,13 @@ use super::{
     Config,
     cluster::{Cluster, Connector},
     executor::Executor,
+    protocol,
 };
 use crate::{
     Code, Error,
     raw::{Channel, MESSAGE_BYTES_MAX, send_buffer::SendBuffer, system_name},
 };
 
-const PROTOCOL_MAJOR: u32 = 1;
-/// Version 1.1 added internal actions and named timers. Older nodes would silently ignore both.
-pub(super) const PROTOCOL_MINOR: u32 = 1;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often turns are checked for timeouts. They share one timer, because most finish long before they need one.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(25);
@@ -125,7 +123,7 @@ async fn handshake(cluster: &Arc<Cluster>, connector: &Connector) -> Result<Hand
     else {
         return Err(SessionEnd::lost("the node did not begin with Welcome"));
     };
-    check_protocol(config, &welcome).map_err(SessionEnd::Rejected)?;
+    protocol::check(&config.registrations, &welcome).map_err(SessionEnd::Rejected)?;
     if !cluster.welcomed(connector, &welcome) {
         return Err(SessionEnd::lost("another session already serves this node"));
     }
@@ -145,8 +143,8 @@ fn hello(config: &Config, credits: u32) -> Hello {
     let mut labels = options.labels.clone();
     labels.extend(options.version.clone().map(|version| ("version".to_owned(), version)));
     Hello {
-        protocol_major: PROTOCOL_MAJOR,
-        protocol_minor: PROTOCOL_MINOR,
+        protocol_major: protocol::MAJOR,
+        protocol_minor: protocol::MINOR,
         sdk_name: options.sdk_name.clone(),
         sdk_version: env!("CARGO_PKG_VERSION").to_owned(),
         runtime: options.runtime.clone(),
@@ -155,25 +153,6 @@ fn hello(config: &Config, credits: u32) -> Hello {
         credits,
         state_cache_bytes: 0,
     }
-}
-
-fn check_protocol(config: &Config, welcome: &Welcome) -> Result<(), Error> {
-    let types = config.registrations.iter().flat_map(|system| &system.types);
-    let internal = types.flat_map(|definition| &definition.actions).find(|action| action.internal);
-    let message = if welcome.protocol_major != PROTOCOL_MAJOR {
-        format!(
-            "the node ({}) speaks protocol {}, this SDK speaks {PROTOCOL_MAJOR}: use compatible versions",
-            welcome.server_version, welcome.protocol_major
-        )
-    } else if let Some(action) = internal.filter(|_| welcome.protocol_minor < PROTOCOL_MINOR) {
-        format!(
-            "the node does not support internal actions, and would let any caller run {:?}; upgrade the node",
-            action.name
-        )
-    } else {
-        return Ok(());
-    };
-    Err(Error::platform(Code::FailedPrecondition, "PROTOCOL_VERSION", message))
 }
 
 #[derive(PartialEq)]
