@@ -183,12 +183,15 @@ mod tests {
     fn the_examples_of_the_manual_are_accepted() {
         let blocks = include_str!("../../docs/http-hosts.md").split("```json").skip(1);
         let blocks: Vec<_> = blocks.map(|block| block.split("```").next().unwrap()).collect();
-        let [manifest, _turn, result, error, call] = blocks[..] else { panic!("{blocks:?}") };
+        let [manifest, _turn, result, error, call, projection, append] = blocks[..] else {
+            panic!("{blocks:?}")
+        };
+        serde_json::from_str::<Manifest>(projection).unwrap();
         serde_json::from_str::<Manifest>(manifest).unwrap();
         serde_json::from_str::<callbacks::Call>(call).unwrap();
         let tags = &Default::default();
         let before = result::Before { state: None, state_version: 2, declared_version: 2, tags };
-        for text in [result, error] {
+        for text in [result, error, append] {
             serde_json::from_str::<result::TurnResult>(text).unwrap().into_output(&before).unwrap();
         }
     }

@@ -208,3 +208,44 @@ def test_the_command_ends_when_the_proxy_is_killed(start_proxy):
 
 def test_the_proxy_exits_with_its_command(node):
     assert run("--server", node.address, "proxy", "0", "--", "sh", "-c", "exit 9").returncode == 9
+
+
+def test_a_turn_appends_to_its_log_and_reads_earlier_entries(node, endpoint, start_proxy):
+    def note(turn):
+        page = callback(turn, "call", index=0, type="T", key="k", action="$log")[1]["reply"]
+        return {"log": turn["argument"], "reply": [entry["value"] for entry in page["entries"]]}
+
+    endpoint.actions["note"] = note
+    endpoint.settings["log"] = {"max_entries": 2}
+    start_proxy().ready()
+    assert node.call("T/k/note", ["trimmed", None, 2**70 + 1]) == []
+    assert node.fail("T/k/result", {"log": [1], "error": {"reason": "NO"}})[0] == "NO"
+    assert node.call("T/k/note", []) == [None, 2**70 + 1]
+
+
+def test_a_read_only_turn_cannot_append(node, endpoint, start_proxy):
+    endpoint.settings["actions"] = [{"name": "result", "read_only": True}]
+    start_proxy().ready()
+    assert "read-only action cannot append" in node.fail("T/k/result", {"log": [1]})[1]
+
+
+def test_a_turn_runs_a_declared_query(node, endpoint, start_proxy):
+    sql = "SELECT _key WHERE price >= :min ORDER BY price"
+    endpoint.settings["indexes"] = [{"name": "byPrice", "fields": "price"}]
+    endpoint.settings["queries"] = [{"name": "above", "sql": sql, "page_size": 1}]
+    endpoint.actions["find"] = lambda turn: callback(
+        turn, "call", index=0, type="T", action="above", argument=turn["argument"]
+    )[1]
+    start_proxy().ready()
+    for price, key in enumerate("cba", 2**60):
+        node.call(f"T/{key}/result", {"state": {"price": price}})
+    first = node.call("T/a/find", {"min": 2**60 + 1})
+    second = node.call("T/a/find", {"min": 2**60 + 1, "cursor": first["nextCursor"]})
+    assert [first["rows"], second["rows"]] == [[{"key": "b"}], [{"key": "a"}]]
+
+
+def test_an_invalid_query_ends_the_proxy_and_is_named(node, endpoint):
+    endpoint.settings["queries"] = [{"name": "cheap", "sql": "SELECT * WHERE price <"}]
+    with Proxy(node, endpoint.url) as proxy:
+        assert proxy.process.wait(TIMEOUT) != 0
+        assert "INVALID_QUERY" in proxy.log() and "cheap" in proxy.log()

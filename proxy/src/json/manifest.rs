@@ -29,6 +29,10 @@ pub(super) struct ActorType {
     state_schema: Option<Value>,
     timers: Option<Vec<IntervalTimer>>,
     subscriptions: Option<Vec<Subscription>>,
+    indexes: Option<Vec<Index>>,
+    queries: Option<Vec<Query>>,
+    sources: Option<Vec<Source>>,
+    log: Option<LogSettings>,
     idle_timeout_ms: Option<u64>,
     turn_timeout_ms: Option<u64>,
     snapshot_interval_ms: Option<u64>,
@@ -119,6 +123,55 @@ enum Deliver {
     Every,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Index {
+    name: String,
+    /// The indexed fields, such as `status, endsAt timestamp desc`.
+    fields: String,
+}
+
+/// A query that callers run by name.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Query {
+    name: String,
+    sql: String,
+    /// The number of rows per page if the caller specifies none.
+    page_size: Option<u32>,
+}
+
+/// A type whose changes this type receives, as a projection.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct Source {
+    r#type: String,
+    /// The projection's action that receives each change.
+    action: String,
+    /// The field that holds the key of the receiving actor. The default is the source actor's key.
+    key: Option<String>,
+    /// The top-level fields that a change includes. The default is all fields.
+    fields: Option<Vec<String>>,
+    /// If set, the projection receives every successful turn of these actions and nothing else.
+    source_actions: Option<Vec<String>>,
+    /// True if the action receives the new state instead of a change.
+    state_only: Option<bool>,
+}
+
+/// The settings of each actor's log. By default, entries are kept until the actor is deleted.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+struct LogSettings {
+    max_entries: Option<u64>,
+    max_age_ms: Option<u64>,
+    /// True if only actors, and principals with the viewer role, may read the log.
+    internal: Option<bool>,
+}
+
 impl From<ActorType> for proto::ActorTypeDefinition {
     fn from(from: ActorType) -> Self {
         let kind = match from.kind {
@@ -134,15 +187,15 @@ impl From<ActorType> for proto::ActorTypeDefinition {
         };
         let timer =
             |IntervalTimer { action, interval_ms }| proto::TimerDefinition { action, interval_ms };
-        let mut actions: Vec<proto::ActionDefinition> =
-            from.actions.into_iter().map(Into::into).collect();
-        // An endpoint may list a hash map, and a different order must not count as a changed manifest.
-        actions.sort_by(|a, b| a.name.cmp(&b.name));
         Self {
             name: from.name,
             kind: kind.into(),
             durability: durability.into(),
-            actions,
+            actions: sorted(from.actions, |action| &action.name),
+            indexes: sorted(from.indexes.unwrap_or_default(), |index| &index.name),
+            queries: sorted(from.queries.unwrap_or_default(), |query| &query.name),
+            sources: sorted(from.sources.unwrap_or_default(), |source| &source.r#type),
+            log: from.log.map(Into::into),
             state_version: from.state_version.unwrap_or_default(),
             state_json_schema: schema_text(from.state_schema),
             timers: from.timers.into_iter().flatten().map(timer).collect(),
@@ -193,6 +246,47 @@ impl From<Subscription> for proto::ChannelSubscription {
         };
         Self { channel, action: action.unwrap_or_default(), deliver: deliver.into() }
     }
+}
+
+impl From<Index> for proto::IndexDefinition {
+    fn from(Index { name, fields }: Index) -> Self {
+        Self { name, fields }
+    }
+}
+
+impl From<Query> for proto::QueryDefinition {
+    fn from(Query { name, sql, page_size }: Query) -> Self {
+        Self { name, sql, page_size: page_size.unwrap_or_default(), ..Self::default() }
+    }
+}
+
+impl From<Source> for proto::SourceDefinition {
+    fn from(from: Source) -> Self {
+        Self {
+            r#type: from.r#type,
+            action: from.action,
+            key: from.key.unwrap_or_default(),
+            fields: from.fields.unwrap_or_default(),
+            source_actions: from.source_actions.unwrap_or_default(),
+            state_only: from.state_only.unwrap_or_default(),
+        }
+    }
+}
+
+impl From<LogSettings> for proto::LogSettings {
+    fn from(from: LogSettings) -> Self {
+        Self {
+            max_entries: from.max_entries.unwrap_or_default(),
+            max_age_ms: from.max_age_ms.unwrap_or_default(),
+            internal: from.internal.unwrap_or_default(),
+        }
+    }
+}
+
+/// An endpoint may list a hash map, and a different order must not count as a changed manifest.
+fn sorted<T: Into<U>, U>(mut items: Vec<T>, name: fn(&T) -> &str) -> Vec<U> {
+    items.sort_by(|a, b| name(a).cmp(name(b)));
+    items.into_iter().map(Into::into).collect()
 }
 
 fn schema_text(schema: Option<Value>) -> String {

@@ -34,6 +34,8 @@ pub(super) struct TurnResult {
     tells: Option<Vec<Tell>>,
     broadcasts: Option<Vec<Broadcast>>,
     timers: Option<Vec<Timer>>,
+    /// The entries to append to the actor's log.
+    log: Option<Vec<Value>>,
     /// The action that receives `reply` as its argument, and replies to the caller.
     pipe: Option<NextCall>,
     /// The action that receives this turn's argument, and replies to the caller.
@@ -122,6 +124,7 @@ impl TurnResult {
             effects: self.tells.into_iter().flatten().map(Into::into).collect(),
             broadcasts: self.broadcasts.into_iter().flatten().map(Into::into).collect(),
             timers: timers.collect::<Result<_, _>>()?,
+            log: self.log.into_iter().flatten().map(Into::into).collect(),
             next,
             checkpoint: self.checkpoint.unwrap_or_default(),
             deactivate: self.deactivate.unwrap_or_default(),
