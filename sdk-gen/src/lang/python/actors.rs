@@ -1,5 +1,7 @@
 //! Generates `_actor.py`, the module that users import for an actor service.
 
+mod queries;
+
 use super::{Language, Python, begin, doc, literal, modules, stubs::constant};
 use crate::{
     imports::Imports,
@@ -51,7 +53,10 @@ impl Actors<'_> {
             ] {
                 self.imports.reserve(name);
             }
-            for method in &service.methods {
+            if !service.queries.is_empty() {
+                self.imports.reserve(format!("{}Queries", service.name));
+            }
+            for method in service.all_methods() {
                 self.message(&method.input);
                 self.message(&method.output);
             }
@@ -90,6 +95,7 @@ impl Actors<'_> {
         self.reference(p, service, settings);
         self.sender(p, service, settings);
         self.client(p, service, settings);
+        self.queries(p, service, settings);
         self.base(p, service, settings);
         p.blanks(2);
     }

@@ -41,7 +41,7 @@ fn print_service(
             service.deprecated,
             &format!("Methods of {}.", service.full_name),
         );
-        for method in &service.methods {
+        for method in service.all_methods() {
             let input = class_of(imports, file, model, &method.input);
             let output = class_of(imports, file, model, &method.output);
             let class = if method.server_streaming { "StreamRpc" } else { "Rpc" };

@@ -20,6 +20,9 @@ pub(super) fn print(model: &Model, modules: &Modules, file: &File) -> OutputFile
         for suffix in ["Client", "Ref", "Actor", "Def", "Ctx", "ReadCtx"] {
             imports.reserve(format!("{}{suffix}", service.name));
         }
+        if !service.queries.is_empty() {
+            imports.reserve(format!("{}Queries", service.name));
+        }
     }
     // Names that the generated code declares or uses without importing them.
     for name in ["State", "Promise", "AsyncIterable", "AsyncGenerator"] {
@@ -33,6 +36,9 @@ pub(super) fn print(model: &Model, modules: &Modules, file: &File) -> OutputFile
         writer.class(&actor);
         writer.reference(&actor);
         writer.client(&actor);
+        if !service.queries.is_empty() {
+            writer.queries(&actor);
+        }
     }
     assemble(file, "_actor", &writer.imports, &writer.out)
 }
@@ -233,31 +239,10 @@ impl Writer<'_> {
     fn reference(&mut self, actor: &Actor<'_>) {
         let name = &actor.service.name;
         let base = self.sdk("ActorRef");
-        let options = self.sdk_type("CallOptions");
         let mut body = Printer::new("  ");
         for method in &actor.service.methods {
-            let init = self.init_type(&method.input);
-            let reply = self.message_type(&method.output);
-            let default = match self.is_empty(&method.input) {
-                true => " = {}",
-                false => "",
-            };
-            let (result, call) = match method.server_streaming {
-                true => (format!("AsyncGenerator<{reply}, void, undefined>"), "$stream"),
-                false => (format!("Promise<{reply}>"), "$call"),
-            };
-            let local = method_name(method);
-            let note = method.deprecated.then_some("@deprecated");
-            body.blank()
-                .doc(CommentStyle::JsDoc, &method.comments, note)
-                .line(format!("{local}("))
-                .line(format!("  request: {init}{default},"))
-                .line(format!("  options?: {options},"))
-                .block(format!("): {result} {{"), "}", |out| {
-                    out.line(format!(
-                        "return this.{call}({name}Def.actions.{local}, request, options);"
-                    ));
-                });
+            let action = format!("{name}Def.actions.{}", method_name(method));
+            self.call(&mut body, method, &action);
         }
         self.out.blank().line(format!("/** A reference to one {name} actor. */")).block(
             format!("export class {name}Ref extends {base} {{"),
@@ -266,6 +251,55 @@ impl Writer<'_> {
                 out.append(&body);
             },
         );
+    }
+
+    /// Prints a method that calls an action or a query. `action` is the expression for its definition.
+    fn call(&mut self, body: &mut Printer, method: &Method, action: &str) {
+        let options = self.sdk_type("CallOptions");
+        let init = self.init_type(&method.input);
+        let reply = self.message_type(&method.output);
+        let default = match self.is_empty(&method.input) {
+            true => " = {}",
+            false => "",
+        };
+        let (result, call) = match method.server_streaming {
+            true => (format!("AsyncGenerator<{reply}, void, undefined>"), "$stream"),
+            false => (format!("Promise<{reply}>"), "$call"),
+        };
+        let local = method_name(method);
+        let note = method.deprecated.then_some("@deprecated");
+        body.blank()
+            .doc(CommentStyle::JsDoc, &method.comments, note)
+            .line(format!("{local}("))
+            .line(format!("  request: {init}{default},"))
+            .line(format!("  options?: {options},"))
+            .block(format!("): {result} {{"), "}", |out| {
+                out.line(format!("return this.{call}({action}, request, options);"));
+            });
+    }
+
+    fn queries(&mut self, actor: &Actor<'_>) {
+        let name = &actor.service.name;
+        let (base, define) = (self.sdk("ActorRef"), self.sdk("protobufQuery"));
+        let invoker = self.sdk_type("Invoker");
+        let type_name = quoted(&actor.settings.type_name);
+        let mut body = Printer::new("  ");
+        body.block(format!("constructor(invoker: {invoker}) {{"), "}", |out| {
+            out.line(format!(
+                "super(invoker, {{ system: invoker.system, type: {type_name}, key: \"\" }});"
+            ));
+        });
+        for method in &actor.service.queries {
+            let (input, output) = (self.schema(&method.input), self.schema(&method.output));
+            let query = format!("{define}({}, {input}, {output})", quoted(&method.name));
+            self.call(&mut body, method, &query);
+        }
+        let about =
+            format!("Queries all {name} actors. A streaming query is live, and reconnects.");
+        self.out.blank().comment(CommentStyle::JsDoc, &[about]);
+        self.out.block(format!("export class {name}Queries extends {base} {{"), "}", |out| {
+            out.append(&body);
+        });
     }
 
     fn client(&mut self, actor: &Actor<'_>) {

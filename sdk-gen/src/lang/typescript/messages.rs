@@ -286,8 +286,7 @@ impl Writer<'_> {
         let name = self.names.services[&service.full_name].clone();
         let (gen_type, call) = (self.runtime_type("GenService"), self.runtime("serviceDesc"));
         let methods: Vec<[String; 4]> = service
-            .methods
-            .iter()
+            .all_methods()
             .map(|method| {
                 let kind = match (method.client_streaming, method.server_streaming) {
                     (false, false) => "unary",
@@ -311,7 +310,7 @@ impl Writer<'_> {
         self.out
             .line(format!("export const {name}: {gen_type}<{{"))
             .indent(|out| {
-                for (method, [local, kind, input, output]) in service.methods.iter().zip(methods) {
+                for (method, [local, kind, input, output]) in service.all_methods().zip(methods) {
                     let note = method.deprecated.then_some("@deprecated");
                     out.doc(CommentStyle::JsDoc, &method.comments, note);
                     out.block(format!("{local}: {{"), "};", |out| {
