@@ -1,9 +1,15 @@
 /** The API for actor authors: the turn context and the base class of generated actors. */
+import type { DescMessage, MessageInitShape } from "@bufbuild/protobuf";
+
+import type { ValueCodec } from "./codec.js";
 import type { ActorLog } from "./logger.js";
 import type { ActionMap, ActorDef, ActorSettings, AnyAction, SettingsFor } from "./definition.js";
 import type { Call, CallTo, ForwardTo, Next } from "./describe.js";
 import type { ActorAddress, Invoker, RefTo } from "./invoker.js";
 import type { AnyChannel, SayOn } from "./message-channel.js";
+import type { LogOptions, LogOwner, LogPage } from "./queries/log.js";
+import type { QueryOptions } from "./queries/query.js";
+import type { Page, Queried, QueryName, RowOf } from "./queries/rows.js";
 import type { BroadcastOptions, TellOptions } from "./turn/outputs.js";
 
 /** A value, or a promise of it. */
@@ -111,6 +117,15 @@ export interface TurnFacts extends Invoker {
    * turn's request id, so a turn that runs again does not apply the calls twice.
    */
   ref<Actions extends ActionMap>(def: Pick<ActorDef<Actions>, "type" | "actions">, key?: string): RefTo<Actions>;
+  /** Runs a declared query, like `client.query`. It sees only committed states. */
+  query<Def extends Queried, Name extends QueryName<Def>, R = RowOf<Def, Name>>(
+    def: Def,
+    name: Name,
+    parameters?: object,
+    options?: QueryOptions<R>,
+  ): Promise<Page<R>>;
+  /** Reads one page of this actor's log, or of the log of `actor`. The page lacks the entries that this turn appended. */
+  readLog<T = unknown>(options?: LogOptions<T> & { readonly actor?: LogOwner }): Promise<LogPage<T>>;
 }
 
 /** The context of an action that may change state. */
@@ -141,6 +156,10 @@ export interface Ctx<State> extends TurnFacts {
    * exists.
    */
   cancelTimer(name: string): void;
+  /** Appends a protobuf message to this actor's log, in this turn's commit. Only durable types have logs. */
+  appendLog<S extends DescMessage>(message: MessageInitShape<S>, schema: S): void;
+  /** Appends a JSON value to this actor's log, in this turn's commit. Types such as `Date` need a codec. */
+  appendLog<T>(value: T, codec?: ValueCodec<T>): void;
   /** Publishes a message to all subscribers of a channel after the turn commits. */
   broadcast<const C extends string | AnyChannel>(channel: C, message: SayOn<C>, options?: BroadcastOptions): void;
   /**
@@ -160,8 +179,8 @@ export interface Ctx<State> extends TurnFacts {
   /** Removes the actor from memory once this turn has committed and no other calls are waiting. */
   deactivate(): void;
   /**
-   * Deletes the actor's state, tags and history when this turn commits. The caller still receives the reply, and the
-   * turn's tells are still delivered. The next call starts with a new actor.
+   * Deletes the actor's state, tags, log and history when this turn commits. The caller still receives the reply, and
+   * the turn's tells are still delivered. The next call starts with a new actor.
    */
   delete(): void;
 }

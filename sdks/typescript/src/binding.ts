@@ -133,6 +133,7 @@ export function checkSettings(def: ActorDef): void {
     throw new TypeError(`Actor "${def.type}": migrate needs a stateVersion that is an integer of at least 1.`);
   }
   subscriptionsOf(settings).forEach(([channel, name]) => check(`the channel "${channel}"`, name));
+  settings.sources?.forEach(({ type, action }) => check(`the source "${type}"`, action));
 }
 
 const DELIVERS: Record<DeliverName, Deliver> = { active: Deliver.ACTIVE, every: Deliver.EVERY };
@@ -147,6 +148,7 @@ const DURABILITIES: Record<DurabilityName, Durability> = {
 /** Builds the type definition that a host registers with the server. */
 export function definitionOf(def: ActorDef): ActorTypeDefinition {
   const settings = def.settings ?? {};
+  const { log } = settings;
   const schemas = new JsonSchemas();
   const actions = Object.entries(def.actions).map(([name, action]) => {
     const own = settingsOf(def, name);
@@ -188,6 +190,15 @@ export function definitionOf(def: ActorDef): ActorTypeDefinition {
     stateVersion: settings.stateVersion ?? 0,
     outcomesMs: millis(settings.outcomes),
     comments: { ...def.comments },
+    indexes: Object.entries(settings.indexes ?? {}).map(([name, fields]) => ({ name, fields })),
+    queries: Object.entries(settings.queries ?? {}).map(([name, sql]) => ({ name, sql })),
+    sources: (settings.sources ?? []).map(({ action, fields = [], sourceActions = [], ...rest }) => ({
+      ...rest,
+      action: wireName(def, action),
+      fields: [...fields],
+      sourceActions: [...sourceActions],
+    })),
+    ...(log && { log: { maxEntries: BigInt(log.maxEntries ?? 0), maxAgeMs: millis(log.maxAge), internal: Boolean(log.internal) } }),
   });
 }
 

@@ -5,7 +5,7 @@
 export type { Awaitable, Ctx, ReadCtx } from "./actor.js";
 export { Actor } from "./actor.js";
 export type { ActorDef, SettingsFor } from "./definition.js";
-export { protobufAction, protobufStreamingAction } from "./definition.js";
+export { protobufAction, protobufQuery, protobufStreamingAction } from "./definition.js";
 export type { Next } from "./describe.js";
 export type { CallOptions, Invoker } from "./invoker.js";
 export { ActorRef } from "./invoker.js";

@@ -28,6 +28,7 @@ export type {
   PoolSettings,
   RetrySettings,
   SettingsFor,
+  StateOf,
   Streaming,
 } from "./definition.js";
 export { jsonAction, jsonStreamingAction } from "./definition.js";
@@ -47,6 +48,10 @@ export type { ActorLog, LogFields, Logger, LogLevel } from "./logger.js";
 export { silentLogger, stderrLogger } from "./logger.js";
 export type { AnyChannel, Channel, HeardOn, SayOn } from "./message-channel.js";
 export { defineChannel } from "./message-channel.js";
+export type { Change, LogSettings, SourceSettings } from "./queries/declarations.js";
+export type { FollowOptions, LogEntry, LogOptions, LogOwner, LogPage } from "./queries/log.js";
+export type { QueryOptions, ReadOptions, SqlOptions } from "./queries/query.js";
+export type { Page, Queried, QueryName, Row, RowOf, SqlPage } from "./queries/rows.js";
 export type { BroadcastOptions, TellOptions } from "./turn/outputs.js";
 export type { SagaProgress, SagaSpec, SagaStatus, SagaStep, SagaTurn } from "./saga.js";
 export { defineSaga, Saga } from "./saga.js";

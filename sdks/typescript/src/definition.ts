@@ -14,6 +14,7 @@ import type { Codec, ValueCodec } from "./codec.js";
 import { jsonCodec, protobufCodec } from "./codec.js";
 import type { Duration } from "./duration.js";
 import type { NonJson } from "./json/type-check.js";
+import type { Declarations } from "./queries/declarations.js";
 import type { ActorSchemas } from "./schema.js";
 
 /** How many actors a type has: exactly one ("named"), or one per key ("keyed", or its synonym "unnamed"). */
@@ -102,7 +103,7 @@ export interface ActionSettings {
 export type SettingsByAction<Names extends string> = { readonly [K in Names]?: ActionSettings };
 
 /** Settings of an actor type. `Names` is the union of its action names. Unset settings use the server's defaults. */
-export interface ActorSettings<Names extends string = string> {
+export interface ActorSettings<Names extends string = string> extends Declarations<Names> {
   /** Actions that run at an interval while the actor is in memory. They receive no argument. */
   readonly timers?: { readonly [K in Names]?: Duration };
   /** The channels that the type subscribes to, each with the action that receives its messages. */
@@ -182,6 +183,8 @@ export interface ActionDef<Arg = unknown, ArgInit = Arg, Reply = unknown, ReplyI
   readonly speculationOff: boolean;
   /** True if the action returns a stream of `Reply` messages. */
   readonly streaming?: boolean;
+  /** True for a query or log read, which any node serves without a host. */
+  readonly query?: boolean;
   /** The argument's codec. */
   readonly input: Codec<Arg, ArgInit>;
   /** The reply's codec. */
@@ -216,6 +219,13 @@ export interface ActorDef<Actions extends ActionMap = ActionMap> {
   /** The comments from the type's proto file, keyed by full name, for reflection and OpenAPI. */
   readonly comments?: Readonly<Record<string, string>>;
 }
+
+/** The state type of an actor definition. */
+export type StateOf<Def> = Def extends { readonly state: infer S extends DescMessage }
+  ? MessageShape<S>
+  : Def extends { readonly initial: () => infer State }
+    ? State
+    : unknown;
 
 /** The settings type for an actor definition, with action names checked against it. */
 export type SettingsFor<Def extends ActorDef> = Omit<ActorSettings<keyof Def["actions"] & string>, "schemas">;
@@ -271,6 +281,11 @@ export function protobufStreamingAction<I extends DescMessage, O extends DescMes
   marks: ActionMarks = {},
 ): ProtobufAction<I, O> & Streaming {
   return { ...protobufAction(name, input, output, marks), streaming: true };
+}
+
+/** Describes a query whose request and reply are protobuf messages. Generated code calls it. */
+export function protobufQuery<I extends DescMessage, O extends DescMessage>(name: string, input: I, output: O): ProtobufAction<I, O> {
+  return { ...protobufAction(name, input, output, { readOnly: true }), query: true };
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 export * from "./common.js";
 export type { ActorTools, PastState, PointInHistory, Revision } from "./client/actors.js";
-export type { Accepted, ActorSnapshot, ClientOptions, MaybeThere, Published, SendOptions, StateOf } from "./client/client.js";
+export type { Accepted, ActorSnapshot, ClientOptions, MaybeThere, Published, SendOptions } from "./client/client.js";
 export { Client, connect } from "./client/client.js";
 export type { ToolOptions } from "./client/control.js";
 export type { DeadLetter, DeadLetterFailure, DeadLetterFilter, DeadLetters } from "./client/dead-letters.js";

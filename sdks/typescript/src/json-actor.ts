@@ -238,7 +238,7 @@ export interface JsonActor<State = unknown, Actions = unknown, Reads = unknown, 
  *
  * @throws TypeError if:
  * - a name appears in both `actions` and `reads`, or `init` is defined twice;
- * - a timer, channel or schema refers to an unknown action;
+ * - a timer, channel, source or schema refers to an unknown action;
  * - `schemas` is malformed, or a value has both a schema and a codec.
  */
 export function defineActor<
@@ -248,9 +248,11 @@ export function defineActor<
   StateCodec = undefined,
   PerAction = Record<never, never>,
   Schemas = unknown,
+  const Queries = unknown,
 >(
-  spec: JsonActorSpec<State, Actions, Reads, StateCodec, PerAction, Schemas>,
+  spec: JsonActorSpec<State, Actions, Reads, StateCodec, PerAction, Schemas> & { readonly queries?: Queries },
 ): JsonActor<StateBy<Schemas, State>, Actions, Reads, Schemas> &
+  (unknown extends Queries ? unknown : { readonly queries: Queries }) &
   JsonCheck<NonJsonInState<State, StateCodec, Schemas> | NonJsonInActions<Actions & Reads, PerAction, Schemas>> {
   const { type, initial = () => ({}) as State, init, actions, reads, ...settings } = spec;
   const perAction = settings.perAction as ActorSettings["perAction"];
@@ -291,7 +293,7 @@ export function defineActor<
     add(name, handler, true, reads);
   }
   checkSettings({ type, settings, actions: defs });
-  return { type, initial, handlers, settings, actions: defs as never } as never;
+  return { type, initial, handlers, settings, actions: defs, ...(settings.queries && { queries: settings.queries }) } as never;
 }
 
 function refuseBoth(type: string, what: string, schema: Schema | undefined, codec: unknown): void {

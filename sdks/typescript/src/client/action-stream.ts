@@ -20,15 +20,15 @@ import type { UnaryTransport } from "./unary.js";
 
 type Item = Exclude<StreamActionResponse["item"], { case: undefined }>;
 
-/** Yields the messages of one call, and finishes when its turn has committed. */
+/** Yields the messages of one call, and finishes when its turn has committed. An `endless` stream has no deadline. */
 export async function* readAction(
   transport: UnaryTransport,
   request: InvokeRequest,
-  limits: CallLimits,
+  limits: CallLimits & { readonly endless?: boolean },
   options: CallOptions,
 ): AsyncGenerator<InvokeResponse, void, undefined> {
-  const { signal } = limits;
-  const [reader, first] = await runCall(attemptsOf(transport, request), limits);
+  const { signal, endless = false } = limits;
+  const [reader, first] = await runCall(attemptsOf(transport, request, endless), limits);
   const leaveSignal = onAbort(signal, () => reader.cancel());
   try {
     for (let item = first; ; item = await reader.next()) {
@@ -47,7 +47,7 @@ export async function* readAction(
   }
 }
 
-function attemptsOf(transport: UnaryTransport, request: InvokeRequest): Attempts<[Reader, Item]> {
+function attemptsOf(transport: UnaryTransport, request: InvokeRequest, endless: boolean): Attempts<[Reader, Item]> {
   const createdAtMs = Number(request.createdAtMs);
   return {
     createdAtMs,
@@ -57,7 +57,7 @@ function attemptsOf(transport: UnaryTransport, request: InvokeRequest): Attempts
       let report = done;
       const begin = async (): Promise<[Reader, Item]> => {
         const ageMs = BigInt(Math.max(0, Date.now() - createdAtMs));
-        reader = new Reader(transport, { ...request, ageMs, timeoutMs: leftMs });
+        reader = new Reader(transport, { ...request, ageMs, timeoutMs: leftMs }, endless);
         return [reader, await reader.next()];
       };
       begin().then(
@@ -81,8 +81,8 @@ class Reader {
   readonly #responses: ReadAhead<StreamActionResponse>;
   readonly #explain: (error: unknown) => CallboardError;
 
-  constructor(transport: UnaryTransport, call: InvokeRequest) {
-    const deadlineMs = Date.now() + call.timeoutMs + DEADLINE_GRACE_MS;
+  constructor(transport: UnaryTransport, call: InvokeRequest, endless: boolean) {
+    const deadlineMs = endless ? Infinity : Date.now() + call.timeoutMs + DEADLINE_GRACE_MS;
     const request = create(StreamActionRequestSchema, { call });
     const { address, stream } = transport.open(GatewayService.method.streamAction, request, deadlineMs);
     this.#stream = stream;

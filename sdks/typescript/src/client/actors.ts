@@ -3,14 +3,13 @@ import { create } from "@bufbuild/protobuf";
 
 import type { TypeOrName } from "../address.js";
 import { addressToId, keyOf, typeName } from "../address.js";
-import type { ActorDef } from "../definition.js";
+import type { ActorDef, StateOf } from "../definition.js";
 import type { Revision as WireRevision } from "../gen/callboard/control/v1/control_pb.js";
 import { ActorSchema, ActorsService } from "../gen/callboard/control/v1/control_pb.js";
 import type { ActorId } from "../gen/callboard/type/v1/type_pb.js";
 import { requestIdOf } from "../ids.js";
 import { readState } from "../state.js";
 import { unixMillis } from "../turn/outputs.js";
-import type { StateOf } from "./client.js";
 import type { Control, ToolOptions } from "./control.js";
 import type { ActorInfo, ListOptions } from "./listing.js";
 import { listActors, readActor } from "./listing.js";

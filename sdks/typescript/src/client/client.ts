@@ -2,12 +2,11 @@
  * The client, which calls actors from application code. It connects to one configured node, and fails over to the
  * next if that node becomes unavailable. In a cluster, it also sends calls directly to the nodes that own the actors.
  */
-import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 import { create } from "@bufbuild/protobuf";
 
 import type { TypeOrName } from "../address.js";
 import { addressToId, idToAddress, keyOf, typeName } from "../address.js";
-import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
+import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf, StateOf } from "../definition.js";
 import type { Duration } from "../duration.js";
 import { toMillis } from "../duration.js";
 import { onOrOff } from "../environment.js";
@@ -43,6 +42,8 @@ import { Control } from "./control.js";
 import { DeadLetters } from "./dead-letters.js";
 import type { Activity, Failures, FailuresOptions, Hosts } from "./insight.js";
 import { activityOf, failuresOf, hostsOf } from "./insight.js";
+import { readLive } from "./live-stream.js";
+import { ClientQueries } from "./queries.js";
 import { Schedules } from "./schedules.js";
 import { StreamTransport } from "./stream.js";
 import type { SubscribeOptions, SubscriptionItem } from "./subscription.js";
@@ -119,17 +120,10 @@ export type MaybeThere<State> =
   | { readonly exists: true; readonly state: State }
   | { readonly exists: false; readonly state: undefined };
 
-/** The state type of an actor definition. */
-export type StateOf<Def> = Def extends { readonly state: infer S extends DescMessage }
-  ? MessageShape<S>
-  : Def extends { readonly initial: () => infer State }
-    ? State
-    : unknown;
-
 export const DEFAULT_TIMEOUT: Duration = "30s";
 
 /** A client for calling actors. Create one with `connect`. */
-export class Client implements Invoker {
+export class Client extends ClientQueries implements Invoker {
   /** The system that contains the actors that this client calls. */
   readonly system: string;
   /** Manages schedules. */
@@ -149,6 +143,7 @@ export class Client implements Invoker {
 
   /** @throws TypeError if the connection settings are invalid. */
   constructor(options: ClientOptions = {}) {
+    super();
     this.system = options.system ?? "default";
     const access = new ChannelFactory(options);
     const routing = options.routing ?? onOrOff("CALLBOARD_ROUTING") ?? true;
@@ -199,8 +194,10 @@ export class Client implements Invoker {
     argument: ArgInitOf<A>,
     options: CallOptions = {},
   ): MessagesOf<A> {
-    const request = this.#request(target, action, argument, InvokeMode.SYNC, options);
-    for await (const message of readAction(this.#unary, request, this.#limits(options), options)) {
+    const request = (): InvokeRequest => this.#request(target, action, argument, InvokeMode.SYNC, options);
+    const limits = this.#limits(options);
+    const messages = action.query ? readLive(this.#unary, request, limits) : readAction(this.#unary, request(), limits, options);
+    for await (const message of messages) {
       yield decodeReply(action, message) as ReplyOf<A>;
     }
   }
@@ -355,7 +352,7 @@ export class Client implements Invoker {
   ): Promise<InvokeResponse> {
     const request = this.#request(target, action, argument, mode, options);
     const now = Number(request.createdAtMs);
-    const isOrdered = request.delayMs === 0n && request.dueAtMs === 0n && !this.#pools.has(target.type);
+    const isOrdered = !action.query && request.delayMs === 0n && request.dueAtMs === 0n && !this.#pools.has(target.type);
     const attempts: Attempts<InvokeResponse> = {
       createdAtMs: now,
       requestId: request.requestId,

@@ -3,7 +3,6 @@
  * last item received.
  */
 import type { ClientReadableStream } from "@grpc/grpc-js";
-import type { JsonValue } from "@bufbuild/protobuf";
 import { fromJson, toJson } from "@bufbuild/protobuf";
 import { ValueSchema } from "@bufbuild/protobuf/wkt";
 
@@ -17,10 +16,10 @@ import type {
 } from "../gen/callboard/gateway/v1/gateway_pb.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
-import { ExactNumber } from "../json/exact-number.js";
+import { protoJson } from "../json/proto-json.js";
 import { readJson } from "../json/read.js";
 import type { AnyChannel } from "../message-channel.js";
-import { Backoff, RECONNECT_MAX_MS } from "../wire/backoff.js";
+import { Backoff, pause, RECONNECT_MAX_MS } from "../wire/backoff.js";
 import { connectionLost, UNAUTHENTICATED } from "./status.js";
 
 /** The initial delay before a stream is reopened, in milliseconds. */
@@ -110,19 +109,6 @@ export class ChannelMessage<T = unknown> {
   }
 }
 
-/** Converts bigints and `ExactNumber`s in a JSON value to strings, which ProtoJSON accepts for 64-bit fields. */
-function protoJson(value: unknown): JsonValue {
-  if (typeof value === "bigint" || value instanceof ExactNumber) {
-    return value.toString();
-  }
-  if (Array.isArray(value)) {
-    return value.map(protoJson);
-  }
-  return typeof value === "object" && value !== null
-    ? Object.fromEntries(Object.entries(value).map(([name, item]) => [name, protoJson(item)]))
-    : (value as JsonValue);
-}
-
 /** Reports that this subscriber missed messages, because it was too slow or reconnected too late. */
 export interface MissedMessages {
   readonly kind: "missed";
@@ -194,16 +180,4 @@ function stopIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted === true) {
     throw cancelledByCaller(signal);
   }
-}
-
-function pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      clearTimeout(timer);
-      leaveSignal();
-      resolve();
-    };
-    const timer = setTimeout(end, delayMs);
-    const leaveSignal = onAbort(signal, end);
-  });
 }

@@ -1,13 +1,19 @@
 /**
- * Checks for features that need protocol 1.1. An older node would silently ignore their fields, so the host reports an
- * error instead.
+ * Checks for features that need protocol 1.1 or 1.2. An older node would silently ignore their fields, so the host
+ * reports an error instead.
  */
+import { getOption } from "@bufbuild/protobuf";
+
+import type { ActorDef } from "../definition.js";
 import { CallboardError, Code, errorToWire } from "../errors.js";
+import { actor as actorOption } from "../gen/callboard/options/v1/options_pb.js";
 import type { ActorTypeDefinition } from "../gen/callboard/type/v1/type_pb.js";
 import type { TurnCompletion } from "../turn/execution.js";
 
 /** The minor version that added internal actions and named timers. */
 const MINOR_NEEDED = 1;
+/** The minor version that added indexes, queries, projections and logs. */
+const QUERIES_MINOR = 2;
 
 /** Returns an error if the types have internal actions and the node is too old to enforce them, otherwise undefined. */
 export function unsupportedTypes(types: readonly ActorTypeDefinition[], nodeMinor: number): CallboardError | undefined {
@@ -17,14 +23,29 @@ export function unsupportedTypes(types: readonly ActorTypeDefinition[], nodeMino
     : tooOld(`internal actions (${names.join(", ")}), and would let any caller run them. Nothing was registered`);
 }
 
-/**
- * Returns the turn's result, or an error result if the turn changes named timers and the node is too old to support
- * them.
- */
+/** Returns an error if the types declare indexes, queries, sources or a log, and the node would ignore them. */
+export function unsupportedDeclarations(defs: readonly ActorDef[], nodeMinor: number): CallboardError | undefined {
+  const names = nodeMinor >= QUERIES_MINOR ? [] : defs.filter(hasDeclarations).map(({ type }) => type);
+  return names.length === 0 ? undefined : tooOld(`indexes, queries, projections or logs (${names.join(", ")}). Nothing was registered`);
+}
+
+function hasDeclarations({ settings = {}, service, actions }: ActorDef): boolean {
+  const inProto = service && getOption(service, actorOption);
+  const queryMethods = service?.methods.filter(({ name }) => !Object.values(actions).some((action) => action.name === name));
+  const collections = [settings.indexes, settings.queries, settings.sources, inProto?.indexes, inProto?.sources, queryMethods];
+  return (settings.log ?? inProto?.log) !== undefined || collections.some((items) => Object.keys(items ?? {}).length > 0);
+}
+
+/** Returns the turn's result, or an error result if it has named timers or log entries that the node would ignore. */
 export function supportedEnd(end: TurnCompletion, nodeMinor: number): TurnCompletion {
-  return nodeMinor >= MINOR_NEEDED || !end.workflow?.timers.length
-    ? end
-    : { outcome: { case: "error", value: errorToWire(tooOld("named timers. The turn was discarded"), false) } };
+  if (nodeMinor < MINOR_NEEDED && end.workflow?.timers.length) {
+    return discarded("named timers");
+  }
+  return nodeMinor < QUERIES_MINOR && end.workflow?.log.length ? discarded("logs") : end;
+}
+
+function discarded(feature: string): TurnCompletion {
+  return { outcome: { case: "error", value: errorToWire(tooOld(`${feature}. The turn was discarded`), false) } };
 }
 
 function tooOld(what: string): CallboardError {

@@ -113,7 +113,7 @@ export function result(turnId: bigint, end: TurnCompletion, replyMetadata: Recor
   return encodeFrame({ case: "result", value });
 }
 
-function workflowOf({ effects, broadcasts, timers, next, ...asked }: TurnWorkflow): Workflow {
+function workflowOf({ effects, broadcasts, timers, log, next, ...asked }: TurnWorkflow): Workflow {
   const withPayload = (encoded: Payload | undefined) => (encoded === undefined ? {} : { payload: encoded });
   const callOf = (effect: EffectOut) => ({
     action: effect.action.name,
@@ -130,6 +130,7 @@ function workflowOf({ effects, broadcasts, timers, next, ...asked }: TurnWorkflo
       ...withPayload(encodedPayload),
       metadata,
     })),
+    log: log.map((entry) => entry.payload),
     ...(next === undefined ? {} : { next: nextOf(next) }),
     ...asked,
   });

@@ -18,7 +18,7 @@ import type { TurnCompletion, TurnEnvironment } from "../turn/execution.js";
 import { Execution } from "../turn/execution.js";
 import { BatchWriter } from "../wire/batch.js";
 import { watchDeadline } from "./deadline.js";
-import { supportedEnd, unsupportedTypes } from "./features.js";
+import { supportedEnd, unsupportedDeclarations, unsupportedTypes } from "./features.js";
 import type { HostIdentity } from "./frames.js";
 import * as frames from "./frames.js";
 import type { StrictLimit } from "./strict-limit.js";
@@ -114,7 +114,7 @@ export class Session implements TurnQueueEvents {
   register(): void {
     const defs = [...this.#config.bindings.values()].map(({ def }) => def);
     const types = defs.map(definitionOf);
-    const refusal = unsupportedTypes(types, this.#nodeMinor);
+    const refusal = unsupportedTypes(types, this.#nodeMinor) ?? unsupportedDeclarations(defs, this.#nodeMinor);
     if (refusal !== undefined) {
       this.#events.refused(refusal);
       return;

@@ -92,12 +92,14 @@ export function resultText({ binding, replyMetadata }: Execution, reply: Payload
   return objectText(plain, workflow === undefined ? values : { ...values, ...workflowFields(workflow) });
 }
 
-function workflowFields({ effects, broadcasts, timers, next, ...flags }: TurnWorkflow): Record<string, string> {
+function workflowFields({ effects, broadcasts, timers, log, next, ...flags }: TurnWorkflow): Record<string, string> {
   const list = <T>(items: readonly T[], write: (item: T) => string): string => `[${items.map(write).join(",")}]`;
   return {
     tells: list(effects, (effect) => effectText(targetFields(effect.target), effect)),
     broadcasts: list(broadcasts, ({ channel, metadata, payload: message }) => objectText({ channel, metadata }, { message: valueText(message) })),
     timers: list(timers, ({ name, call }) => (call === undefined ? objectText({ name, cancel: true }) : effectText({ name }, call))),
+    // An older proxy rejects this field, even if it is empty.
+    ...(log.length > 0 && { log: list(log, (entry) => valueText(entry.payload) ?? "null") }),
     ...(next && { [next.kind]: objectText({ ...targetFields(next.target), action: next.action.name }) }),
     checkpoint: String(flags.checkpoint),
     deactivate: String(flags.deactivate),

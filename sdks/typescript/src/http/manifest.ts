@@ -57,6 +57,25 @@ function typeEntry(type: ActorTypeDefinition): object {
     pool_min: type.poolMin,
     pool_max: type.poolMax,
     speculation_off: type.speculationOff,
+    ...declarationFields(type),
+  };
+}
+
+/** Omits empty fields, which an older proxy would reject. */
+function declarationFields({ indexes, queries, sources, log }: ActorTypeDefinition): object {
+  const list = <T>(items: T[], entry: (item: T) => object): object[] | undefined => (items.length > 0 ? items.map(entry) : undefined);
+  return {
+    indexes: list(indexes, ({ name, fields }) => ({ name, fields })),
+    queries: list(queries, ({ name, sql }) => ({ name, sql })),
+    sources: list(sources, ({ type, action, key, fields, sourceActions, stateOnly }) => ({
+      type,
+      action,
+      key,
+      fields,
+      source_actions: sourceActions,
+      state_only: stateOnly,
+    })),
+    log: log && { max_entries: log.maxEntries, max_age_ms: log.maxAgeMs, internal: log.internal },
   };
 }
 

@@ -86,7 +86,9 @@ export function checkCall({ target, payload, metadata = {}, requestId = "" }: Ch
 /** @throws CallboardError if a node would reject this call from inside a turn. */
 export function checkTurnCall(call: CallRequest): void {
   ensure(call.index < TURN_CALLS_MAX, `a turn can make at most ${TURN_CALLS_MAX} calls; split the work`);
-  checkAction(call.action.name);
+  if (!call.action.query) {
+    checkAction(call.action.name);
+  }
   checkCall(call);
 }
 

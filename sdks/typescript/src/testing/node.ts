@@ -15,6 +15,7 @@ import type { ActorImage, Execution, TurnCompletion, TurnOutcome, TurnSpec, Turn
 import { principalOf } from "../turn/principal.js";
 import { TIMER_ENTRY } from "../turn/timers.js";
 import { checkCall, checkTurnCall, checkType } from "./limits.js";
+import { KitLog } from "./log.js";
 import type { PendingTimer } from "./named-timers.js";
 import type { RecordedTurn } from "./recording.js";
 import { isFinalError } from "./retries.js";
@@ -78,6 +79,7 @@ export class KitNode {
   active = false;
   readonly calls: CallMade[] = [];
   readonly outbox: KitOutbox;
+  readonly log: KitLog;
   readonly stubs = new StubRegistry();
 
   readonly #binding: Binding;
@@ -97,6 +99,7 @@ export class KitNode {
     checkType(binding.def);
     this.#binding = binding;
     this.outbox = new KitOutbox(self);
+    this.log = new KitLog(binding.def, self, environment.now);
     this.#runner = new KitRunner(binding, environment.logger, this.outbox.timers, (turn, request) => void this.#outgoing(turn, request));
     this.#self = self;
     this.#environment = environment;
@@ -357,6 +360,9 @@ export class KitNode {
       queueMicrotask(() => turn.calls.settle(request.index, { case: "error", value: errorToWire(error, false) }));
       return;
     }
+    if (action.query) {
+      return turn.calls.settle(request.index, await this.log.answer(request));
+    }
     const argument: unknown = action.input.decode(request.payload);
     this.calls.push({ target, action: action.name, argument });
     const requestId = request.requestId || `${turn.spec.requestId}/${request.index}`;
@@ -371,6 +377,7 @@ export class KitNode {
       this.image = { state: end.state ?? this.image.state, tags: { ...(end.tags ?? this.image.tags) } };
       this.revision += 1n;
       this.outbox.commit(end, this.#environment.now(), spec.principal);
+      this.log.commit(end.workflow);
       if (end.workflow?.delete === true) {
         this.image = BLANK;
         this.#deactivate();

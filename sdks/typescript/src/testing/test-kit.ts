@@ -5,16 +5,16 @@
 import type { Actor } from "../actor.js";
 import type { AnyActor, Binding } from "../binding.js";
 import { bind } from "../binding.js";
-import type { StateOf } from "../client/client.js";
 import { isNoValue } from "../codec.js";
 import { storedPayload } from "../state.js";
-import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
+import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf, StateOf } from "../definition.js";
 import { CallboardError, Code } from "../errors.js";
 import type { ActorAddress, CallOptions, Invoked, Invoker, MessagesOf, ResultOf } from "../invoker.js";
 import { refTo, reportReplyMetadata } from "../invoker.js";
 import type { Logger } from "../logger.js";
 import { guarded, silentLogger } from "../logger.js";
 import { VirtualClock } from "./clock.js";
+import { needsNode } from "./log.js";
 import type { PendingTimer } from "./named-timers.js";
 import { KitNode } from "./node.js";
 import type { BroadcastMade, CallMade, DeadLetterMade, Effect, NextMade } from "./outbox.js";
@@ -144,6 +144,11 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     return this.#node.image.tags;
   }
 
+  /** The values in the actor's log, oldest first. */
+  get logValues(): readonly unknown[] {
+    return this.#node.log.entries.map((entry) => entry.decode());
+  }
+
   /** How many turns are committed. */
   get revision(): bigint {
     return this.#node.revision;
@@ -234,7 +239,7 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     argument: ArgInitOf<A>,
     options: KitCallOptions = {},
   ): Promise<Invoked<ReplyOf<A>>> {
-    this.#checkTarget(target);
+    this.#checkTarget(target, action);
     if (this.#binding.actions.get(action.name)?.def.streaming === true) {
       throw new CallboardError(Code.INVALID_ARGUMENT, "INVALID_ARGUMENT", `"${action.name}" is a streaming action: read its messages with for await. The action did not run.`);
     }
@@ -250,13 +255,16 @@ export class TestKit<State, Actions extends ActionMap> implements Invoker {
     argument: ArgInitOf<A>,
     options: KitCallOptions = {},
   ): MessagesOf<A> {
-    this.#checkTarget(target);
+    this.#checkTarget(target, action);
     for await (const message of readInKit(this.#node, { action, argument, options })) {
       yield action.output.decode(message) as ReplyOf<A>;
     }
   }
 
-  #checkTarget(target: ActorAddress): void {
+  #checkTarget(target: ActorAddress, action: AnyAction): void {
+    if (action.query) {
+      throw needsNode(target.type, action.name);
+    }
     if (target.type !== this.self.type || target.key !== this.self.key) {
       throw new CallboardError(Code.NOT_FOUND, "UNKNOWN_TYPE", "A test kit can call only its own actor. Create another kit for the other actor.");
     }

@@ -2,6 +2,8 @@
  * Implements the context that an action receives. State and tags are prepared on first access, and encoded only if they
  * were accessed.
  */
+import type { DescMessage } from "@bufbuild/protobuf";
+
 import { addressText, checkedAddress, keyOf } from "../address.js";
 import type { Ctx, FencingToken } from "../actor.js";
 import type { ActionMap, ActorDef, AnyAction, ArgInitOf, ReplyOf } from "../definition.js";
@@ -13,9 +15,15 @@ import type { ActorAddress, CallOptions, Invoked, RefTo } from "../invoker.js";
 import { refTo } from "../invoker.js";
 import type { ActorLog } from "../logger.js";
 import { actorLog } from "../logger.js";
+import type { ValueCodec } from "../codec.js";
 import { isNoValue } from "../codec.js";
 import type { AnyChannel, SayOn } from "../message-channel.js";
 import { channelOf } from "../message-channel.js";
+import type { LogOptions, LogOwner, LogPage } from "../queries/log.js";
+import { encodeEntry, readLog } from "../queries/log.js";
+import type { QueryOptions } from "../queries/query.js";
+import { Query } from "../queries/query.js";
+import type { Page, Queried } from "../queries/rows.js";
 import type { CallIdScheme } from "./calls.js";
 import type { ActorImage, Execution } from "./execution.js";
 import type { ReadState, WrittenState } from "../state.js";
@@ -172,6 +180,23 @@ export class TurnContext implements Ctx<unknown> {
   ): Promise<Invoked<ReplyOf<A>>> {
     const reply = (await this.#execution.calls.make(target, action, argument, options)) as ReplyOf<A>;
     return { reply, requestId: "", revision: 0n, durable: false };
+  }
+
+  async query<R>(def: Queried, name: string, parameters?: object, options?: QueryOptions<R>): Promise<Page<R>> {
+    return Query.declared<R>(this, def, name, parameters, options).page();
+  }
+
+  readLog<T>({ actor = this.self, ...options }: LogOptions<T> & { readonly actor?: LogOwner } = {}): Promise<LogPage<T>> {
+    return readLog(this, actor, options);
+  }
+
+  appendLog(value: unknown, how?: ValueCodec<unknown> | DescMessage): void {
+    const outputs = this.#sideEffects("append to the log");
+    const { pooled, durability = "durable" } = this.#execution.binding.def.settings ?? {};
+    if (pooled !== undefined || durability !== "durable") {
+      throw new TypeError(`Actor type "${this.self.type}" is not durable, so it has no log.`);
+    }
+    outputs.appendLog(encodeEntry(value, how));
   }
 
   tell(call: Call, options: TellOptions = {}): void {

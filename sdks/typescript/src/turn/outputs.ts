@@ -1,6 +1,6 @@
 /**
- * The side effects of a turn: tells, broadcasts, timer changes and lifecycle requests. They are committed with the
- * turn's state, and none of them happens if the turn does not commit.
+ * The side effects of a turn: tells, broadcasts, timer changes, log entries and lifecycle requests. They are committed
+ * with the turn's state, and none of them happens if the turn does not commit.
  */
 import { checkedAddress } from "../address.js";
 import type { Codec } from "../codec.js";
@@ -12,6 +12,7 @@ import { CallboardError, Code } from "../errors.js";
 import type { Payload } from "../gen/callboard/type/v1/type_pb.js";
 import type { ActorAddress } from "../invoker.js";
 import type { AnyChannel } from "../message-channel.js";
+import type { EntryOut } from "../queries/log.js";
 import { toStringValues } from "../string-values.js";
 
 /** Options of a tell or a named timer. Without `delay` or `at`, the call is made as soon as the turn commits. */
@@ -76,6 +77,7 @@ export interface TurnWorkflow {
   readonly effects: readonly EffectOut[];
   readonly broadcasts: readonly BroadcastOut[];
   readonly timers: readonly TimerOut[];
+  readonly log: readonly EntryOut[];
   readonly next: NextOut | undefined;
   readonly checkpoint: boolean;
   readonly deactivate: boolean;
@@ -83,12 +85,18 @@ export interface TurnWorkflow {
 }
 
 const TRACE_KEYS = ["traceparent", "tracestate"] as const;
+/** The limits for the log entries that one turn appends. */
+const LOG_TURN_ENTRIES_MAX = 1_024;
+const LOG_TURN_BYTES_MAX = 1_024 * 1_024;
+const LOG_ENTRY_BYTES_MAX = 256 * 1_024;
 
 /** Collects the side effects of a turn. */
 export class TurnOutputs {
   readonly #effects: EffectOut[] = [];
   readonly #broadcasts: BroadcastOut[] = [];
   readonly #timers: TimerOut[] = [];
+  readonly #log: EntryOut[] = [];
+  #logBytes = 0;
   readonly #trace: () => Readonly<Record<string, string>>;
   /** Whether to save a snapshot actor with this turn. */
   checkpoint = false;
@@ -136,6 +144,16 @@ export class TurnOutputs {
     };
   }
 
+  /** Adds an entry to the actor's log. */
+  appendLog(entry: EntryOut): void {
+    const bytes = entry.payload.data.length;
+    checkLogLimit("PAYLOAD_TOO_LARGE", "bytes in one log entry", bytes, LOG_ENTRY_BYTES_MAX);
+    checkLogLimit("PAYLOAD_TOO_LARGE", "bytes of log entries", this.#logBytes + bytes, LOG_TURN_BYTES_MAX);
+    checkLogLimit("INVALID_ARGUMENT", "log entries", this.#log.length + 1, LOG_TURN_ENTRIES_MAX);
+    this.#logBytes += bytes;
+    this.#log.push(entry);
+  }
+
   /** Adds a broadcast. */
   broadcast(channel: AnyChannel, message: unknown, options: BroadcastOptions): void {
     this.#broadcasts.push({
@@ -152,10 +170,18 @@ export class TurnOutputs {
     const effects = this.#effects;
     const broadcasts = this.#broadcasts;
     const timers = this.#timers;
-    const nothing = effects.length + broadcasts.length + timers.length === 0 && !checkpoint && !deactivate && !gone;
+    const log = this.#log;
+    const nothing = effects.length + broadcasts.length + timers.length + log.length === 0 && !checkpoint && !deactivate && !gone;
     return nothing && next === undefined
       ? undefined
-      : { effects, broadcasts, timers, next, checkpoint, deactivate, delete: gone };
+      : { effects, broadcasts, timers, log, next, checkpoint, deactivate, delete: gone };
+  }
+}
+
+function checkLogLimit(reason: string, what: string, size: number, limit: number): void {
+  if (size > limit) {
+    const message = `The turn appends ${size} ${what}, but the limit is ${limit}. Split the data over several entries or turns.`;
+    throw new CallboardError(Code.INVALID_ARGUMENT, reason, message, { metadata: { limit: String(limit), size: String(size) } });
   }
 }
 

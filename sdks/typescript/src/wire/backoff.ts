@@ -1,4 +1,5 @@
 /** Exponential backoff with full jitter, so that clients that lost the same server do not all reconnect at once. */
+import { onAbort } from "../abort.js";
 
 /**
  * The longest delay while a node is unavailable. A client with three addresses then finds a recovered node within a
@@ -30,4 +31,17 @@ export class Backoff {
   reset(): void {
     this.#attempt = 0;
   }
+}
+
+/** Waits for the delay, or until the signal is aborted. */
+export function pause(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve) => {
+    const end = (): void => {
+      clearTimeout(timer);
+      leaveSignal();
+      resolve();
+    };
+    const timer = setTimeout(end, delayMs);
+    const leaveSignal = onAbort(signal, end);
+  });
 }
