@@ -75,13 +75,15 @@ pub(crate) struct RunArgs {
     /// Override the duration of each throughput row, and of each measurement in a round.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seconds: Option<u64>,
-    /// Override the number of actors in the cold and idle rows, of pending schedules, and of events in a backlog.
+    /// Override the number of actors in the cold, idle, index and query rows, of pending schedules, of events in a
+    /// backlog, and of entries in a long log.
     #[arg(long, value_name = "COUNT")]
     pub(crate) actors: Option<u64>,
     /// Number of calls in the backlog of the fairness rows. Default: 100,000, or 20,000 with `--quick`.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) backlog: Option<u64>,
-    /// Number of actors in the large store of `stored-actors`. Default: ten million, or 100,000 with `--quick`.
+    /// Number of actors in the large store of `stored-actors` and `query-page`. Default: ten million, or
+    /// 100,000 with `--quick`.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) stored: Option<u64>,
 }

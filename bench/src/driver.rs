@@ -4,6 +4,7 @@
 mod cluster;
 mod counted;
 mod deployment;
+mod paced_caller;
 mod probe;
 mod process;
 mod relay;

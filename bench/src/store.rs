@@ -6,6 +6,7 @@ mod producers;
 
 use std::{path::Path, time::Duration};
 
+use callboard_proto::types::v1::Payload;
 use callboard_statestore::{ClaimResult, CommitBatch, CommitResult, ShardClaim, StateStore};
 use callboard_statestore_sql::{SqlStore, SqliteOptions};
 use callboard_types::{Epoch, NodeId, ShardId, limits};
@@ -58,13 +59,13 @@ pub(crate) async fn run(args: &StoreArgs) -> Result<Report, Error> {
     Ok(recorder.report())
 }
 
-/// Creates a store with `count` actors, using large transactions in key order.
-pub(crate) async fn fill(data: &Path, count: u64) -> Result<(), Error> {
+/// Creates a store with `count` actors, using large transactions in key order. `state` maps a key's number to its state.
+pub(crate) async fn fill(data: &Path, count: u64, state: fn(u64) -> Payload) -> Result<(), Error> {
     let store = SqlStore::open_sqlite(SqliteOptions::new(data)).await?;
     claim_shards(&store).await?;
     // The next batch is built while one commits.
     stream::iter((0..count).step_by(FILL_ACTORS as usize))
-        .map(|first| producers::new_actors(first..count.min(first + FILL_ACTORS)))
+        .map(|first| producers::new_actors(first..count.min(first + FILL_ACTORS), state))
         .try_for_each_concurrent(2, |batch| commit(&store, batch))
         .await?;
     // Remove the fences, so that a new node can claim the shards.

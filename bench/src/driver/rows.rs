@@ -11,6 +11,7 @@ mod idle;
 mod insight;
 mod joins;
 mod messaging;
+mod queries;
 mod quota;
 mod schedules;
 mod sdk;
@@ -51,6 +52,11 @@ enum Kind {
     Threads { nodes: usize },
     IdleDurable,
     Stored,
+    IndexCost,
+    IndexBuild,
+    QueryPage,
+    QueryLive,
+    LogAppend,
     HotKey,
     Resting,
     Start,
@@ -101,6 +107,11 @@ pub(crate) const GROUPS: &[Group] = &[
     Group { rows: &["cold-256", "cold-paced-500", "idle-volatile"], kind: Kind::Resting },
     Group { rows: &["idle-durable"], kind: Kind::IdleDurable },
     Group { rows: &["stored-actors"], kind: Kind::Stored },
+    Group { rows: &["index-cost"], kind: Kind::IndexCost },
+    Group { rows: &["index-build"], kind: Kind::IndexBuild },
+    Group { rows: &["query-page"], kind: Kind::QueryPage },
+    Group { rows: &["query-live"], kind: Kind::QueryLive },
+    Group { rows: &["log-append"], kind: Kind::LogAppend },
     Group { rows: &["durable-sustained-256"], kind: Kind::Sustained },
     Group { rows: &["effects"], kind: Kind::Effects },
     Group { rows: &["pipe"], kind: Kind::Pipe },
@@ -143,6 +154,11 @@ impl Group {
             Kind::Threads { nodes } => threads::busy(bench, name, nodes).await,
             Kind::IdleDurable => idle::measure_durable(bench).await,
             Kind::Stored => stored::measure(bench).await,
+            Kind::IndexCost => queries::writes::index_cost(bench).await,
+            Kind::IndexBuild => queries::writes::index_build(bench).await,
+            Kind::QueryPage => queries::reads::page(bench).await,
+            Kind::QueryLive => queries::reads::live(bench).await,
+            Kind::LogAppend => queries::writes::log_append(bench).await,
             Kind::HotKey => durable::measure_hot_key(bench).await,
             Kind::Resting => idle::measure(bench).await,
             Kind::Sdk => sdk::measure(bench).await,

@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
+use callboard_proto::types::v1::Payload;
 use callboard_statestore::{ActorCommit, ActorRecord, CommitBatch, SpillPack, StateBlob};
 use callboard_types::{ActorId, Millis, Revision, limits, shard::shard_of};
 
@@ -58,12 +59,17 @@ impl Producers {
     }
 }
 
-/// Returns a batch that creates actors with a counter of 1 and no outcomes, like imported actors.
-pub(crate) fn new_actors(keys: Range<u64>) -> Result<CommitBatch, Error> {
+/// Returns a batch that creates actors without outcomes, like imported actors.
+pub(crate) fn new_actors(
+    keys: Range<u64>,
+    state: fn(u64) -> Payload,
+) -> Result<CommitBatch, Error> {
     let (mut batch, now) = (CommitBatch::default(), Millis::now());
     for number in keys {
         let mut commit = Actor::new(number)?.commit(1, now);
         commit.record.outcomes = Bytes::new();
+        let Payload { content_type, type_url, data } = state(number);
+        commit.record.state = Some(StateBlob { content_type, type_url, data });
         batch.actors.push(commit);
     }
     Ok(batch)
@@ -118,6 +124,9 @@ impl Actor {
             dead_letters: Vec::new(),
             history: Vec::new(),
             history_cutoff: None,
+            index: Vec::new(),
+            log: Vec::new(),
+            log_trim: 0..0,
         }
     }
 }

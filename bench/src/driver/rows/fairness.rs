@@ -4,7 +4,6 @@
 //! node, so that it need not wait for the rest of the backlog, and so that no cleanup disturbs the quiet measurement.
 
 mod backlog_host;
-mod paced_caller;
 
 use std::{path::Path, time::Duration};
 
@@ -14,6 +13,7 @@ use crate::{
     driver::{
         Bench,
         deployment::ADDS,
+        paced_caller::{self, Latencies, PacedCaller},
         process::Node,
         rounds::{Series, Target, interleave},
         table::{Row, RowStatus, thousands},
@@ -23,7 +23,6 @@ use crate::{
 };
 pub(super) use backlog_host::Speed;
 use backlog_host::{BACKLOG, BACKLOG_ACTORS, BacklogHost, TELLS_PER_TURN};
-use paced_caller::{Latencies, PacedCaller};
 
 /// The number of calls that warm up the node and activate the unrelated actors.
 const WARMUP_CALLS: u64 = 2_000;

@@ -37,7 +37,7 @@ pub(super) async fn measure(bench: &Bench) -> Result<Vec<Row>, Error> {
     for (count, data) in &stores {
         let begun = measure::now();
         std::fs::create_dir(data)?;
-        store::fill(data, *count).await?;
+        store::fill(data, *count, |_| payload::counter(1)).await?;
         let files = std::fs::read_dir(data)?.map(|file| Ok(file?.metadata()?.len()));
         let bytes = files.sum::<Result<u64, Error>>()?;
         let name = format!("stored-actors, {}", thousands(*count as f64));
