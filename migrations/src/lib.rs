@@ -20,13 +20,14 @@ use sea_orm_migration::{
 mod dialect;
 mod m20261120_000001_create_tables;
 mod m20261120_000002_create_outbox;
+mod m20261229_000003_create_indexes_and_logs;
 pub mod tables;
 
 pub use sea_orm_migration::MigratorTrait;
 use tables::StoreMeta;
 
 /// The number of migrations.
-pub const SCHEMA_VERSION: i64 = 2;
+pub const SCHEMA_VERSION: i64 = 3;
 /// Code with a lower [`SCHEMA_VERSION`] cannot work on this schema.
 pub const MINIMUM_VERSION: i64 = 1;
 
@@ -40,6 +41,7 @@ impl MigratorTrait for Migrator {
         vec![
             Box::new(m20261120_000001_create_tables::Migration),
             Box::new(m20261120_000002_create_outbox::Migration),
+            Box::new(m20261229_000003_create_indexes_and_logs::Migration),
         ]
     }
 }
@@ -112,13 +114,16 @@ pub async fn conflicting_table<'a>(
 ) -> Result<Option<&'static str>, DbErr> {
     /// Callboard's table names that other applications commonly use too. Each is paired with a column that shows that
     /// the table is Callboard's.
-    const COMMON: [(&str, &str); 6] = [
+    const COMMON: [(&str, &str); 9] = [
         ("actors", "spilled_until"),
         ("inbox", "call"),
         ("outbox", "shard"),
         ("dead_letter", "died_at"),
         ("broadcast", "came_at"),
         ("history", "type_url"),
+        ("index_entry", "index_id"),
+        ("log_entry", "data_bytes"),
+        ("log_trim", "end_position"),
     ];
     let manager = SchemaManager::new(db);
     for (table, column) in COMMON {

@@ -153,6 +153,57 @@ pub enum History {
     State,
 }
 
+/// The entries of all indexes on actor state.
+#[derive(Clone, Copy, Debug, DeriveIden)]
+pub enum IndexEntry {
+    /// `index_entry`
+    Table,
+    /// Primary key, first part. The cluster metadata maps it to a type.
+    IndexId,
+    /// Primary key, second part: the encoded fields.
+    Value,
+    /// Primary key, third part: the actor's key.
+    Key,
+}
+
+/// The entries of the actors' logs.
+#[derive(Clone, Copy, Debug, DeriveIden)]
+pub enum LogEntry {
+    /// `log_entry`
+    Table,
+    /// Primary key, first part.
+    System,
+    /// Primary key, second part.
+    Type,
+    /// Primary key, third part.
+    Key,
+    /// Primary key, fourth part.
+    Position,
+    /// The time of the append, in Unix milliseconds.
+    AppendedAt,
+    /// The size of `data`.
+    DataBytes,
+    /// The encoded entry.
+    Data,
+}
+
+/// Ranges of logs that were too long to delete in a commit. Reads skip them, and expiry deletes them.
+#[derive(Clone, Copy, Debug, DeriveIden)]
+pub enum LogTrim {
+    /// `log_trim`
+    Table,
+    /// Primary key, first part.
+    System,
+    /// Primary key, second part.
+    Type,
+    /// Primary key, third part.
+    Key,
+    /// The first position that is not deleted yet.
+    StartPosition,
+    /// Primary key, fourth part: the first position to keep.
+    EndPosition,
+}
+
 /// The columns of each spill table. A row is a *pack*: a group of one actor's older outcomes that were moved out of the
 /// actor's row. [`spill_table`] returns the table's name.
 #[derive(Clone, Copy, Debug, DeriveIden)]

@@ -239,6 +239,9 @@ impl Bench {
             dead_letters: Vec::new(),
             history: Vec::new(),
             history_cutoff: None,
+            index: Vec::new(),
+            log: Vec::new(),
+            log_trim: 0..0,
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use callboard_statestore::{
     ActorRecord, ActorSummary, BroadcastRow, DeadLetterRow, Error, HistoryRow, InboxEntry,
-    InboxRow, OutboxRow, StateBlob,
+    InboxRow, LogEntry, OutboxRow, ScanRow, StateBlob,
 };
 use callboard_types::{ActorId, Millis, Revision, ShardId};
 
@@ -155,4 +155,30 @@ pub(crate) fn history_entry(row: &impl Columns) -> Result<HistoryRow, Error> {
 pub(crate) fn past_state(row: &impl Columns) -> Result<HistoryRow, Error> {
     let state = state(row, [3, 4, 6])?;
     Ok(HistoryRow { state, tags: row.bytes(5)?, ..history_entry(row)? })
+}
+
+/// Decodes a scanned actor. The columns, from index 1, are: key, revision, content type, type URL, tags, state, value.
+pub(crate) fn scanned(row: &impl Columns) -> Result<ScanRow, Error> {
+    Ok(ScanRow {
+        value: row.bytes(7)?,
+        key: row.text(1)?.to_owned(),
+        revision: Revision(row.counter(2)?),
+        state: state(row, [3, 4, 6])?,
+        tags: row.bytes(5)?,
+    })
+}
+
+/// Decodes a log entry. The columns, from index 1, are: position, time, data.
+pub(crate) fn log_entry(row: &impl Columns) -> Result<LogEntry, Error> {
+    Ok(LogEntry { position: row.counter(1)?, at: Millis(row.number(2)?), data: row.bytes(3)? })
+}
+
+/// Decodes a deferred trim from the columns: system, type, key, start, end.
+pub(crate) fn deferred_trim(row: &impl Columns) -> Result<(ActorId, i64, i64), Error> {
+    let id = ActorId {
+        system: row.text(0)?.into(),
+        actor_type: row.text(1)?.into(),
+        key: row.text(2)?.into(),
+    };
+    Ok((id, row.number(3)?, row.number(4)?))
 }

@@ -8,7 +8,7 @@
 //! on a future that the caller holds.
 //!
 //! The requests are defined in `requests.rs`, and handled in `sqlite/` and `shared/`. `shared/` uses the dialects in
-//! `postgres/` and `mysql/`.
+//! `postgres/` and `mysql/`. Snapshots and log reads use a separate pool of connections (`queries.rs`).
 //!
 //! # Statements of a commit
 //! `plan.rs` lists the rows that a batch writes. PostgreSQL normally writes them all in one statement
@@ -34,11 +34,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use callboard_statestore::{
     ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
-    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, StateStore,
+    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, IndexBackfill, LogEntry, LogRead,
+    OutboxRow, ShardClaim, Snapshot, StateStore,
 };
 use callboard_types::{ActorId, Epoch, Millis, ShardId};
 use tokio::sync::{mpsc, oneshot, watch};
 
+mod budget;
 mod columns;
 mod counter;
 pub mod dump;
@@ -49,6 +51,7 @@ mod mysql;
 mod own_thread;
 mod plan;
 mod postgres;
+mod queries;
 mod requests;
 mod ring;
 mod shared;
@@ -59,6 +62,7 @@ pub use shared::{SharedOptions, address::without_password};
 pub use sqlite::{SqliteOptions, vacuum};
 
 use health::Health;
+use queries::{Pool, QueryRequest, Total};
 use requests::{DeadLetterQuery, Listing, OutboxQuery, ReadRequest, Reply, WriteRequest};
 use shared::{
     Dialect,
@@ -78,6 +82,7 @@ pub struct SqlStore {
     write_partitions: usize,
     readers: Vec<mpsc::Sender<ReadRequest>>,
     next_reader: AtomicUsize,
+    queries: Pool,
     health: Arc<Health>,
     ended: watch::Receiver<bool>,
 }
@@ -159,6 +164,7 @@ impl SqlStore {
     #[boxed]
     pub async fn close(&self) {
         self.health.close();
+        self.queries.close();
         // Sending fails only if the task has already stopped, which is fine.
         for reader in &self.readers {
             let _ended = reader.send(ReadRequest::Close).await;
@@ -166,6 +172,13 @@ impl SqlStore {
         let _ended = self.writer.send(WriteRequest::Close).await;
         let mut ended = self.ended.clone();
         let _gone = ended.wait_for(|ended| *ended).await;
+    }
+
+    async fn total(&self, total: Total, system: &str, actor_type: &str) -> Result<u64, Error> {
+        let transaction = self.queries.begin(&self.health).await?;
+        transaction
+            .read(|reply| QueryRequest::Total(total, system.into(), actor_type.into(), reply))
+            .await
     }
 
     async fn write<T>(&self, job: impl FnOnce(Reply<T>) -> WriteRequest) -> Result<T, Error> {
@@ -240,7 +253,9 @@ impl StateStore for SqlStore {
     }
 
     async fn expire(&self) -> Result<bool, Error> {
-        self.write(WriteRequest::Expire).await
+        // Trims come first and have their own transaction, because a backup makes the expiry of outcomes fail.
+        let more_trims = self.write(WriteRequest::ContinueTrims).await;
+        Ok(self.write(WriteRequest::Expire).await? | more_trims?)
     }
 
     async fn list(
@@ -343,5 +358,43 @@ impl StateStore for SqlStore {
 
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error> {
         self.write(|reply| WriteRequest::DropDeadLetter(id.to_owned(), reply)).await
+    }
+
+    async fn snapshot(&self) -> Result<Box<dyn Snapshot>, Error> {
+        Ok(Box::new(self.queries.begin(&self.health).await?))
+    }
+
+    async fn count_actors(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
+        self.total(Total::Actors, system, actor_type).await
+    }
+
+    async fn backfill_index(&self, rows: Vec<IndexBackfill>) -> Result<(), Error> {
+        for part in plan::index::backfill_parts(rows) {
+            self.write(|reply| WriteRequest::BackfillIndex(part, reply)).await?;
+        }
+        Ok(())
+    }
+
+    async fn drop_index(&self, index: u64) -> Result<bool, Error> {
+        self.write(|reply| WriteRequest::DropIndex(index, reply)).await
+    }
+
+    async fn read_log(&self, id: &ActorId, read: LogRead) -> Result<(Vec<LogEntry>, bool), Error> {
+        let transaction = self.queries.begin(&self.health).await?;
+        transaction.read(|reply| QueryRequest::Log(id.clone(), read, reply)).await
+    }
+
+    async fn expire_log(
+        &self,
+        system: &str,
+        actor_type: &str,
+        before: Millis,
+    ) -> Result<bool, Error> {
+        let (system, actor_type) = (system.to_owned(), actor_type.to_owned());
+        self.write(|reply| WriteRequest::ExpireLog(system, actor_type, before, reply)).await
+    }
+
+    async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
+        self.total(Total::LogBytes, system, actor_type).await
     }
 }

@@ -12,6 +12,12 @@ use callboard_types::{ActorId, Millis, Revision, ShardId};
 
 use crate::ring::Ring;
 
+pub(crate) mod index;
+pub(crate) mod log;
+
+use index::IndexChanges;
+use log::LogChanges;
+
 /// The writes of one transaction. A backend must give the same result as if it applied the fields in order, because a
 /// batch can insert a row and then change or delete it.
 #[derive(Debug, Default)]
@@ -32,6 +38,8 @@ pub(crate) struct CommitPlan<'a> {
     /// The dead letters of failed accepted calls and failed deliveries.
     pub(crate) dead_letters: Vec<&'a DeadLetterRow>,
     pub(crate) broadcasts: BroadcastSteps<'a>,
+    pub(crate) index: IndexChanges<'a>,
+    pub(crate) log: LogChanges<'a>,
     /// The packs to insert, by the number of their spill table.
     pub(crate) spill: BTreeMap<usize, Spill<'a>>,
 }
@@ -79,6 +87,7 @@ impl<'a> CommitPlan<'a> {
         for item in &actors {
             plan.add_dependent_rows(item, ring);
         }
+        plan.index = IndexChanges::new(&actors);
         plan.actors = actors;
         let undelivered = plan.outbox_done.iter().filter_map(|done| done.dead_letter.as_ref());
         plan.dead_letters.extend(undelivered);
@@ -97,6 +106,7 @@ impl<'a> CommitPlan<'a> {
         self.inbox_done.extend(item.inbox_done.iter().map(|sequence| (item, *sequence)));
         self.outbox.extend(item.outbox.iter().map(|row| (item, row)));
         self.history.add(item);
+        self.log.add(item);
         self.dead_letters.extend(&item.dead_letters);
         for pack in &item.spill {
             let (slot, end) = ring.place(pack.until);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use callboard_statestore::{
     ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
-    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim,
+    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, IndexBackfill, OutboxRow, ShardClaim,
 };
 use callboard_types::{ActorId, Epoch, Millis, ShardId};
 use tokio::sync::oneshot;
@@ -27,6 +27,12 @@ pub(crate) enum WriteRequest {
     ForgetShards(String, String, Reply<()>),
     InsertDeadLetters(Vec<DeadLetterRow>, Reply<()>),
     DropDeadLetter(String, Reply<bool>),
+    BackfillIndex(Vec<IndexBackfill>, Reply<()>),
+    DropIndex(u64, Reply<bool>),
+    /// Deletes old log entries of the given system and type.
+    ExpireLog(String, String, Millis, Reply<bool>),
+    /// Deletes log entries that deferred trims hide.
+    ContinueTrims(Reply<bool>),
     Close,
 }
 

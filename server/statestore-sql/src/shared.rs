@@ -2,7 +2,7 @@
 //!
 //! # Structure
 //! Each writer has its own connection (`writer.rs`). `dispatch.rs` assigns requests to the writers, so that each shard's
-//! requests run in arrival order. Readers (`reader.rs`) have separate connections.
+//! requests run in arrival order. Readers (`reader.rs`) and queries (`query_reader.rs`) have separate connections.
 //!
 //! A lost connection (`reconnect.rs`) is reopened when it is next needed, to whichever host accepts writes at that time
 //! (`server.rs`). If the connection was lost after a commit was sent, its status is looked up
@@ -24,7 +24,10 @@ mod dispatch;
 mod expire;
 pub(crate) mod fence_versions;
 mod fences;
+mod index_maintenance;
+mod log_maintenance;
 mod options;
+mod query_reader;
 mod reader;
 mod reconnect;
 pub(crate) mod rows;

@@ -2,7 +2,7 @@
 //!
 //! It has one writer (`writer.rs`), two readers (`reader.rs`) and a checkpointer (`checkpoint.rs`). Each is a thread that
 //! calls SQLite synchronously on its own connection (`connection.rs`). Only migrations and dumps use sqlx, which links the
-//! same SQLite library.
+//! same SQLite library. Queries open further connections on demand (`query_reader.rs`).
 //!
 //! The data directory is locked (`data_dir.rs`), and commits check the writer epoch and the shard fences. Weak durability
 //! settings are rejected, and the settings in effect are read back (`connect.rs`).
@@ -14,6 +14,7 @@ mod connection;
 mod data_dir;
 mod fences;
 mod options;
+mod query_reader;
 mod reader;
 mod sql;
 mod thread;

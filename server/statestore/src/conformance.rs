@@ -190,6 +190,9 @@ fn turn(key: &str, previous: u64, data: &[u8]) -> ActorCommit {
         dead_letters: Vec::new(),
         history: Vec::new(),
         history_cutoff: None,
+        index: Vec::new(),
+        log: Vec::new(),
+        log_trim: 0..0,
     }
 }
 

@@ -152,6 +152,58 @@ macro_rules! delegate_state_store {
             async fn drop_dead_letter(&self, id: &str) -> Result<bool, $crate::Error> {
                 self.$inner.drop_dead_letter(id).await
             }
+
+            fn is_encrypted(&self) -> bool {
+                self.$inner.is_encrypted()
+            }
+
+            async fn snapshot(&self) -> Result<Box<dyn $crate::Snapshot>, $crate::Error> {
+                self.$inner.snapshot().await
+            }
+
+            async fn count_actors(
+                &self,
+                system: &str,
+                actor_type: &str,
+            ) -> Result<u64, $crate::Error> {
+                self.$inner.count_actors(system, actor_type).await
+            }
+
+            async fn backfill_index(
+                &self,
+                rows: Vec<$crate::IndexBackfill>,
+            ) -> Result<(), $crate::Error> {
+                self.$inner.backfill_index(rows).await
+            }
+
+            async fn drop_index(&self, index: u64) -> Result<bool, $crate::Error> {
+                self.$inner.drop_index(index).await
+            }
+
+            async fn read_log(
+                &self,
+                id: &$crate::delegate::ActorId,
+                read: $crate::LogRead,
+            ) -> Result<(Vec<$crate::LogEntry>, bool), $crate::Error> {
+                self.$inner.read_log(id, read).await
+            }
+
+            async fn expire_log(
+                &self,
+                system: &str,
+                actor_type: &str,
+                before: $crate::delegate::Millis,
+            ) -> Result<bool, $crate::Error> {
+                self.$inner.expire_log(system, actor_type, before).await
+            }
+
+            async fn log_bytes(
+                &self,
+                system: &str,
+                actor_type: &str,
+            ) -> Result<u64, $crate::Error> {
+                self.$inner.log_bytes(system, actor_type).await
+            }
         }
     };
 }

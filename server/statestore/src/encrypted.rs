@@ -1,13 +1,13 @@
 //! Encryption at rest, as a wrapper around any store.
 //!
-//! All user data is encrypted: states, tags, outcomes, accepted calls, side effects, messages, past states and dead
-//! letters. Names, actor keys, revisions and times stay in plaintext, because stores search by them. Each value is
-//! bound to its row and cannot be decrypted in another row. Values that were written before encryption was enabled are
-//! returned unchanged.
+//! All user data is encrypted: states, tags, outcomes, accepted calls, side effects, messages, past states, logs and dead
+//! letters. Names, actor keys, revisions, times and index values are stored as given, because stores search by them. Each
+//! value is bound to its row and cannot be decrypted in another row. Values that were written before encryption was enabled
+//! are returned unchanged.
 //!
 //! A value that cannot be decrypted is never treated as absent. The result depends on the read:
 //!
-//! - A read of one actor's rows is [rejected](Error::Rejected).
+//! - A read of one actor's rows is [rejected](Error::Rejected). So is a scan, whose query would have a wrong result.
 //! - In a page with rows of many actors, a damaged row is returned still encrypted. It fails later when it is decoded,
 //!   and does not block the other rows.
 //! - If the node lacks the encryption key, the whole page is rejected. Its rows are intact and must not be discarded as
@@ -21,7 +21,8 @@ use callboard_types::{ActorId, Millis, ShardId};
 
 use crate::{
     ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
-    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, StateStore,
+    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, IndexBackfill, LogEntry, LogRead,
+    OutboxRow, ShardClaim, Snapshot, StateStore,
 };
 
 mod key_markers;
@@ -29,16 +30,18 @@ mod keys;
 mod location;
 mod page;
 mod rows;
+mod snapshot;
 mod usage;
 mod value;
 
 pub use keys::Keys;
 use page::Page;
+use snapshot::DecryptingSnapshot;
 
 /// A wrapper that encrypts values before they reach the inner store, provided that an encryption key is configured.
 pub struct Encrypted {
     store: Arc<dyn StateStore>,
-    keys: Keys,
+    keys: Arc<Keys>,
 }
 
 impl Encrypted {
@@ -59,7 +62,7 @@ impl Encrypted {
     pub async fn open(store: Arc<dyn StateStore>, keys: Keys) -> Result<Self, Error> {
         key_markers::check(&*store, &keys).await?;
         key_markers::record(&*store, &keys).await?;
-        Ok(Self { store, keys })
+        Ok(Self { store, keys: Arc::new(keys) })
     }
 }
 
@@ -67,6 +70,10 @@ impl Encrypted {
 impl StateStore for Encrypted {
     fn write_partitions(&self) -> usize {
         self.store.write_partitions()
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.keys.encryption_key().is_some()
     }
 
     fn stall_cause(&self) -> Option<String> {
@@ -260,5 +267,41 @@ impl StateStore for Encrypted {
             return Ok(false);
         }
         self.store.drop_dead_letter(id).await
+    }
+
+    async fn snapshot(&self) -> Result<Box<dyn Snapshot>, Error> {
+        let snapshot = self.store.snapshot().await?;
+        Ok(Box::new(DecryptingSnapshot { snapshot, keys: Arc::clone(&self.keys) }))
+    }
+
+    async fn count_actors(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
+        self.store.count_actors(system, actor_type).await
+    }
+
+    async fn backfill_index(&self, rows: Vec<IndexBackfill>) -> Result<(), Error> {
+        self.store.backfill_index(rows).await
+    }
+
+    async fn drop_index(&self, index: u64) -> Result<bool, Error> {
+        self.store.drop_index(index).await
+    }
+
+    async fn read_log(&self, id: &ActorId, read: LogRead) -> Result<(Vec<LogEntry>, bool), Error> {
+        let (mut entries, more) = self.store.read_log(id, read).await?;
+        entries.iter_mut().try_for_each(|entry| self.keys.open_log_entry(id, entry))?;
+        Ok((entries, more))
+    }
+
+    async fn expire_log(
+        &self,
+        system: &str,
+        actor_type: &str,
+        before: Millis,
+    ) -> Result<bool, Error> {
+        self.store.expire_log(system, actor_type, before).await
+    }
+
+    async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
+        self.store.log_bytes(system, actor_type).await
     }
 }

@@ -10,10 +10,14 @@ pub mod conformance;
 #[cfg(feature = "test-util")]
 pub mod delegate;
 pub mod encrypted;
+mod index;
+mod log;
 #[cfg(feature = "test-util")]
 pub mod memory;
 pub mod record;
 
+pub use index::{IndexBackfill, IndexChange, Scan, ScanPage, ScanRow, Snapshot};
+pub use log::{LogEntry, LogRead};
 pub use record::{
     ActorCommit, ActorRecord, ActorSummary, BroadcastChange, BroadcastRow, BroadcastStep,
     CommitBatch, CommitResult, DeadLetterRow, HistoryAt, HistoryCutoff, HistoryInsert, HistoryRow,
@@ -87,6 +91,7 @@ pub fn is_full_page(limit: usize, sizes: impl Iterator<Item = usize>) -> bool {
 /// * A call that is accepted in a batch can be completed in the same batch.
 /// * A shard never reuses an inbox or outbox sequence number while the first row with that number exists. Reuse is a
 ///   bug in the caller. It returns [`Error::Fatal`], because otherwise a call would be lost.
+/// * A commit that appends to a log at an occupied position fails with [`Error::Rejected`].
 /// * Outbox completions and broadcast steps are idempotent. If a batch contains nothing else and its outcome is
 ///   unknown, the store may report [`Error::Unavailable`] even though the batch was applied.
 /// * The store must not be used after [`Error::Fatal`]. It may return the same error for every later request.
@@ -112,13 +117,18 @@ pub trait StateStore: Send + Sync + 'static {
         None
     }
 
+    /// Returns true if the store encrypts the values that it writes. Index values are always stored as given.
+    fn is_encrypted(&self) -> bool {
+        false
+    }
+
     /// Raises the fence rows of shards to the given epochs. Returns one result per claim, in order. Repeating a
     /// successful claim succeeds. After a claim, no earlier commit to its shards can still take effect.
     async fn claim(&self, claims: &[ShardClaim]) -> Result<Vec<ClaimResult>, Error>;
 
     /// Commits a batch. Returns one result per item, in this order: `batch.actors`, `batch.inbox`, `batch.outbox_done`,
-    /// `batch.broadcasts`. An actor's outbox rows and history are written if and only if the actor's own row is
-    /// written.
+    /// `batch.broadcasts`. An actor's outbox rows, history, index entries and log are written if and only if the actor's
+    /// own row is written.
     async fn commit(&self, batch: CommitBatch) -> Result<Vec<CommitResult>, Error>;
 
     /// Reads actors. Returns one entry per id, in order, which is `None` if the actor has no row.
@@ -163,6 +173,8 @@ pub trait StateStore: Send + Sync + 'static {
     /// Spilled outcomes expire when they are older than the lowest low-water mark of all shards that were ever claimed.
     /// The ids of completed broadcasts expire when they are older than that mark by `DELIVERED_WINDOW_MS`. A single
     /// shard whose mark stops rising therefore blocks all expiry.
+    ///
+    /// It also deletes log entries that a commit only hid, because it trimmed too many for one transaction.
     ///
     /// Commits wait while this runs, so the caller should pause between calls.
     async fn expire(&self) -> Result<bool, Error>;
@@ -248,4 +260,32 @@ pub trait StateStore: Send + Sync + 'static {
 
     /// Deletes a dead letter. Returns true if it existed.
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error>;
+
+    /// Takes a snapshot that contains every commit that was acknowledged before this call, on any node.
+    async fn snapshot(&self) -> Result<Box<dyn Snapshot>, Error>;
+
+    /// Counts the actors of a type that are not deleted. This reads all of their rows.
+    async fn count_actors(&self, system: &str, actor_type: &str) -> Result<u64, Error>;
+
+    /// Durably inserts the entries of each actor whose row still has the given revision and is not deleted. The check is
+    /// atomic with respect to the commits of all nodes. The call is idempotent and needs no claim. After an error, the
+    /// entries of some actors may have been inserted.
+    async fn backfill_index(&self, rows: Vec<IndexBackfill>) -> Result<(), Error>;
+
+    /// Deletes a bounded number of an index's entries. Returns true if more may remain.
+    async fn drop_index(&self, index: u64) -> Result<bool, Error>;
+
+    /// Reads a [page](is_full_page) of an actor's log. Also returns whether more entries match.
+    async fn read_log(&self, id: &ActorId, read: LogRead) -> Result<(Vec<LogEntry>, bool), Error>;
+
+    /// Deletes a bounded number of a type's log entries that are older than `before`. Returns true if more may remain.
+    async fn expire_log(
+        &self,
+        system: &str,
+        actor_type: &str,
+        before: Millis,
+    ) -> Result<bool, Error>;
+
+    /// Returns the stored size of a type's log entries, including expired and trimmed entries that are not deleted yet.
+    async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error>;
 }

@@ -12,12 +12,14 @@ use parking_lot::Mutex;
 
 use crate::{
     ActorRecord, ActorSummary, BroadcastRow, ClaimResult, CommitBatch, CommitResult, DeadLetterRow,
-    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, OutboxRow, ShardClaim, SpillPack,
-    StateStore,
+    Error, HistoryAt, HistoryRow, InboxEntry, InboxRow, IndexBackfill, LogEntry, LogRead,
+    OutboxRow, ShardClaim, Snapshot, SpillPack, StateStore,
 };
 
+mod snapshot;
 mod tables;
 
+use snapshot::MemorySnapshot;
 use tables::Tables;
 
 /// An in-memory store. Its data is dropped with the last handle.
@@ -274,6 +276,66 @@ impl StateStore for MemoryStore {
     async fn drop_dead_letter(&self, id: &str) -> Result<bool, Error> {
         Ok(self.tables.lock().dead_letters.remove(id).is_some())
     }
+
+    async fn snapshot(&self) -> Result<Box<dyn Snapshot>, Error> {
+        let tables = self.tables.lock();
+        Ok(Box::new(MemorySnapshot { actors: tables.actors.clone(), index: tables.index.clone() }))
+    }
+
+    async fn count_actors(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
+        let tables = self.tables.lock();
+        let rows = tables.actors.iter().filter(|(id, _)| is_of_type(id, system, actor_type));
+        Ok(rows.filter(|(_, row)| !row.record.deleted).count() as u64)
+    }
+
+    async fn backfill_index(&self, rows: Vec<IndexBackfill>) -> Result<(), Error> {
+        let mut tables = self.tables.lock();
+        for IndexBackfill { id, revision, entries, .. } in rows {
+            let stored = tables.actors.get(&id).map(|row| &row.record);
+            if stored.is_some_and(|record| record.revision == revision && !record.deleted) {
+                tables
+                    .index
+                    .extend(entries.into_iter().map(|(index, value)| (index, value, id.clone())));
+            }
+        }
+        Ok(())
+    }
+
+    async fn drop_index(&self, index: u64) -> Result<bool, Error> {
+        self.tables.lock().index.retain(|(of, ..)| *of != index);
+        Ok(false)
+    }
+
+    async fn read_log(&self, id: &ActorId, read: LogRead) -> Result<(Vec<LogEntry>, bool), Error> {
+        let tables = self.tables.lock();
+        let log = tables.logs.get(id).into_iter().flat_map(|log| log.range(read.after..));
+        let entries = log.map(|(_, entry)| entry.clone()).filter(|entry| {
+            entry.position > read.after
+                && entry.position < read.before
+                && entry.at >= read.not_before
+        });
+        Ok(page_with_more(entries, read.newest_first, read.limit, |entry| entry.data.len()))
+    }
+
+    async fn expire_log(
+        &self,
+        system: &str,
+        actor_type: &str,
+        before: Millis,
+    ) -> Result<bool, Error> {
+        let mut tables = self.tables.lock();
+        for (_, log) in tables.logs.iter_mut().filter(|(id, _)| is_of_type(id, system, actor_type))
+        {
+            log.retain(|_, entry| entry.at >= before);
+        }
+        Ok(false)
+    }
+
+    async fn log_bytes(&self, system: &str, actor_type: &str) -> Result<u64, Error> {
+        let tables = self.tables.lock();
+        let logs = tables.logs.iter().filter(|(id, _)| is_of_type(id, system, actor_type));
+        Ok(logs.flat_map(|(_, log)| log.values()).map(|entry| entry.data.len() as u64).sum())
+    }
 }
 
 /// Collects rows until the page reaches the row limit or the byte limit.
@@ -285,4 +347,21 @@ fn page<T>(rows: impl Iterator<Item = T>, limit: usize, size: impl Fn(&T) -> usi
         fits
     };
     rows.take(limit).take_while(fits).collect()
+}
+
+/// Collects a page from either end of the rows. Also returns whether more rows follow.
+fn page_with_more<T>(
+    rows: impl DoubleEndedIterator<Item = T> + Clone,
+    descending: bool,
+    limit: usize,
+    size: impl Fn(&T) -> usize,
+) -> (Vec<T>, bool) {
+    let mut all = rows.clone();
+    let found = if descending { page(rows.rev(), limit, size) } else { page(rows, limit, size) };
+    let more = all.nth(found.len()).is_some();
+    (found, more)
+}
+
+fn is_of_type(id: &ActorId, system: &str, actor_type: &str) -> bool {
+    *id.system == *system && *id.actor_type == *actor_type
 }

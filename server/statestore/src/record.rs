@@ -1,10 +1,12 @@
 //! The records that a store reads and writes. The data plane defines the encoded parts (outcomes, spill packs, inbox
 //! records and tags); a store treats them as opaque bytes.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId};
+
+use crate::{IndexChange, LogEntry};
 
 /// An actor's state as its host encoded it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -72,9 +74,20 @@ pub struct ActorCommit {
     pub history: Vec<HistoryInsert>,
     /// The cutoff for deleting past states. Deleting the actor deletes all of them.
     pub history_cutoff: Option<HistoryCutoff>,
+    /// The changes to the actor's index entries. If several name the same entry, the last one applies.
+    pub index: Vec<IndexChange>,
+    /// The entries to append to the actor's log, oldest first.
+    pub log: Vec<LogEntry>,
+    /// The log positions to delete. Earlier commits must have deleted all lower positions.
+    pub log_trim: Range<u64>,
 }
 
 impl ActorCommit {
+    /// Returns the log entries to store. Skips those that this commit also trims.
+    pub fn kept_log(&self) -> impl Iterator<Item = &LogEntry> {
+        self.log.iter().filter(|entry| entry.position >= self.log_trim.end)
+    }
+
     /// Returns the past states to store. Returns none for a deleted actor, and skips those that this commit's cutoff
     /// deletes.
     pub fn kept_history(&self) -> impl Iterator<Item = &HistoryInsert> {

@@ -69,6 +69,9 @@ fn turn(key: &str, record: ActorRecord) -> ActorCommit {
         dead_letters: Vec::new(),
         history: Vec::new(),
         history_cutoff: None,
+        index: Vec::new(),
+        log: Vec::new(),
+        log_trim: 0..0,
     }
 }
 

@@ -1,17 +1,17 @@
 //! The tables and columns that a dump contains. Data that is specific to one database, or to one process that opened
-//! it, is left out.
+//! it, is left out. So are index entries, because a restore rebuilds all indexes.
 
 use callboard_migrations::{
     SCHEMA_VERSION,
     tables::{
-        Actors, Broadcast, BroadcastDone, DeadLetter, History, Inbox, Outbox, SPILL_TABLES,
-        ShardFence, Spill, SpillSlot, spill_table,
+        Actors, Broadcast, BroadcastDone, DeadLetter, History, Inbox, LogEntry, LogTrim, Outbox,
+        SPILL_TABLES, ShardFence, Spill, SpillSlot, spill_table,
     },
 };
 use sea_orm::sea_query::{Alias, DynIden, IntoIden};
 
 const _: () = assert!(
-    SCHEMA_VERSION == 2,
+    SCHEMA_VERSION == 3,
     "add the new migration's tables and columns here, or backups will omit them"
 );
 
@@ -71,6 +71,8 @@ pub(super) fn all() -> Vec<Table> {
         table!(DeadLetter; Name: Id System Type Key; Number: DiedAt; Blob: Letter;),
         table!(Broadcast; Name: System Type Id Cursor; Number: Shard Sequence CameAt; Blob: Item;),
         table!(BroadcastDone; Name: System Type Id; Number: Shard CameAt;),
+        table!(LogEntry; Name: System Type Key; Number: Position AppendedAt DataBytes; Blob: Data;),
+        table!(LogTrim; Name: System Type Key; Number: StartPosition EndPosition;),
     ];
     spills().chain(others).collect()
 }

@@ -2,14 +2,14 @@
 
 use async_trait::async_trait;
 use callboard_statestore::{ActorCommit, Error};
-use callboard_types::Revision;
+use callboard_types::{Revision, limits::QUERY_TIME_MAX_MS};
 use sqlx::{AssertSqlSafe, Connection, MySqlConnection};
 
 use super::{NO_TIME_LIMITS, classify, sql, template};
 use crate::{
     columns::Columns,
     shared::{
-        dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session},
+        dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session, Transaction},
         rows::{self, Parameters, Row},
         sql::{CLUSTER, Statement},
     },
@@ -72,6 +72,10 @@ impl Session for MySqlSession {
         self.primary
     }
 
+    fn is_multi_primary(&self) -> bool {
+        self.is_galera
+    }
+
     /// Runs a read to check the server. A Galera member that has lost contact with its cluster rejects reads.
     async fn confirm(&mut self) -> Result<(), Failure> {
         self.run(CLUSTER, &Parameters::default()).await.map(drop)
@@ -99,8 +103,22 @@ impl Session for MySqlSession {
         }
     }
 
-    async fn begin(&mut self) -> Result<(), Failure> {
-        script(&mut self.connection, self.begin.clone()).await.map(drop)
+    async fn begin(&mut self, kind: Transaction) -> Result<(), Failure> {
+        if kind != Transaction::Snapshot {
+            return script(&mut self.connection, self.begin.clone()).await.map(drop);
+        }
+        // The time limits need not be restored, because a connection for snapshots never writes. For the same reason, it
+        // has to ask whether its server has become a replica.
+        let seconds = QUERY_TIME_MAX_MS / 1_000;
+        let text = format!(
+            "{NO_TIME_LIMITS}; SET wait_timeout = {seconds}, net_write_timeout = {seconds}; SET TRANSACTION ISOLATION \
+             LEVEL REPEATABLE READ; START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY; SELECT CAST(@@read_only AS CHAR)"
+        );
+        let rows = script(&mut self.connection, text).await?;
+        match rows.first().map_or(Ok(""), |row| row.text(0))? {
+            "0" | "OFF" => Ok(()),
+            _ => Err(Failure::Lost("the database server has become read-only".into())),
+        }
     }
 
     /// Treats every error as an unknown outcome. A Galera member that loses contact with its cluster reports an error

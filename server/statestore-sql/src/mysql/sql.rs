@@ -9,10 +9,13 @@ use callboard_migrations::tables::spill_table;
 
 use crate::shared::sql::Statement;
 
+mod queries;
+
 /// Returns the template of a statement.
 pub(super) fn template(statement: Statement, is_galera: bool) -> Cow<'static, str> {
     Cow::Borrowed(match statement {
         Statement::Standard(text) => return with_stored_size(text),
+        Statement::Query(statement) => return queries::template(statement),
         Statement::FencesShared if is_galera => FENCES_EXCLUSIVE,
         Statement::FencesShared => FENCES_SHARED,
         Statement::FencesExclusive => FENCES_EXCLUSIVE,

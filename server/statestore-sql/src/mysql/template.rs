@@ -30,6 +30,7 @@ fn cell<'a>(value: &Value<'a>, row: usize) -> Cell<'a> {
     match value {
         Value::Number(one) => Cell::Number(*one),
         Value::Text(one) => Cell::Bytes(one.as_bytes()),
+        Value::Blob(one) => Cell::Bytes(one),
         Value::Numbers(column) => Cell::Number(column[row]),
         Value::Texts(column) => Cell::Bytes(column[row].as_bytes()),
         Value::Blobs(column) => Cell::Bytes(column[row]),
@@ -41,7 +42,7 @@ fn cell<'a>(value: &Value<'a>, row: usize) -> Cell<'a> {
 /// produce no range.
 pub(super) fn chunks(parameters: &Parameters<'_>) -> Vec<Range<usize>> {
     let count = match parameters.0.first() {
-        None | Some(Value::Number(_) | Value::Text(_)) => 1,
+        None | Some(Value::Number(_) | Value::Text(_) | Value::Blob(_)) => 1,
         Some(Value::Numbers(column)) => column.len(),
         Some(Value::Texts(column)) => column.len(),
         Some(Value::Blobs(column)) => column.len(),

@@ -4,7 +4,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use async_trait::async_trait;
 use callboard_statestore::{ActorCommit, Error};
-use callboard_types::{Revision, ShardId};
+use callboard_types::{Revision, ShardId, limits::QUERY_TIME_MAX_MS};
 use futures::TryStreamExt as _;
 use sqlx::{
     AssertSqlSafe, Connection, PgConnection, Postgres, SqlSafeStr, postgres::PgArguments,
@@ -22,7 +22,7 @@ use crate::{
     counter::signed,
     plan::CommitPlan,
     shared::{
-        dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session, Timeline},
+        dialect::{CommitError, Failure, SCHEMA_LOCK_TABLE, Session, Timeline, Transaction},
         fence_versions::FenceVersion,
         rows::{self, Parameters, Row, Value},
         sql::Statement,
@@ -62,6 +62,8 @@ pub(super) struct PgSession {
     pub(super) timeline: Option<Timeline>,
     /// The SQL that starts a transaction. Behind a pooler, it also applies all settings.
     pub(super) begin: String,
+    /// The SQL that follows `begin` in a transaction that reads ranges.
+    pub(super) range_settings: &'static str,
     pub(super) pooled: bool,
     pub(super) serializable: bool,
     pub(super) in_transaction: bool,
@@ -86,6 +88,7 @@ fn bind(text: impl SqlSafeStr, values: &[Value<'_>]) -> Query<'static, Postgres,
         query = match value {
             Value::Number(one) => query.bind(one),
             Value::Text(one) => query.bind(one),
+            Value::Blob(one) => query.bind(one),
             Value::Numbers(column) => query.bind(column),
             Value::Texts(column) => query.bind(column),
             Value::Blobs(column) => query.bind(column),
@@ -165,9 +168,19 @@ impl Session for PgSession {
         script(&mut self.connection, &format!("{}; {lock}", begin_for_migration())).await.map(drop)
     }
 
-    async fn begin(&mut self) -> Result<(), Failure> {
+    async fn begin(&mut self, kind: Transaction) -> Result<(), Failure> {
         self.in_transaction = true;
-        script(&mut self.connection, &self.begin).await.map(drop)
+        let Self { begin, range_settings, .. } = &*self;
+        let text = match kind {
+            Transaction::Write => return script(&mut self.connection, &self.begin).await.map(drop),
+            Transaction::Maintenance => format!("{begin}{range_settings}"),
+            // The first SELECT takes the snapshot.
+            Transaction::Snapshot => format!(
+                "{begin}; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ{range_settings}; SET LOCAL statement_timeout = \
+                 {QUERY_TIME_MAX_MS}; SET LOCAL idle_in_transaction_session_timeout = {QUERY_TIME_MAX_MS}; SELECT 1"
+            ),
+        };
+        script(&mut self.connection, &text).await.map(drop)
     }
 
     async fn commit(&mut self) -> Result<(), CommitError> {

@@ -38,6 +38,11 @@ const PLANNER: [(&str, &str); 5] = [
     ("jit", "off"),
 ];
 
+/// Further planner settings for transactions that read ranges. With outdated statistics, the planner would fetch and sort a
+/// whole range to return its first rows.
+const RANGE_SETTINGS: &str = "; SET LOCAL enable_sort = off; SET LOCAL enable_bitmapscan = off; \
+    SET LOCAL max_parallel_workers_per_gather = 0";
+
 /// Connects, verifies the server, and sets the session up.
 pub(super) async fn open(
     options: &PgConnectOptions,
@@ -92,6 +97,7 @@ pub(super) async fn open(
         primary,
         timeline,
         begin,
+        range_settings: if is_distributed { "" } else { RANGE_SETTINGS },
         pooled,
         serializable,
         in_transaction: false,

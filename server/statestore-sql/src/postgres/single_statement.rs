@@ -14,7 +14,7 @@ use crate::{
     shared::{
         fence_versions::FenceVersion,
         rows::{self, Parameters, Value},
-        sql::Statement,
+        sql::{Statement, queries::QueryStatement},
         writes,
     },
 };
@@ -41,6 +41,14 @@ $9::bytea[], $10::bytea[], $11::bytea[], $12::bytea[], $13::int8[], $14::int8[])
 spilled_until, outcomes, tags, content_type, type_url, state, deleted, previous), LATERAL (SELECT r.ctid FROM actors AS \
 r WHERE r.system = w.s AND r.type = w.t AND r.key = w.k AND r.shard = w.h OFFSET 0) AS r WHERE a.ctid = r.ctid AND \
 a.revision = w.previous RETURNING 1";
+
+/// Returns [`UPDATE_ACTORS`] for a statement that deletes index entries. It also skips a row that was rewritten after the
+/// statement began, because the statement cannot see the entries of a concurrent backfill (`shared/index_maintenance.rs`).
+fn update_indexed_actors() -> String {
+    UPDATE_ACTORS
+        .replace("SELECT r.ctid", "SELECT r.ctid, r.xmin")
+        .replace("RETURNING", "AND a.xmin = r.xmin RETURNING")
+}
 
 const INSERT_ACTORS: &str = "\
 INSERT INTO actors AS a (system, type, key, shard, revision, updated_at, spilled_until, outcomes, tags, content_type, \
@@ -125,9 +133,13 @@ impl Shape {
             text: format!("WITH guard AS MATERIALIZED (SELECT {guard} AS holds)"),
             parameters,
         };
+        let is_indexed = self.0.contains(&Part::Other(QueryStatement::DeleteEntries.into()));
         let mut written = "TABLE updated";
         for (at, part) in self.0.iter().enumerate() {
             match *part {
+                Part::UpdateActors if is_indexed => {
+                    with.add_guarded("updated", &update_indexed_actors());
+                }
                 Part::UpdateActors => with.add_guarded("updated", UPDATE_ACTORS),
                 Part::InsertActors => {
                     with.add_guarded("inserted", INSERT_ACTORS);

@@ -9,11 +9,14 @@ use callboard_migrations::tables::spill_table;
 
 use crate::shared::sql::Statement;
 
+mod queries;
+
 /// Returns the text of a statement. If `serializable` is set, it uses only the features that docs/databases.md lists
 /// for CockroachDB and YugabyteDB.
 pub(super) fn text(statement: Statement, serializable: bool) -> Cow<'static, str> {
     Cow::Borrowed(match statement {
         Statement::Standard(text) => text,
+        Statement::Query(statement) => return queries::text(statement, serializable),
         Statement::FencesShared | Statement::FencesExclusive if serializable => FENCES_WRITTEN,
         Statement::DeleteInbox if serializable => DELETE_INBOX_BY_KEY,
         Statement::DeleteOutbox if serializable => DELETE_OUTBOX_BY_KEY,

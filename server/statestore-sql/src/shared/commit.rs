@@ -13,14 +13,14 @@ use super::{
     dialect::{CommitError, Failure},
     fences::lock,
     rows::{Parameters, keys},
-    sql::Statement,
+    sql::{Statement, queries::QueryStatement},
     writer::Writer,
     writes,
 };
 use crate::{
     columns::Columns,
     counter::{signed, unsigned},
-    plan::CommitPlan,
+    plan::{CommitPlan, log::position_in_use},
 };
 
 mod unordered;
@@ -146,7 +146,15 @@ impl Writer {
         self.link.write(Statement::Tombstones, writes::tombstones(&plan)).await?;
         for feature in writes::by_feature(&plan) {
             for (statement, rows) in feature {
-                self.link.write(statement, rows).await?;
+                match self.link.write(statement, rows).await {
+                    // A duplicate key is the only fatal error of a statement.
+                    Err(Failure::Server(Error::Fatal(_)))
+                        if statement == QueryStatement::AppendLog.into() =>
+                    {
+                        return Err(position_in_use().into());
+                    }
+                    written => written?,
+                }
             }
         }
         if self.spill(&plan).await? {

@@ -46,13 +46,18 @@ pub(crate) trait Session: Debug + Send {
         None
     }
 
+    /// Returns true if other servers accept writes too, and do not see this server's row locks.
+    fn is_multi_primary(&self) -> bool {
+        false
+    }
+
     /// Waits until all data that is visible on the server is as durable as an acknowledged commit.
     async fn confirm(&mut self) -> Result<(), Failure>;
 
     /// Keeps other nodes from changing the schema until the session ends.
     async fn lock_schema(&mut self) -> Result<(), Failure>;
 
-    async fn begin(&mut self) -> Result<(), Failure>;
+    async fn begin(&mut self, kind: Transaction) -> Result<(), Failure>;
 
     async fn commit(&mut self) -> Result<(), CommitError>;
 
@@ -88,6 +93,17 @@ pub(crate) trait Session: Debug + Send {
 
     /// Closes the connection gracefully.
     async fn close(self: Box<Self>);
+}
+
+/// The purpose of a transaction, which determines its settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transaction {
+    /// Writes rows by key, within the session's time limits.
+    Write,
+    /// Like `Write`, but also reads the first rows of long ranges, which the planner must do in index order.
+    Maintenance,
+    /// Reads ranges from one snapshot of the primary. It locks no rows, so it may last as long as a query.
+    Snapshot,
 }
 
 /// A primary's position in its database's failover history.

@@ -115,6 +115,10 @@ fn reservation(job: &WriteRequest) -> Reservation {
         | WriteRequest::ForgetShards(..)
         | WriteRequest::InsertDeadLetters(..)
         | WriteRequest::DropDeadLetter(..)
+        | WriteRequest::BackfillIndex(..)
+        | WriteRequest::DropIndex(..)
+        | WriteRequest::ExpireLog(..)
+        | WriteRequest::ContinueTrims(_)
         | WriteRequest::Close => Reservation::from([None]),
     }
 }

@@ -11,7 +11,7 @@ use callboard_types::ShardId;
 use tokio::time::{error::Elapsed, sleep, timeout};
 
 use super::{
-    dialect::{CommitError, Failure, Session},
+    dialect::{CommitError, Failure, Session, Transaction},
     fence_versions::FenceVersion,
     rows::{Parameters, Row},
     server::{Server, Stage},
@@ -65,6 +65,11 @@ impl ReconnectingSession {
         Ok(Self { server: Arc::clone(server), session: Some(session) })
     }
 
+    /// Creates a session that connects when it is first used.
+    pub(crate) fn lazy(server: &Arc<Server>) -> Self {
+        Self { server: Arc::clone(server), session: None }
+    }
+
     /// Connects unless there is a connection to the current primary. Returns true if an existing connection is reused,
     /// in which case it may turn out to be dead.
     pub(crate) async fn ready(&mut self) -> Result<bool, Failure> {
@@ -76,11 +81,16 @@ impl ReconnectingSession {
         Ok(false)
     }
 
-    /// Opens a transaction, on a new connection if the old one turns out to be dead.
+    /// Opens a transaction for writing.
     pub(crate) async fn begin(&mut self) -> Result<(), Failure> {
+        self.begin_as(Transaction::Write).await
+    }
+
+    /// Opens a transaction, on a new connection if the old one turns out to be dead.
+    pub(crate) async fn begin_as(&mut self, kind: Transaction) -> Result<(), Failure> {
         loop {
             let used = self.ready().await?;
-            let answer = timeout(self.server.response_timeout(), self.session()?.begin()).await;
+            let answer = timeout(self.server.response_timeout(), self.session()?.begin(kind)).await;
             match self.check_result(answer) {
                 Err(Failure::Lost(_)) if used => {}
                 // Report the store as unavailable instead of rejecting the request, since none of its statements has
@@ -162,6 +172,21 @@ impl ReconnectingSession {
         let wait = self.server.response_timeout();
         let answer = timeout(wait, self.session()?.run(statement, &parameters)).await;
         self.check_result(answer)
+    }
+
+    /// Runs a statement in a snapshot. The query pool limits its duration.
+    pub(crate) async fn snapshot_rows(
+        &mut self,
+        statement: Statement,
+        parameters: &Parameters<'_>,
+    ) -> Result<Vec<Row>, Error> {
+        let answer = self.session().map_err(Failure::into_error)?.run(statement, parameters).await;
+        self.check_result(Ok(answer)).map_err(Failure::into_error)
+    }
+
+    /// See [`Session::is_multi_primary`].
+    pub(crate) fn is_multi_primary(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_multi_primary())
     }
 
     /// See [`Session::write_actors`].

@@ -5,13 +5,14 @@ use callboard_statestore::{ActorCommit, Error, HistoryInsert, StateBlob};
 use callboard_types::ActorId;
 use sqlx::{Decode, MySql, Postgres, Row as _, mysql::MySqlRow, postgres::PgRow};
 
-use crate::{columns::Columns, counter::signed};
+use crate::{budget::Budget, columns::Columns, counter::signed};
 
 /// The value of a placeholder: either a scalar, or a column with one element per row.
 #[derive(Debug)]
 pub(crate) enum Value<'a> {
     Number(i64),
     Text(&'a str),
+    Blob(&'a [u8]),
     Numbers(Vec<i64>),
     Texts(Vec<&'a str>),
     Blobs(Vec<&'a [u8]>),
@@ -30,6 +31,7 @@ macro_rules! values {
 values!(
     Number(i64),
     Text(&'a str),
+    Blob(&'a [u8]),
     Numbers(Vec<i64>),
     Texts(Vec<&'a str>),
     Blobs(Vec<&'a [u8]>),
@@ -58,7 +60,7 @@ impl<'a> Parameters<'a> {
     /// Returns true if the values are columns with at least one element.
     pub(crate) fn has_rows(&self) -> bool {
         match self.0.first() {
-            None | Some(Value::Number(_) | Value::Text(_)) => false,
+            None | Some(Value::Number(_) | Value::Text(_) | Value::Blob(_)) => false,
             Some(Value::Numbers(column)) => !column.is_empty(),
             Some(Value::Texts(column)) => !column.is_empty(),
             Some(Value::Blobs(column)) => !column.is_empty(),
@@ -110,6 +112,21 @@ impl Columns for Row {
         let bytes: Option<&[u8]> = self.get(index)?;
         Ok(bytes.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
     }
+}
+
+/// Keeps the leading rows that fit into a budget. The first column of each row is its size.
+pub(super) fn within(budget: &mut Budget, mut rows: Vec<Row>) -> Result<Vec<Row>, Error> {
+    let mut count = 0;
+    while count < rows.len() && budget.admit(rows[count].number(0)?) {
+        count += 1;
+    }
+    rows.truncate(count);
+    Ok(rows)
+}
+
+/// Builds the three parameters that identify one actor.
+pub(super) fn key(id: &ActorId) -> Parameters<'_> {
+    Parameters::default().and(&*id.system).and(&*id.actor_type).and(&*id.key)
 }
 
 /// Builds the three parameter columns that identify actors.

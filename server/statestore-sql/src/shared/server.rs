@@ -18,6 +18,7 @@ use super::{
     address::Address,
     dialect::{ConnectError, Failure, Session, Target, Timeline},
     fence_versions::FenceVersions,
+    index_maintenance::DropCursor,
     rows::Parameters,
     socket, sql,
 };
@@ -55,6 +56,7 @@ pub(crate) struct Server {
     /// The latest timeline that this node has used.
     timeline: Mutex<Option<Timeline>>,
     fence_versions: Mutex<FenceVersions>,
+    drop_cursor: Mutex<Option<DropCursor>>,
     /// Whether the fallback to plain text has been logged.
     warned_of_plain_text: AtomicBool,
     lease: Duration,
@@ -89,6 +91,7 @@ impl Server {
             primary: AtomicU64::new(0),
             timeline: Mutex::default(),
             fence_versions: Mutex::default(),
+            drop_cursor: Mutex::default(),
             warned_of_plain_text: AtomicBool::new(false),
             lease: options.lease,
             statement_timeout: options.statement_timeout(),
@@ -110,6 +113,11 @@ impl Server {
     /// Returns the cache that all writers share.
     pub(super) fn fence_versions(&self) -> MutexGuard<'_, FenceVersions> {
         self.fence_versions.lock().expect("the lock is not poisoned")
+    }
+
+    /// Returns the progress of dropping an index, which any writer may continue.
+    pub(super) fn drop_cursor(&self) -> MutexGuard<'_, Option<DropCursor>> {
+        self.drop_cursor.lock().expect("the lock is not poisoned")
     }
 
     /// Connects to the first usable host.

@@ -5,6 +5,8 @@
 
 use Statement::Standard;
 
+pub(crate) mod queries;
+
 /// A statement to run. In the descriptions, "columns" are parameters with one element per row, and a "row number" is a
 /// position in those columns, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +86,8 @@ pub(crate) enum Statement {
     ClusterRecord,
     /// Returns the size of the database in bytes.
     Size,
+    /// A statement for indexes or logs.
+    Query(queries::QueryStatement),
 }
 
 /// Removes the fence rows of a type. Parameters: system, type.

@@ -9,13 +9,14 @@ use tokio::{
 };
 
 use super::{
-    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, reader::Reader,
-    reconnect::ReconnectingSession, server::Server, writer::Writer,
+    Dialect, SharedOptions, address::Address, dispatch::Dispatcher, query_reader::QueryReader,
+    reader::Reader, reconnect::ReconnectingSession, server::Server, writer::Writer,
 };
 use crate::{
     QUEUE_CAPACITY, SqlStore,
     health::Health,
     own_thread,
+    queries::Pool,
     requests::{ReadRequest, WriteRequest},
     ring::Ring,
 };
@@ -77,12 +78,16 @@ async fn open(options: &SharedOptions, server: Arc<Server>) -> Result<Parts, Err
         tasks.push(tokio::spawn(reader.run(asked)));
         readers.push(ask);
     }
+    let (queries, pool) =
+        Pool::start(move || QueryReader { link: ReconnectingSession::lazy(&server) });
+    tasks.push(pool);
     let (ended, has_ended) = watch::channel(false);
     let store = SqlStore {
         writer,
         write_partitions: options.writers,
         readers,
         next_reader: AtomicUsize::new(0),
+        queries,
         health,
         ended: has_ended,
     };

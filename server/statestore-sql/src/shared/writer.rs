@@ -9,6 +9,7 @@ use callboard_types::Tick;
 
 use super::{
     dialect::{CommitError, Failure},
+    index_maintenance, log_maintenance,
     reconnect::{ReconnectingSession, retry_on_conflict},
     rows::Parameters,
     server::Server,
@@ -87,6 +88,29 @@ impl Writer {
             }
             WriteRequest::DropDeadLetter(id, reply) => {
                 let done = retry_on_conflict!(self.drop_dead_letter(&id));
+                self.respond(reply, done);
+            }
+            WriteRequest::BackfillIndex(actors, reply) => {
+                let done = Box::pin(index_maintenance::backfill(self, &actors)).await;
+                self.respond(reply, done);
+            }
+            WriteRequest::DropIndex(index, reply) => {
+                let done = retry_on_conflict!(index_maintenance::drop_part(self, index));
+                self.respond(reply, done);
+            }
+            WriteRequest::ExpireLog(system, actor_type, before, reply) => {
+                let done = retry_on_conflict!(async {
+                    let work =
+                        log_maintenance::expire(&mut self.link, &system, &actor_type, before).await;
+                    self.finish(work).await
+                });
+                self.respond(reply, done);
+            }
+            WriteRequest::ContinueTrims(reply) => {
+                let done = retry_on_conflict!(async {
+                    let work = log_maintenance::continue_trims(&mut self.link).await;
+                    self.finish(work).await
+                });
                 self.respond(reply, done);
             }
             WriteRequest::Close => {}

@@ -1,31 +1,97 @@
 //! Converts a commit plan to statements and their parameters.
 
-use callboard_statestore::{DeadLetterRow, SpillPack};
+use callboard_statestore::{DeadLetterRow, LogEntry, SpillPack};
 use callboard_types::{ActorId, ShardId, shard::key_hash};
 
 use super::{
     rows::{self, Parameters},
-    sql::Statement,
+    sql::{Statement, queries::QueryStatement},
 };
 use crate::{
     counter::signed,
-    plan::{BroadcastSteps, CommitPlan, HistoryChanges},
+    plan::{
+        BroadcastSteps, CommitPlan, HistoryChanges,
+        index::{IndexChanges, IndexRow},
+        log::{LogChanges, LogRange},
+    },
     ring,
 };
+
+/// The maximum number of index entries or log entries in one statement, which must finish within the statement timeout.
+pub(super) const ENTRIES_MAX: usize = 4_096;
 
 /// A statement and its rows, of which there may be none.
 pub(crate) type Write<'a> = (Statement, Parameters<'a>);
 
 /// Returns the writes to all tables except the actors table and the spill tables, in the order in which they apply. They are
-/// grouped by feature, and every plan has the same statements.
-pub(crate) fn by_feature<'a>(plan: &CommitPlan<'a>) -> [Vec<Write<'a>>; 5] {
+/// grouped by feature, and a feature that has rows always has the same statements, unless [`has_many_entries`] is true.
+pub(crate) fn by_feature<'a>(plan: &CommitPlan<'a>) -> [Vec<Write<'a>>; 7] {
     [
         inbox(plan),
         outbox(plan),
         history(&plan.history),
         vec![(Statement::InsertDeadLetters, dead_letters(&plan.dead_letters))],
         broadcasts(&plan.broadcasts),
+        index(&plan.index),
+        log(&plan.log),
     ]
+}
+
+/// Returns true if a plan has too many index entries or log entries for one statement.
+pub(super) fn has_many_entries(CommitPlan { index, log, .. }: &CommitPlan<'_>) -> bool {
+    index.delete.len().max(index.insert.len()).max(log.append.len()) > ENTRIES_MAX
+}
+
+/// Splits entries into statements. Returns one statement even if there are no entries.
+fn in_parts<'a, R>(
+    statement: QueryStatement,
+    rows: &[R],
+    columns: fn(&[R]) -> Parameters<'a>,
+) -> impl Iterator<Item = Write<'a>> {
+    let parts = rows.chunks(ENTRIES_MAX).chain(rows.is_empty().then_some(rows));
+    parts.map(move |part| (statement.into(), columns(part)))
+}
+
+fn index<'a>(IndexChanges { delete, insert }: &IndexChanges<'a>) -> Vec<Write<'a>> {
+    if delete.is_empty() && insert.is_empty() {
+        return Vec::new();
+    }
+    in_parts(QueryStatement::DeleteEntries, delete, index_entries)
+        .chain(in_parts(QueryStatement::InsertEntries, insert, index_entries))
+        .collect()
+}
+
+fn log<'a>(LogChanges { append, trim, deferred, .. }: &LogChanges<'a>) -> Vec<Write<'a>> {
+    if append.is_empty() && trim.is_empty() && deferred.is_empty() {
+        return Vec::new();
+    }
+    let mut writes = vec![
+        (QueryStatement::TrimLog.into(), log_ranges(trim)),
+        (QueryStatement::DeferTrims.into(), log_ranges(deferred)),
+    ];
+    writes.extend(in_parts(QueryStatement::AppendLog, append, log_entries));
+    writes
+}
+
+/// Builds the columns: index id, value, key.
+pub(super) fn index_entries<'a>(rows: &[IndexRow<'a>]) -> Parameters<'a> {
+    Parameters::default()
+        .column(rows, |(index, ..)| index)
+        .column(rows, |(_, value, _)| value)
+        .column(rows, |(.., key)| key)
+}
+
+fn log_entries<'a>(rows: &[(&'a ActorId, &'a LogEntry)]) -> Parameters<'a> {
+    per_actor(rows, |entry| signed(entry.position))
+        .column(rows, |(_, entry)| entry.at.0)
+        .column(rows, |(_, entry)| signed(entry.data.len() as u64))
+        .column(rows, |(_, entry)| &*entry.data)
+}
+
+/// Builds the columns: system, type, key, start, end.
+pub(super) fn log_ranges<'a>(ranges: &[LogRange<'a>]) -> Parameters<'a> {
+    let ids: Vec<&ActorId> = ranges.iter().map(|(id, ..)| *id).collect();
+    rows::keys(&ids).column(ranges, |(_, start, _)| start).column(ranges, |(.., end)| end)
 }
 
 fn inbox<'a>(CommitPlan { inbox, inbox_done, .. }: &CommitPlan<'a>) -> Vec<Write<'a>> {

@@ -22,8 +22,11 @@ use callboard_types::Tick;
 
 use crate::{columns::Columns, health::Health, sqlite::connection::StoreConnection};
 
+mod read_pause;
 mod schedule;
 
+pub(crate) use read_pause::ReadGate;
+use read_pause::ReadPause;
 use schedule::Schedule;
 
 /// Copies as much of the log as possible without waiting for other connections.
@@ -86,7 +89,13 @@ impl Checkpointer {
         let (start, starts) = sync_channel(1);
         let (results, result) = sync_channel(1);
         let page_bytes = connection.counter("PRAGMA page_size", ())?;
-        let handle = Checkpoints { schedule: Schedule::new(wal_limit), page_bytes, start, result };
+        let handle = Checkpoints {
+            schedule: Schedule::new(wal_limit),
+            read_pause: ReadPause::new(wal_limit),
+            page_bytes,
+            start,
+            result,
+        };
         let checkpointer = Self { connection, log, health, starts, results };
         // Copy an oversized log that a killed process left, so that the next commit restarts it. Otherwise, a node that
         // always crashes before its first checkpoint would grow the log until the disk is full.
@@ -156,6 +165,7 @@ impl Checkpointer {
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
     schedule: Schedule,
+    read_pause: ReadPause,
     page_bytes: u64,
     start: SyncSender<Waker>,
     result: Receiver<Background>,
@@ -164,7 +174,14 @@ pub(crate) struct Checkpoints {
 impl Checkpoints {
     /// Records a commit, after which the log has `frames` frames.
     pub(crate) fn on_commit(&mut self, frames: u64, now: Tick) {
-        self.schedule.on_commit(frames * (self.page_bytes + FRAME_HEADER_BYTES), now);
+        let log_bytes = frames * (self.page_bytes + FRAME_HEADER_BYTES);
+        self.schedule.on_commit(log_bytes, now);
+        self.read_pause.on_commit(log_bytes, now);
+    }
+
+    /// Returns a function that creates the gate for a query connection.
+    pub(crate) fn read_gates(&self) -> impl Fn() -> ReadGate + use<> {
+        self.read_pause.gates()
     }
 
     /// Asks for a checkpoint regardless of how much was written.
@@ -174,7 +191,7 @@ impl Checkpoints {
 
     /// Returns when [`advance`](Self::advance) must be called, if no commit or wake-up comes first.
     pub(crate) fn due(&self) -> Tick {
-        self.schedule.due()
+        self.schedule.due().min(self.read_pause.due)
     }
 
     /// Finishes a checkpoint on the writer's connection, or starts one that is due. `waker` is woken when the background
@@ -186,8 +203,11 @@ impl Checkpoints {
         now: Tick,
     ) -> Result<(), Error> {
         let stopped = || Error::Fatal("the checkpoint thread stopped; see the log".into());
+        if self.read_pause.advance(now) && !self.schedule.is_running() {
+            self.schedule.request();
+        }
         if !self.schedule.is_running() {
-            if self.due() <= now {
+            if self.schedule.due() <= now {
                 self.schedule.on_start();
                 self.start.send(waker.clone()).map_err(|_| stopped())?;
             }
@@ -206,6 +226,10 @@ impl Checkpoints {
                 return Ok(());
             }
         };
+        if matches!(is_complete, Ok(true)) {
+            // Snapshots that begin now read only the database file, so the next commit can restart the log.
+            self.read_pause.end();
+        }
         match is_complete {
             Ok(is_complete) => self.schedule.on_end(is_complete, Tick::now()),
             Err(_) => self.schedule.on_failure(Tick::now()),

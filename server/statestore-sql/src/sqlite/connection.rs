@@ -9,6 +9,7 @@ use rusqlite::{
 };
 
 use crate::{
+    budget::Budget,
     columns::Columns,
     sqlite::{
         classify,
@@ -164,6 +165,23 @@ impl Statement<'_> {
         let mut rows = self.0.query(values).map_err(classify::native)?;
         let mut decoded = vec![];
         while let Some(row) = rows.next().map_err(classify::native)? {
+            decoded.push(decode(row)?);
+        }
+        Ok(decoded)
+    }
+
+    /// Runs a query whose first column is each row's size, and decodes the rows that fit into a budget.
+    pub(crate) fn rows_within<T>(
+        &mut self,
+        budget: &mut Budget,
+        values: impl Params,
+        decode: impl Fn(&Row<'_>) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let mut rows = self.0.query(values).map_err(classify::native)?;
+        let mut decoded = vec![];
+        while let Some(row) = rows.next().map_err(classify::native)?
+            && budget.admit(row.number(0)?)
+        {
             decoded.push(decode(row)?);
         }
         Ok(decoded)

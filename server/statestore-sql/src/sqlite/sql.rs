@@ -11,6 +11,9 @@ use sea_orm::sea_query::{
     QueryStatementWriter, SelectStatement, SqliteQueryBuilder,
 };
 
+use crate::queries::ScanBy;
+
+pub(crate) mod queries;
 mod workflow;
 
 pub(crate) use workflow::Flow;
@@ -82,6 +85,10 @@ pub(crate) enum Shape {
     Fence,
     /// Lists the actors of one type in key order.
     List { after_is_excluded: bool },
+    /// Reads a range of actors or index entries.
+    Scan { by: ScanBy, descending: bool },
+    /// Reads a range of an actor's log.
+    ReadLog { descending: bool },
     /// A statement for the outbox, broadcasts, history or dead letters.
     Flow(Flow),
 }
@@ -145,6 +152,8 @@ fn build(shape: Shape) -> String {
         }
         Shape::Fence => text(&fence()),
         Shape::List { after_is_excluded } => list(after_is_excluded),
+        Shape::Scan { by, descending } => queries::scan(by, descending),
+        Shape::ReadLog { descending } => queries::read_log(descending),
         Shape::Flow(flow) => workflow::build(flow),
     }
 }

@@ -10,18 +10,21 @@ use callboard_statestore::Error;
 use tokio::{
     runtime,
     sync::{mpsc, oneshot, watch},
+    task::JoinHandle,
 };
 
 use crate::{
     QUEUE_CAPACITY, SqlStore, SqliteOptions,
     health::Health,
     own_thread,
+    queries::Pool,
     ring::Ring,
     sqlite::{
         checkpoint::Checkpointer,
         classify, connect,
         connection::StoreConnection,
         data_dir::DataDir,
+        query_reader::QueryReader,
         reader::Reader,
         writer::{Database, Writer},
     },
@@ -52,7 +55,8 @@ async fn run(options: SqliteOptions, opened: oneshot::Sender<Result<SqlStore, Er
 /// The running threads, and the resources that must outlive them.
 struct Threads {
     running: Vec<Running>,
-    data_dir: DataDir,
+    query_pool: JoinHandle<()>,
+    data_dir: Arc<DataDir>,
     ended: watch::Sender<bool>,
 }
 
@@ -60,6 +64,9 @@ impl Threads {
     /// Waits for the threads and closes their connections. The writer's connection is closed last. Closing the last
     /// connection removes the write-ahead log.
     async fn finish(self) {
+        if let Err(error) = self.query_pool.await {
+            tracing::error!(%error, "a task of the store failed");
+        }
         let mut connections = vec![];
         for thread in self.running {
             connections.extend(thread.await);
@@ -75,7 +82,7 @@ impl Threads {
 }
 
 async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
-    let data_dir = DataDir::lock(&options.data_dir)?;
+    let data_dir = Arc::new(DataDir::lock(&options.data_dir)?);
     let pool = connect::open(&data_dir, options).await?;
     let connect = |cache_kib| connect::connection(&data_dir, options, cache_kib);
     let writer_connection = connect(options.cache_kib)?;
@@ -107,16 +114,22 @@ async fn open(options: &SqliteOptions) -> Result<(Threads, SqlStore), Error> {
         read_queues.push(queue);
         running.push(spawn(&format!("store-reader-{number}"), move || reader.run(requests))?);
     }
+    let (queries, query_pool) = Pool::start({
+        let (data_dir, options) = (Arc::clone(&data_dir), Arc::new(options.clone()));
+        let gate = checkpoints.read_gates();
+        move || QueryReader::new(&data_dir, &options, gate())
+    });
     let (jobs, requests) = mpsc::channel(QUEUE_CAPACITY);
     let writer = Writer::new(database, checkpoints, Arc::clone(&health));
     running.push(spawn("store-writer", move || writer.run(requests))?);
     let (ended, has_ended) = watch::channel(false);
-    let threads = Threads { running, data_dir, ended };
+    let threads = Threads { running, query_pool, data_dir, ended };
     let store = SqlStore {
         writer: jobs,
         write_partitions: 1,
         readers: read_queues,
         next_reader: AtomicUsize::new(0),
+        queries,
         health,
         ended: has_ended,
     };

@@ -23,6 +23,8 @@ use crate::{
 
 mod commit;
 mod database;
+mod index;
+mod log;
 mod shrink;
 
 pub(crate) use database::{Database, cluster_id};
@@ -113,6 +115,20 @@ impl Writer {
             WriteRequest::DropDeadLetter(id, reply) => {
                 self.respond(reply, |db| db.drop_dead_letter(&id));
             }
+            WriteRequest::BackfillIndex(actors, reply) => {
+                self.respond(reply, |db| db.write(|sql| index::backfill(sql, &actors)));
+            }
+            WriteRequest::DropIndex(id, reply) => {
+                self.respond(reply, |db| db.write(|sql| index::drop_part(sql, id)));
+            }
+            WriteRequest::ExpireLog(system, actor_type, before, reply) => {
+                self.respond(reply, |db| {
+                    db.write(|sql| log::expire(sql, &system, &actor_type, before))
+                });
+            }
+            WriteRequest::ContinueTrims(reply) => self.respond(reply, |db| {
+                Ok(log::has_deferred_trims(&db.connection)? && db.write(log::continue_trims)?)
+            }),
             WriteRequest::Close => {}
         }
     }

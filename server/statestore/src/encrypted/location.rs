@@ -16,6 +16,7 @@ pub(super) enum Kind {
     PastState = 9,
     PastTags = 10,
     ControlPlane = 11,
+    LogEntry = 12,
 }
 
 /// A value's kind and row key, encoded so that two different locations never produce the same bytes.

@@ -7,11 +7,11 @@ use callboard_types::{ActorId, Millis, Revision, ShardId};
 use super::{
     keys::Keys,
     location::{Kind, Location},
-    value::DecryptError,
+    value::{DecryptError, is_any_sealed},
 };
 use crate::{
     ActorCommit, ActorRecord, BroadcastRow, BroadcastStep, CommitBatch, DeadLetterRow, Error,
-    HistoryRow, InboxRow, OutboxRow,
+    HistoryRow, InboxRow, LogEntry, OutboxRow, Scan, ScanRow,
 };
 
 fn current(kind: Kind, id: &ActorId, revision: Revision) -> Location {
@@ -20,6 +20,10 @@ fn current(kind: Kind, id: &ActorId, revision: Revision) -> Location {
 
 fn past(kind: Kind, id: &ActorId, revision: Revision, at: Millis) -> Location {
     Location::of(kind, id).number(revision.0).number(at.0.cast_unsigned())
+}
+
+fn log_entry(id: &ActorId, entry: &LogEntry) -> Location {
+    Location::of(Kind::LogEntry, id).number(entry.position).number(entry.at.0.cast_unsigned())
 }
 
 fn dead_letter(row: &DeadLetterRow) -> Location {
@@ -84,6 +88,9 @@ impl Keys {
             }
             self.seal(&past(Kind::PastTags, id, row.revision, row.at), &mut row.tags)?;
         }
+        for entry in &mut item.log {
+            self.seal(&log_entry(id, entry), &mut entry.data)?;
+        }
         item.dead_letters.iter_mut().try_for_each(|dead_letter| self.seal_dead_letter(dead_letter))
     }
 
@@ -103,6 +110,26 @@ impl Keys {
         self.open(&current(Kind::Tags, id, revision), &mut record.tags)?;
         self.open(&current(Kind::Outcomes, id, revision), &mut record.outcomes)?;
         Ok(())
+    }
+
+    pub(super) fn open_scanned(&self, scan: &Scan, row: &mut ScanRow) -> Result<(), Error> {
+        // Building the locations takes three allocations per row, which a store without encryption should not pay for.
+        if !is_any_sealed(row.state.as_ref(), &row.tags) {
+            return Ok(());
+        }
+        let id = ActorId {
+            system: scan.system.clone(),
+            actor_type: scan.actor_type.clone(),
+            key: row.key.as_str().into(),
+        };
+        if let Some(state) = &mut row.state {
+            self.open_state(current(Kind::State, &id, row.revision), state)?;
+        }
+        Ok(self.open(&current(Kind::Tags, &id, row.revision), &mut row.tags)?)
+    }
+
+    pub(super) fn open_log_entry(&self, id: &ActorId, entry: &mut LogEntry) -> Result<(), Error> {
+        Ok(self.open(&log_entry(id, entry), &mut entry.data)?)
     }
 
     pub(super) fn open_pack(&self, id: &ActorId, pack: &mut bytes::Bytes) -> Result<(), Error> {

@@ -51,6 +51,11 @@ impl From<DecryptError> for Error {
     }
 }
 
+/// Returns true if an actor's state or tags are encrypted.
+pub(super) fn is_any_sealed(state: Option<&StateBlob>, tags: &[u8]) -> bool {
+    state.is_some_and(|state| state.type_url.starts_with(STATE_PREFIX)) || tags.starts_with(&MAGIC)
+}
+
 impl Keys {
     /// Encrypts a value in place. An empty value means "absent" and is left unchanged.
     pub(super) fn seal(&self, place: &Location, value: &mut Bytes) -> Result<(), Error> {

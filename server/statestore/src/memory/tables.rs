@@ -1,6 +1,6 @@
 //! The in-memory store's maps, and the code that applies a commit to them.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId, limits};
@@ -8,7 +8,7 @@ use callboard_types::{ActorId, Epoch, Millis, NodeId, Revision, ShardId, limits}
 use crate::{
     ActorCommit, ActorRecord, ActorSummary, BroadcastChange, BroadcastRow, BroadcastStep,
     CommitBatch, CommitResult, DeadLetterRow, Error, HistoryInsert, HistoryRow, InboxInsert,
-    OutboxDone, OutboxRow, SpillPack,
+    LogEntry, OutboxDone, OutboxRow, SpillPack,
 };
 
 /// The maximum number of spill packs and message ids that one [`StateStore::expire`](crate::StateStore::expire) call
@@ -22,13 +22,15 @@ pub(super) struct Tables {
     pub(super) inbox: BTreeMap<(ShardId, u64), (ActorId, Bytes)>,
     pub(super) spilled: HashMap<ActorId, Vec<SpillPack>>,
     pub(super) dead_letters: BTreeMap<String, DeadLetterRow>,
+    pub(super) index: BTreeSet<(u64, Bytes, ActorId)>,
+    pub(super) logs: HashMap<ActorId, BTreeMap<u64, LogEntry>>,
     outbox: BTreeMap<(ShardId, u64), OutboxRow>,
     history: BTreeMap<(ActorId, Revision), HistoryInsert>,
     broadcasts: BTreeMap<(ShardId, String), Message>,
 }
 
 /// An actor's record and its shard number.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) shard: u32,
     pub(super) record: ActorRecord,
@@ -72,6 +74,7 @@ impl Tables {
             .collect();
         results.extend(rest.iter().map(|lost| lost.unwrap_or(CommitResult::Committed)));
         self.refuse_used_sequences(&batch, &results)?;
+        self.refuse_used_positions(&batch, &results)?;
         let mut included = results.iter().map(is_written);
         let mut is_included = || included.next().unwrap_or(false);
         let actors: Vec<_> = batch.actors.into_iter().filter(|_| is_included()).collect();
@@ -120,12 +123,45 @@ impl Tables {
         Ok(())
     }
 
+    fn refuse_used_positions(
+        &self,
+        batch: &CommitBatch,
+        results: &[CommitResult],
+    ) -> Result<(), Error> {
+        for (commit, _) in batch.actors.iter().zip(results).filter(|(_, of)| is_written(of)) {
+            let (stored, mut new) = (self.logs.get(&commit.id), HashSet::new());
+            for LogEntry { position, .. } in commit.kept_log() {
+                if !new.insert(position) || stored.is_some_and(|log| log.contains_key(position)) {
+                    return Err(Error::Rejected(format!("log position {position} is used twice")));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn write_index_and_log(&mut self, commit: &ActorCommit) {
+        for change in &commit.index {
+            let entry = (change.index, change.value.clone(), commit.id.clone());
+            if change.present {
+                self.index.insert(entry);
+            } else {
+                self.index.remove(&entry);
+            }
+        }
+        if !commit.log.is_empty() || !commit.log_trim.is_empty() {
+            let log = self.logs.entry(commit.id.clone()).or_default();
+            log.retain(|position, _| !commit.log_trim.contains(position));
+            log.extend(commit.kept_log().map(|entry| (entry.position, entry.clone())));
+        }
+    }
+
     fn accept(&mut self, insert: InboxInsert) {
         let shard = shard_id(&insert.id, insert.shard);
         self.inbox.insert((shard, insert.sequence), (insert.id, insert.call));
     }
 
     fn commit_actor(&mut self, commit: ActorCommit) {
+        self.write_index_and_log(&commit);
         let shard = shard_id(&commit.id, commit.shard);
         let history: Vec<HistoryInsert> = commit.kept_history().cloned().collect();
         for sequence in commit.inbox_done {

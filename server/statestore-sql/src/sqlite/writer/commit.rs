@@ -68,6 +68,8 @@ pub(super) fn write_other_rows(
     write_history(connection, &plan.history)?;
     write_dead_letters(connection, plan.dead_letters.iter().copied())?;
     write_broadcasts(connection, &plan.broadcasts)?;
+    super::index::write(connection, &plan.index)?;
+    super::log::write(connection, &plan.log)?;
     for (&slot, spill) in &plan.spill {
         let packs = spill.packs.iter().map(|(id, pack)| {
             let hash = key_hash(&id.key).cast_signed();

@@ -1,0 +1,63 @@
+//! Read transactions for queries, logs and statistics. They can run for minutes, so they have their own connections
+//! (`queries/pool.rs`) and never delay an activation.
+
+use async_trait::async_trait;
+use callboard_statestore::{Error, LogEntry, LogRead, Scan, ScanPage, Snapshot};
+use callboard_types::{ActorId, limits};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::requests::Reply;
+
+mod pool;
+mod ranges;
+
+pub(crate) use pool::{Pool, QueryConnection};
+pub(crate) use ranges::{ScanBy, ScanRange, ranges};
+
+/// A number that is computed from all rows of a type.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Total {
+    Actors,
+    LogBytes,
+}
+
+/// A read within a transaction.
+#[derive(Debug)]
+pub(crate) enum QueryRequest {
+    Scan(Scan, Reply<ScanPage>),
+    Log(ActorId, LogRead, Reply<(Vec<LogEntry>, bool)>),
+    /// Computes a total for the given system and type.
+    Total(Total, String, String, Reply<u64>),
+}
+
+/// The handle of an open read transaction. The pool ends the transaction when the handle is dropped.
+#[derive(Debug)]
+pub(crate) struct ReadTransaction {
+    requests: mpsc::Sender<QueryRequest>,
+    /// Signals the drop to the pool, even while a request runs.
+    _is_held: oneshot::Receiver<()>,
+}
+
+impl ReadTransaction {
+    pub(crate) async fn read<T>(
+        &self,
+        request: impl FnOnce(Reply<T>) -> QueryRequest,
+    ) -> Result<T, Error> {
+        let ended = || {
+            Error::Unavailable(format!(
+                "the snapshot has ended, because the store was closed or the snapshot is older than {} s",
+                limits::QUERY_TIME_MAX_MS / 1_000
+            ))
+        };
+        let (reply, answer) = oneshot::channel();
+        self.requests.send(request(reply)).await.map_err(|_| ended())?;
+        answer.await.map_err(|_| ended())?.map_err(crate::health::read_error)
+    }
+}
+
+#[async_trait]
+impl Snapshot for ReadTransaction {
+    async fn scan(&mut self, scan: &Scan) -> Result<ScanPage, Error> {
+        self.read(|reply| QueryRequest::Scan(scan.clone(), reply)).await
+    }
+}

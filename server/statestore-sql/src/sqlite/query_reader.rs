@@ -1,0 +1,134 @@
+//! A connection of the query pool. Its statements run on the blocking threads of the store's runtime.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use callboard_statestore::{Error, LogEntry, LogRead, Scan, ScanPage};
+use callboard_types::ActorId;
+use rusqlite::ToSql;
+use tokio::task::spawn_blocking;
+
+use super::{
+    SqliteOptions,
+    checkpoint::ReadGate,
+    connect,
+    connection::StoreConnection,
+    data_dir::DataDir,
+    sql::{Shape, queries},
+};
+use crate::{
+    budget::Budget,
+    columns,
+    counter::signed,
+    queries::{QueryConnection, QueryRequest, ScanBy, ScanRange, Total, ranges},
+};
+
+pub(super) struct QueryReader {
+    data_dir: Arc<DataDir>,
+    options: Arc<SqliteOptions>,
+    gate: ReadGate,
+    connection: Option<StoreConnection>,
+}
+
+impl QueryReader {
+    pub(super) fn new(
+        data_dir: &Arc<DataDir>,
+        options: &Arc<SqliteOptions>,
+        gate: ReadGate,
+    ) -> Self {
+        Self {
+            data_dir: Arc::clone(data_dir),
+            options: Arc::clone(options),
+            gate,
+            connection: None,
+        }
+    }
+}
+
+#[async_trait]
+impl QueryConnection for QueryReader {
+    const IS_CANCELLABLE: bool = false;
+
+    async fn begin(&mut self) -> Result<(), Error> {
+        self.gate.wait().await;
+        let (data_dir, options) = (Arc::clone(&self.data_dir), Arc::clone(&self.options));
+        let open = self.connection.take();
+        let begun = spawn_blocking(move || {
+            // Every commit invalidates a reader's cache, so a large cache would gain little.
+            let connect = || connect::connection(&data_dir, &options, options.cache_kib / 8);
+            let connection = open.map_or_else(connect, Ok)?;
+            connection.execute("BEGIN", ())?;
+            // SQLite takes the snapshot at the first read.
+            connection.counter("SELECT epoch FROM writer_epoch", ()).map(|_| connection)
+        });
+        let failed =
+            |error| Error::Unavailable(format!("a read transaction did not start: {error}"));
+        self.connection = Some(begun.await.map_err(failed)??);
+        Ok(())
+    }
+
+    async fn serve(&mut self, request: QueryRequest) {
+        let Some(connection) = self.connection.take() else { return };
+        let served = spawn_blocking(move || {
+            serve(&connection, request);
+            connection
+        });
+        self.connection = served.await.ok();
+    }
+
+    async fn end(&mut self) {
+        // This only releases a lock, so it does not block. If it fails, closing the connection ends the transaction.
+        self.connection.take_if(|connection| connection.execute("ROLLBACK", ()).is_err());
+    }
+
+    async fn close(self) {}
+}
+
+fn serve(connection: &StoreConnection, request: QueryRequest) {
+    match request {
+        QueryRequest::Scan(asked, reply) => drop(reply.send(scan(connection, &asked))),
+        QueryRequest::Log(id, read, reply) => drop(reply.send(read_log(connection, &id, read))),
+        QueryRequest::Total(total, system, actor_type, reply) => {
+            let statement = match total {
+                Total::Actors => queries::COUNT_ACTORS,
+                Total::LogBytes => queries::LOG_BYTES,
+            };
+            let _gone = reply.send(connection.counter(statement, (system, actor_type)));
+        }
+    }
+}
+
+fn scan(connection: &StoreConnection, scan: &Scan) -> Result<ScanPage, Error> {
+    let (mut rows, mut budget) = (Vec::new(), Budget::page(scan.limit.max(1)));
+    let (system, actor_type) = (&scan.system, &scan.actor_type);
+    for range in &ranges(scan) {
+        let (by, values): (_, Vec<&dyn ToSql>) = match range {
+            ScanRange::Actors { from, to } => (ScanBy::Actors, vec![system, actor_type, from, to]),
+            ScanRange::Values { index, from, to } => {
+                (ScanBy::Values, vec![system, actor_type, from, to, index])
+            }
+            ScanRange::Keys { index, value, from, to } => {
+                (ScanBy::Keys, vec![system, actor_type, from, to, index, value])
+            }
+        };
+        let mut statement = connection.prepare(Shape::Scan { by, descending: scan.descending })?;
+        rows.extend(statement.rows_within(&mut budget, &*values, |row| columns::scanned(row))?);
+        if budget.is_exceeded {
+            break;
+        }
+    }
+    Ok(ScanPage { rows, more: budget.is_exceeded })
+}
+
+fn read_log(
+    connection: &StoreConnection,
+    id: &ActorId,
+    read: LogRead,
+) -> Result<(Vec<LogEntry>, bool), Error> {
+    let mut budget = Budget::page(read.limit);
+    let (after, before) = (signed(read.after), signed(read.before));
+    let values = (&*id.system, &*id.actor_type, &*id.key, after, before, read.not_before.0);
+    let mut statement = connection.prepare(Shape::ReadLog { descending: read.newest_first })?;
+    let entries = statement.rows_within(&mut budget, values, |row| columns::log_entry(row))?;
+    Ok((entries, budget.is_exceeded))
+}

@@ -1,0 +1,30 @@
+//! The records of an actor's log.
+
+use bytes::Bytes;
+use callboard_types::Millis;
+
+/// One entry of an actor's log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogEntry {
+    /// The entry's position. Positions start at 1, are consecutive, and are never reused.
+    pub position: u64,
+    /// The time of the append. It never decreases within one actor's log.
+    pub at: Millis,
+    /// The encoded entry.
+    pub data: Bytes,
+}
+
+/// A request for a page of an actor's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogRead {
+    /// The exclusive lower bound of the positions.
+    pub after: u64,
+    /// The exclusive upper bound of the positions, or `u64::MAX` for none.
+    pub before: u64,
+    /// The earliest time to return. It hides expired entries that have not been deleted yet.
+    pub not_before: Millis,
+    /// True to start at the upper bound.
+    pub newest_first: bool,
+    /// The maximum number of entries.
+    pub limit: usize,
+}
