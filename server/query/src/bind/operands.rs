@@ -1,0 +1,202 @@
+//! Converts literals and parameters to the type of the field that they are compared with.
+
+use std::collections::BTreeSet;
+
+use callboard_types::{CallError, limits::QUERY_LIST_VALUES_MAX};
+
+use crate::{
+    error::{Result, excerpt, invalid_argument},
+    filter::Test,
+    json,
+    like::Pattern,
+    parameters::{NOW, Parameter, Parameters, is_from_caller},
+    syntax::{Operand, Predicate, Statement},
+    value::{Type, Value},
+};
+
+/// The most bytes of values that a query binds. Without it, each use of a large parameter would add a copy.
+const BOUND_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+pub(super) struct Operands<'a> {
+    statement: &'a Statement,
+    parameters: &'a Parameters,
+    /// True while a declaration is checked. A parameter is then missing, or has a sample value of its type.
+    pub is_check: bool,
+    bound_bytes: usize,
+}
+
+impl<'a> Operands<'a> {
+    pub(super) fn new(
+        statement: &'a Statement,
+        parameters: &'a Parameters,
+        is_check: bool,
+    ) -> Self {
+        Self { statement, parameters, is_check, bound_bytes: 0 }
+    }
+
+    fn get(&mut self, operand: &Operand) -> Result<Option<Parameter>> {
+        let found = match operand {
+            Operand::Literal(value, _) => Some(Parameter::single(value.clone())),
+            Operand::Parameter(name) => self.parameters.get(name).cloned(),
+        };
+        let values = found.iter().flat_map(|it| &it.values);
+        self.bound_bytes += values.map(Value::size).sum::<usize>();
+        if self.bound_bytes > BOUND_BYTES_MAX {
+            return Err(self.error(
+                operand,
+                &format!("makes the query's values exceed {BOUND_BYTES_MAX} bytes"),
+            ));
+        }
+        Ok(found)
+    }
+
+    pub(super) fn is_time(&self, operand: &Operand) -> bool {
+        let Operand::Parameter(name) = operand else { return false };
+        self.parameters.get(name).is_some_and(|it| matches!(it.values[..], [Value::Time(_), ..]))
+    }
+
+    fn error(&self, operand: &Operand, problem: &str) -> CallError {
+        match operand {
+            Operand::Literal(_, at) => self.statement.error(*at, format!("the value {problem}")),
+            Operand::Parameter(name) => {
+                let message = format!("the parameter :{name} {problem}");
+                match self.statement.parameters.get(name) {
+                    Some(used) if self.is_check || name == NOW => {
+                        self.statement.error(used.at, message)
+                    }
+                    _ => invalid_argument(message).with("field", name),
+                }
+            }
+        }
+    }
+
+    pub(super) fn limit(&mut self, operand: &Operand) -> Result<u64> {
+        let Some(given) = self.get(operand)? else { return Ok(u64::MAX) };
+        let count = given.values.first().filter(|_| !given.is_list).and_then(Value::to_count);
+        count.ok_or_else(|| {
+            self.error(
+                operand,
+                "must be a whole number that is not negative, because it is the LIMIT",
+            )
+        })
+    }
+
+    /// Evaluates a test that has no field.
+    pub(super) fn evaluate(&mut self, left: &Operand, predicate: &Predicate) -> Result<bool> {
+        if matches!(predicate, Predicate::IsNull) {
+            return Ok(self.get(left)?.is_none_or(|it| it.is_null));
+        }
+        let has_time = predicate.operands().into_iter().chain([left]).any(|it| self.is_time(it));
+        let target = Target {
+            name: "the other value",
+            value_type: if has_time { Type::Time } else { Type::Any },
+        };
+        let values = self.values(left, &target, true)?;
+        Ok(self.test(predicate, &target)?.matches(&values))
+    }
+
+    pub(super) fn test(&mut self, predicate: &Predicate, target: &Target<'_>) -> Result<Test> {
+        let never = Test::In(BTreeSet::new());
+        Ok(match predicate {
+            Predicate::IsNull => Test::In([Value::Null].into()),
+            Predicate::Equals(operand) => {
+                Test::In(self.values(operand, target, is_identity(operand))?.into_iter().collect())
+            }
+            Predicate::In(operands) => {
+                let mut set = BTreeSet::new();
+                for operand in operands {
+                    set.extend(self.values(operand, target, true)?);
+                }
+                Test::In(set)
+            }
+            Predicate::Range(low, high) => {
+                let mut bounds = [None, None];
+                for (bound, given) in bounds.iter_mut().zip([low, high]) {
+                    let Some((operand, inclusive)) = given else { continue };
+                    let Some(value) = self.values(operand, target, false)?.pop() else {
+                        return Ok(never);
+                    };
+                    *bound = Some((value, *inclusive));
+                }
+                let [low, high] = bounds;
+                Test::Range(low, high)
+            }
+            Predicate::StartsWith(operand) | Predicate::Like(operand) => {
+                let target = Target { value_type: Type::Text, ..*target };
+                let Some(Value::Text(text)) = self.values(operand, &target, false)?.pop() else {
+                    return Ok(never);
+                };
+                Test::Like(match predicate {
+                    Predicate::Like(_) => {
+                        Pattern::parse(&text).map_err(|why| self.error(operand, &why))?
+                    }
+                    _ => Pattern::starts_with(text),
+                })
+            }
+        })
+    }
+
+    /// Returns the converted values of an operand. Untyped text is followed by the number or boolean that it spells.
+    fn values(
+        &mut self,
+        operand: &Operand,
+        target: &Target<'_>,
+        allows_list: bool,
+    ) -> Result<Vec<Value>> {
+        let Some(given) = self.get(operand)? else {
+            return Ok(vec![Value::Text("sample".to_owned())]);
+        };
+        if given.is_list && !allows_list {
+            return Err(self.error(
+                operand,
+                "is a list, but a single value is needed; compare with a list using IN",
+            ));
+        }
+        if given.values.len() > QUERY_LIST_VALUES_MAX {
+            return Err(
+                self.error(operand, &format!("may have at most {QUERY_LIST_VALUES_MAX} values"))
+            );
+        }
+        let mut values = Vec::new();
+        for value in given.values {
+            let converted =
+                target.value_type.convert(value.clone()).filter(|it| match (it, &value) {
+                    (Value::Other(_), _) => false,
+                    // The callers "7" and "007" must not see each other's rows.
+                    (Value::Number(number), Value::Text(text))
+                        if is_identity(operand) && target.value_type == Type::Number =>
+                    {
+                        number.to_string() == *text
+                    }
+                    _ => true,
+                });
+            values.push(converted.ok_or_else(|| {
+                let (wanted, found) = (target.value_type.describe(), excerpt(&value.to_json()));
+                self.error(
+                    operand,
+                    &format!(
+                        "must be {wanted} to be compared with {}, but is {found}",
+                        target.name
+                    ),
+                )
+            })?);
+            if let (true, Type::Any, Value::Text(text)) =
+                (given.is_untyped, &target.value_type, &value)
+            {
+                let spelled = json::validate(text.as_bytes()).ok().map(Value::from_json);
+                values.extend(spelled.filter(|it| matches!(it, Value::Number(_) | Value::Bool(_))));
+            }
+        }
+        Ok(values)
+    }
+}
+
+/// The left side of a comparison.
+pub(super) struct Target<'a> {
+    pub name: &'a str,
+    pub value_type: Type,
+}
+
+fn is_identity(operand: &Operand) -> bool {
+    matches!(operand, Operand::Parameter(name) if is_from_caller(name))
+}

@@ -1,0 +1,237 @@
+//! Reads the fields of a stored actor, whatever the form of its state.
+
+use std::{borrow::Cow, cell::OnceCell};
+
+use callboard_schema::json::write_message;
+use prost_reflect::{DynamicMessage, MessageDescriptor};
+
+use crate::{
+    field::{Field, Location, StateSchema, Step},
+    json,
+    value::{Type, Value},
+    wire::WirePath,
+};
+
+pub(crate) const JSON: &str = "application/json";
+pub(crate) const PROTOBUF: &str = "application/protobuf";
+
+/// An actor as it is stored, after decryption.
+#[derive(Clone, Copy, Debug)]
+pub struct Document<'a> {
+    /// The actor's key.
+    pub key: &'a str,
+    /// The state's content type, or empty if the actor has no state.
+    pub content_type: &'a str,
+    /// The message name of a protobuf state.
+    pub type_url: &'a str,
+    /// The encoded state.
+    pub state: &'a [u8],
+    /// The tags as a postcard list of pairs, or empty.
+    pub tags: &'a [u8],
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    Json,
+    Protobuf,
+    Opaque,
+}
+
+impl Format {
+    pub(crate) fn of(content_type: &str) -> Self {
+        match content_type.split(';').next().unwrap_or_default().trim() {
+            name if name.eq_ignore_ascii_case(JSON) => Self::Json,
+            name if name.eq_ignore_ascii_case(PROTOBUF) => Self::Protobuf,
+            _ => Self::Opaque,
+        }
+    }
+}
+
+impl<'a> Document<'a> {
+    /// Returns the name of a protobuf state's message. A state without a name has the `declared` one.
+    pub(crate) fn message_name(&self, declared: &'a str) -> &'a str {
+        self.type_url.rsplit('/').next().filter(|it| !it.is_empty()).unwrap_or(declared)
+    }
+
+    pub(crate) fn version(&self) -> Option<u64> {
+        self.content_type.split(';').find_map(|it| it.trim().strip_prefix("version=")?.parse().ok())
+    }
+
+    fn tag_list(&self) -> Vec<(&'a str, &'a str)> {
+        postcard::from_bytes(self.tags).unwrap_or_default()
+    }
+
+    pub(crate) fn tags_json(&self) -> String {
+        json::object(self.tag_list().into_iter().map(|(name, value)| (name, json::quote(value))))
+    }
+}
+
+/// Reads one document, and parses its state at most once.
+pub(crate) struct Reader<'a> {
+    pub document: Document<'a>,
+    pub format: Format,
+    schema: &'a StateSchema,
+    /// The top-level fields of a JSON state.
+    fields: OnceCell<Option<json::Fields<'a>>>,
+    json: OnceCell<Option<Cow<'a, str>>>,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(document: Document<'a>, schema: &'a StateSchema) -> Self {
+        let format = Format::of(document.content_type);
+        Self { document, format, schema, fields: OnceCell::new(), json: OnceCell::new() }
+    }
+
+    /// Returns true if the state is a protobuf message with this name.
+    pub(crate) fn is_message(&self, name: &str) -> bool {
+        self.format == Format::Protobuf && self.document.message_name(&self.schema.message) == name
+    }
+
+    pub(crate) fn descriptor(&self) -> Option<MessageDescriptor> {
+        self.schema.pool.get_message_by_name(self.document.message_name(&self.schema.message))
+    }
+
+    /// Returns the state as JSON, or `None` if it is missing, opaque or broken.
+    pub(crate) fn state_json(&self) -> Option<&str> {
+        let state = self.document.state;
+        let convert = || match self.format {
+            Format::Json if self.json_fields().is_some() => {
+                Some(str::from_utf8(state).ok()?.trim().into())
+            }
+            Format::Json => json::validate(state).ok().map(Cow::Borrowed),
+            Format::Protobuf => {
+                let message = DynamicMessage::decode(self.descriptor()?, state).ok()?;
+                String::from_utf8(write_message(&message).ok()?).ok().map(Cow::Owned)
+            }
+            Format::Opaque => None,
+        };
+        self.json.get_or_init(convert).as_deref()
+    }
+
+    fn json_fields(&self) -> Option<&json::Fields<'a>> {
+        self.fields.get_or_init(|| json::fields(str::from_utf8(self.document.state).ok()?)).as_ref()
+    }
+
+    /// Returns the values of a field, without nulls. Only a list field has more than one.
+    pub(crate) fn values(&self, field: &Field) -> Vec<Value> {
+        let mut values = self.stored_values(field);
+        if let Some(cast) = field.cast {
+            values = values.into_iter().filter_map(|it| cast.target().convert(it)).collect();
+        }
+        values.retain(|it| *it != Value::Null);
+        values
+    }
+
+    fn stored_values(&self, field: &Field) -> Vec<Value> {
+        let steps = match &field.location {
+            Location::Key => return vec![Value::Text(self.document.key.to_owned())],
+            Location::AllTags => return vec![Value::Other(self.document.tags_json())],
+            Location::Tag(name) => {
+                let tag = self.document.tag_list().into_iter().rfind(|it| it.0 == name);
+                return Vec::from_iter(tag.map(|it| Value::Text(it.1.to_owned())));
+            }
+            Location::State { wire: Some(wire), .. } if self.has_message_of(wire) => {
+                return wire.read(self.document.state);
+            }
+            Location::State { steps, .. } => steps,
+        };
+        let by_name = match self.format {
+            Format::Protobuf => self.values_in_other_message(field).unwrap_or_default(),
+            _ => self.json_at(steps).into_iter().map(Value::from_json).collect(),
+        };
+        by_name.into_iter().filter_map(|it| field.stored_type.convert(it)).collect()
+    }
+
+    fn has_message_of(&self, wire: &WirePath) -> bool {
+        self.format == Format::Protobuf && self.document.message_name(&wire.message) == wire.message
+    }
+
+    /// Returns the field that has the same path in the stored message.
+    fn counterpart(&self, field: &Field) -> Option<Field> {
+        Field::in_message(&self.descriptor()?, &field.path()).ok()
+    }
+
+    fn values_in_other_message(&self, field: &Field) -> Option<Vec<Value>> {
+        let own = self.counterpart(field)?;
+        let values = own.wire()?.read(self.document.state);
+        Some(values.into_iter().map(|it| own.stored_type.present(it)).collect())
+    }
+
+    /// Returns a field as JSON, as it is stored: a type from an index does not apply.
+    pub(crate) fn column(&self, field: &Field) -> String {
+        let is_protobuf = self.format == Format::Protobuf;
+        let mut texts: Vec<String> = match &field.location {
+            Location::State { wire, .. }
+                if is_protobuf && !wire.as_ref().is_some_and(|it| self.has_message_of(it)) =>
+            {
+                let own = self
+                    .counterpart(field)
+                    .filter(|it| it.wire().is_some_and(|it| self.has_message_of(it)));
+                return own.map_or_else(|| "null".to_owned(), |own| self.column(&own));
+            }
+            Location::State { steps, .. }
+                if matches!(field.stored_type, Type::Any | Type::Composite) =>
+            {
+                self.json_at(steps).into_iter().map(str::to_owned).collect()
+            }
+            _ => self
+                .stored_values(field)
+                .into_iter()
+                .map(|it| field.stored_type.present(it).to_json())
+                .collect(),
+        };
+        if field.is_list() {
+            return format!("[{}]", texts.join(","));
+        }
+        texts.pop().unwrap_or_else(|| "null".to_owned())
+    }
+
+    fn json_at(&self, steps: &[Step]) -> Vec<&str> {
+        let mut found = Vec::new();
+        if self.format == Format::Json {
+            self.json_fields().inspect(|fields| collect(fields, steps, &mut found));
+        } else if let Some(fields) = self.state_json().and_then(json::fields) {
+            collect(&fields, steps, &mut found);
+        }
+        found
+    }
+}
+
+fn collect<'a>(fields: &json::Fields<'a>, steps: &[Step], found: &mut Vec<&'a str>) {
+    let Some((step, rest)) = steps.split_first() else { return };
+    let named = |name: &str| fields.iter().rfind(|it| it.0 == name);
+    let Some(&(_, value)) = named(&step.json_name).or_else(|| named(&step.name)) else { return };
+    let mut visit = |value: &'a str| {
+        if rest.is_empty() {
+            found.push(value);
+        } else if let Some(inner) = json::fields(value) {
+            collect(&inner, rest, found);
+        }
+    };
+    if step.each {
+        json::elements(value).into_iter().flatten().for_each(visit);
+    } else {
+        visit(value);
+    }
+}
+
+/// A document with a cache of the fields that a query uses. A field's position in `fields` is its slot.
+pub(crate) struct Row<'a> {
+    pub reader: Reader<'a>,
+    fields: &'a [Field],
+    values: Vec<OnceCell<Vec<Value>>>,
+}
+
+impl<'a> Row<'a> {
+    pub(crate) fn new(reader: Reader<'a>, fields: &'a [Field]) -> Self {
+        Self { reader, fields, values: vec![OnceCell::new(); fields.len()] }
+    }
+
+    pub(crate) fn values(&self, slot: usize) -> &[Value] {
+        self.values[slot].get_or_init(|| self.reader.values(&self.fields[slot]))
+    }
+
+    pub(crate) fn value(&self, slot: usize) -> &Value {
+        self.values(slot).first().unwrap_or(&Value::Null)
+    }
+}
