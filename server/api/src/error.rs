@@ -16,7 +16,7 @@ use http::{
     header::{ALLOW, RETRY_AFTER, WWW_AUTHENTICATE},
 };
 use prost::Message as _;
-use prost_reflect::{DescriptorPool, DynamicMessage};
+use prost_reflect::{DescriptorPool, DynamicMessage, prost_types::Any};
 use serde_json::{Value, json};
 use tonic::body::Body;
 use tonic_types::pb as rpc;
@@ -85,12 +85,18 @@ pub(crate) fn for_rpc(error: &CallError) -> ConnectError {
     rpc_error.with_headers(headers).with_trailers(trailers)
 }
 
-/// Encodes an error as a `google.rpc.Status` in JSON. A detail whose type is in neither `google.rpc` nor the service's
-/// protos is written in base64.
+/// Encodes an error as a `google.rpc.Status` in JSON.
 pub(crate) fn as_json(error: &CallError, protos: Option<&DescriptorPool>) -> Vec<u8> {
     let status = status(error);
+    let (code, details) = (status.code, details_as_json(&status.details, protos));
+    format!(r#"{{"code":{code},"details":{details},"message":{}}}"#, json!(status.message)).into()
+}
+
+/// Encodes error details as a JSON array. A detail whose type is in neither `google.rpc` nor the service's protos is
+/// written in base64.
+pub(crate) fn details_as_json(details: &[Any], protos: Option<&DescriptorPool>) -> String {
     let pools: Vec<_> = [&*STANDARD_DETAILS].into_iter().chain(protos).collect();
-    let details = status.details.iter().map(|detail| {
+    let details = details.iter().map(|detail| {
         callboard_schema::json::write_any(detail, &pools).unwrap_or_else(|_| {
             let value = STANDARD.encode(&detail.value);
             json!({ "@type": detail.type_url, "value": value }).to_string().into()
@@ -98,8 +104,7 @@ pub(crate) fn as_json(error: &CallError, protos: Option<&DescriptorPool>) -> Vec
     });
     // Join the details as text, because converting them to `serde_json::Value` would round their numbers.
     let details = details.collect::<Vec<_>>().join(&b',');
-    let (code, details) = (status.code, String::from_utf8_lossy(&details));
-    format!(r#"{{"code":{code},"details":[{details}],"message":{}}}"#, json!(status.message)).into()
+    format!("[{}]", String::from_utf8_lossy(&details))
 }
 
 fn detail_as_json(pool: &DescriptorPool, type_url: &str, data: &[u8]) -> Option<Value> {

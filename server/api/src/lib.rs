@@ -1,4 +1,4 @@
-//! Serves the services that hosts registered over gRPC, gRPC-Web, Connect and HTTP/JSON.
+//! Serves the services that hosts registered over gRPC, gRPC-Web, Connect, HTTP/JSON and WebSocket.
 //!
 //! Each protocol has an adapter that converts a request to an `InvokeRequest` and passes it to the data plane's
 //! gateway. The gateway checks permissions and limits, independently of the protocol. [`HttpRouter`] selects the
@@ -16,6 +16,7 @@ mod rest;
 mod router;
 mod rpc;
 mod services;
+mod socket;
 
 pub use cors::Origins;
 pub use router::HttpRouter;

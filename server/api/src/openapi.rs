@@ -3,6 +3,7 @@
 mod json_actors;
 mod parameters;
 mod path;
+mod queries;
 mod scalars;
 mod schemas;
 
@@ -72,6 +73,7 @@ fn document(view: &ClusterView, system: &str, services: &System) -> Value {
         document.add_type(one, services.types.get(&one.name).map(AsRef::as_ref));
     }
     document.add_channels(system);
+    document.add_ad_hoc_query(system);
     let mut json = json!({
         "openapi": "3.1.0",
         "info": { "title": format!("Actors of {system}"), "version": "1" },
@@ -139,6 +141,12 @@ impl Document<'_> {
             );
         }
         self.tags.push(tag);
+        let queries = self.view.queries.get(&view.id).cloned().unwrap_or_default();
+        for (name, query) in &queries.queries {
+            if listed.insert(name) {
+                self.add_query(view, service, (name, query), &state);
+            }
+        }
         listed.extend(definition.init_action());
         // List the service's methods as well as the definition's actions. During a rollout, the service can have
         // methods that the newest host lacks.
@@ -161,8 +169,9 @@ impl Document<'_> {
         }
         if definition.kind != Kind::Pooled {
             let operation = Operation::new("get", "The committed state.", &content(JSON, &state));
-            self.add(actor, (name, "state"), operation);
+            self.add(actor.clone(), (name, "state"), operation);
         }
+        self.add_log(view, actor);
     }
 
     /// Adds the operation for an HTTP rule. Returns false if the rule is left out of the document.
@@ -182,7 +191,7 @@ impl Document<'_> {
         let (method, view) = (&rule.method, &rule.method.view);
         let mut operation = self.operation(rule, false);
         operation.parameters.extend(parameters::system_header(&view.system));
-        if method.key.is_none() && view.definition.kind == Kind::Unnamed {
+        if method.key.is_none() && !method.is_query && view.definition.kind == Kind::Unnamed {
             operation.parameters.push(parameters::key_header());
         }
         let path = Path::of(rule, &mut self.schemas);
@@ -256,7 +265,8 @@ impl Document<'_> {
 
     fn operation(&mut self, rule: &Rule, key_in_path: bool) -> Operation {
         let (descriptor, fields) = (&rule.method.descriptor, Fields::new(rule, key_in_path));
-        let mut operation = Operation::of_call(&rule.http_method, &self.reply(rule));
+        let create = if rule.method.is_query { Operation::of_query } else { Operation::of_call };
+        let mut operation = create(&rule.http_method, &self.reply(rule));
         operation.json =
             with_description(operation.json, &descriptor.parent_file(), descriptor.path());
         if let Some(body) = &rule.body {

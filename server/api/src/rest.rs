@@ -1,9 +1,11 @@
-//! The HTTP/JSON adapter. Routes requests to the built-in paths of actors and channels, and to `google.api.http` rules.
+//! The HTTP/JSON adapter. Routes requests to the built-in paths of actors, queries and channels, and to
+//! `google.api.http` rules.
 
 mod accept;
-mod actors;
+pub(crate) mod actors;
 pub(crate) mod channels;
 mod fields;
+pub(crate) mod queries;
 pub(crate) mod request;
 pub(crate) mod response;
 mod stream;
@@ -42,8 +44,8 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
     let method = request.method().clone();
     let (head, body) = request.into_parts();
     let is_event_source = head.method == HttpMethod::GET
-        && head.uri.path().starts_with("/v1/channels")
-        && request::wants_events(&head.headers);
+        && request::wants_events(&head.headers)
+        && is_subscription(head.uri.path());
     let answer = async {
         match RestRequest::new(api, head) {
             Ok(req) => route(&req, body).await,
@@ -60,6 +62,15 @@ pub(crate) async fn serve(api: &Arc<Api>, request: Request<Body>) -> Response<Bo
         *response.body_mut() = Body::empty();
     }
     response
+}
+
+/// Returns true for the built-in paths of channels, declared queries and logs.
+fn is_subscription(path: &str) -> bool {
+    match path.split('/').collect::<Vec<_>>()[..] {
+        ["", "v1", "channels", ..] | ["", "v1", _, _, .., queries::LOG] => true,
+        ["", "v1", _, last] => last.contains(':'),
+        _ => false,
+    }
 }
 
 /// Dispatches a request by its path.
@@ -113,6 +124,19 @@ async fn route(req: &RestRequest, body: Body) -> HttpResult {
     match path[..] {
         ["v1", "channels"] => channels::serve_many(req),
         ["v1", "channels", channel] => channels::serve(req, channel, body).await,
+        ["v1", last]
+            if let Some(system) = last.strip_suffix(queries::AD_HOC)
+                && api.may_describe(&req.auth, system) =>
+        {
+            queries::ad_hoc(req, system, body).await
+        }
+        ["v1", system, last]
+            if let Some((name, query)) = last.split_once(':')
+                && api.may_describe(&req.auth, system)
+                && let Some(actor_type) = type_of(system, name) =>
+        {
+            queries::declared(req, &actor_type, query, body).await
+        }
         _ => Err(no_route_error(req, &system, encoded, &path).await),
     }
 }
@@ -161,8 +185,13 @@ async fn no_route_error(
     if !others.is_empty() {
         return not_allowed(&others);
     }
+    if path == ["v1", "socket"] {
+        let text = "this path needs a WebSocket upgrade over HTTP/1.1; a proxy must forward the Upgrade header";
+        return CallError::new(ErrorKind::UnknownAction, text).into();
+    }
     let (system, why) = match path {
         ["v1", system, name, ..] if api.may_describe(&req.auth, system) => {
+            let name = name.split(':').next().unwrap_or_default();
             (*system, router.catalog().require(system, name).err())
         }
         _ => (system, None),

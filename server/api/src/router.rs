@@ -14,13 +14,21 @@ use http::{
     Method, Request, Response, Version,
     header::{CONTENT_TYPE, ORIGIN},
 };
+use tokio_util::sync::CancellationToken;
 use tonic::{body::Body, service::Routes};
 use tonic_web::GrpcWebLayer;
 use tower::{Layer as _, Service, ServiceExt as _, service_fn};
 
 use crate::{
-    Origins, api::Api, console, drain_body::drain_on_drop, error::HttpError, headers, reflection,
-    rest, rpc::Rpc, services::Services,
+    Origins,
+    api::Api,
+    console,
+    drain_body::drain_on_drop,
+    error::HttpError,
+    headers, reflection, rest,
+    rpc::Rpc,
+    services::Services,
+    socket::{self, Sockets},
 };
 
 /// The path prefixes of Callboard's built-in gRPC methods.
@@ -37,6 +45,7 @@ struct Adapters {
     own: AuthService<Routes>,
     api: Arc<Api>,
     rpc: Rpc,
+    sockets: Sockets,
     origins: Origins,
 }
 
@@ -53,7 +62,24 @@ impl HttpRouter {
         let services = Services::new(gateway.router().catalog_reader());
         let api = Arc::new(Api { gateway, authenticator, services });
         let own = api.authenticator.layer(reflection::add(own, &api).prepare());
-        Self(Arc::new(Adapters { own, rpc: Rpc::new(&api), api, origins }))
+        Self(Arc::new(Adapters {
+            own,
+            rpc: Rpc::new(&api),
+            sockets: Sockets::new(&api),
+            api,
+            origins,
+        }))
+    }
+
+    /// Returns a future that closes all WebSockets once `closing` is cancelled, and completes when they are closed. The
+    /// HTTP server's own shutdown does not include upgraded connections.
+    #[must_use]
+    pub fn close_sockets_on(&self, closing: CancellationToken) -> BoxFuture<'static, ()> {
+        let adapters = Arc::clone(&self.0);
+        Box::pin(async move {
+            closing.cancelled().await;
+            adapters.sockets.close().await;
+        })
     }
 
     /// Serves the console's files, or checks the request's origin, applies CORS and routes the request.
@@ -63,6 +89,10 @@ impl HttpRouter {
         }
         if let Err(error) = self.0.origins.check(&request) {
             return Box::pin(std::future::ready(Ok(HttpError::from(error).response(None))));
+        }
+        if socket::is_upgrade(&request) {
+            let response = self.0.sockets.accept(request.map(drop));
+            return Box::pin(std::future::ready(Ok(response)));
         }
         if !request.headers().contains_key(ORIGIN) {
             return self.route(request);

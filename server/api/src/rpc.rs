@@ -130,9 +130,10 @@ impl Rpc {
         let is_unary = || Protocol::detect(head.headers()).is_some_and(|it| !it.is_streaming);
         if method.descriptor.is_server_streaming() && is_unary() {
             let actor_type = &method.view.name;
+            let separator = if method.is_query { ":" } else { "/KEY/" };
             return Err(invalid(format!(
                 "{path} returns a stream; use a gRPC or Connect streaming client, or POST \
-                     /v1/{system}/{actor_type}/KEY/{name}"
+                     /v1/{system}/{actor_type}{separator}{name}"
             )));
         }
         Ok(ResolvedCall { api: Arc::clone(&self.api), auth, method })

@@ -15,7 +15,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use callboard_data_plane::catalog::{Catalog, CatalogReader, TypeRuntime};
-use callboard_types::TypeView;
+use callboard_types::{TypeView, queries::TypeQueries};
 use prost_reflect::ServiceDescriptor;
 use tokio::{
     sync::{Mutex, OwnedMutexGuard},
@@ -38,8 +38,15 @@ struct Index {
     /// The version of the cluster view that the index was built from.
     version: u64,
     /// The types that declare a service, oldest first.
-    types: Vec<Arc<TypeView>>,
+    types: Vec<Registration>,
     systems: HashMap<Arc<str>, Arc<System>>,
+}
+
+/// The metadata from which a type's service is built.
+#[derive(Clone, Debug)]
+struct Registration {
+    view: Arc<TypeView>,
+    queries: Arc<TypeQueries>,
 }
 
 /// The services of one system. If several types register the same name or path, the oldest type wins.
@@ -55,7 +62,7 @@ pub(crate) struct System {
 
 #[derive(Debug)]
 pub(crate) struct Service {
-    view: Arc<TypeView>,
+    registration: Registration,
     pub(crate) descriptor: ServiceDescriptor,
     pub(crate) methods: BTreeMap<String, Arc<Method>>,
     pub(crate) rules: Vec<Arc<Rule>>,
@@ -108,8 +115,9 @@ impl Services {
         if let Ok(rebuild_lock) = Arc::clone(&self.rebuild_lock).try_lock_owned() {
             drop(self.rebuild(rebuild_lock));
         }
-        let known = &found.as_ref().view;
-        is_same(known, catalog.view.type_of(system, &known.name)?).then_some(found)
+        let name = &found.as_ref().view.name;
+        let known = &index.systems.get(system)?.types.get(name)?.registration;
+        known.is_same(catalog.type_of(system, name)?).then_some(found)
     }
 
     fn rebuild(&self, rebuild_lock: OwnedMutexGuard<()>) -> JoinHandle<()> {
@@ -121,11 +129,20 @@ impl Services {
     }
 }
 
-/// Returns true if the type's service is unchanged. Shard assignments are ignored.
-fn is_same(before: &TypeView, now: &TypeView) -> bool {
-    before.id == now.id
-        && before.descriptor_hash == now.descriptor_hash
-        && before.definition.service == now.definition.service
+// === impl Registration ===
+
+impl Registration {
+    fn of(actor_type: &TypeRuntime) -> Self {
+        Self { view: Arc::clone(&actor_type.view), queries: Arc::clone(&actor_type.queries) }
+    }
+
+    /// Returns true if the type's service is unchanged. Shard assignments and index builds are ignored.
+    fn is_same(&self, now: &TypeRuntime) -> bool {
+        self.view.id == now.view.id
+            && self.view.descriptor_hash == now.view.descriptor_hash
+            && self.view.definition.service == now.view.definition.service
+            && self.queries.queries.keys().eq(now.queries.queries.keys())
+    }
 }
 
 // === impl Index ===
@@ -135,10 +152,10 @@ impl Index {
         let typed = catalog.types().iter().filter(|one| !one.definition.service.is_empty());
         let mut typed: Vec<_> = typed.collect();
         typed.sort_by_key(|one| one.view.id);
-        let types: Vec<_> = typed.iter().map(|one| Arc::clone(&one.view)).collect();
+        let types: Vec<_> = typed.iter().map(|one| Registration::of(one)).collect();
         let version = catalog.view.version;
-        let mut pairs = self.types.iter().zip(&types);
-        if self.types.len() == types.len() && pairs.all(|(before, now)| is_same(before, now)) {
+        let mut pairs = self.types.iter().zip(&typed);
+        if self.types.len() == types.len() && pairs.all(|(before, now)| before.is_same(now)) {
             return Self { version, types, systems: self.systems.clone() };
         }
         let mut systems = HashMap::<_, System>::new();
@@ -161,11 +178,14 @@ impl Index {
     fn service(&self, of: &TypeRuntime) -> Option<Arc<Service>> {
         let view = &of.view;
         let known = self.systems.get(&view.system).and_then(|system| system.types.get(&view.name));
-        if let Some(known) = known.filter(|known| is_same(&known.view, view)) {
+        if let Some(known) = known.filter(|known| known.registration.is_same(of)) {
             return Some(Arc::clone(known));
         }
         let pool = of.descriptors().ok()?;
-        Some(Arc::new(Service::new(view, pool.get_service_by_name(&view.definition.service)?)))
+        Some(Arc::new(Service::new(
+            Registration::of(of),
+            pool.get_service_by_name(&view.definition.service)?,
+        )))
     }
 }
 
@@ -188,13 +208,13 @@ impl System {
 // === impl Service ===
 
 impl Service {
-    fn new(view: &Arc<TypeView>, descriptor: ServiceDescriptor) -> Self {
+    fn new(registration: Registration, descriptor: ServiceDescriptor) -> Self {
         let (mut methods, mut rules, mut rule_errors) = (BTreeMap::new(), Vec::new(), Vec::new());
         for method in descriptor.methods().filter(|method| !method.is_client_streaming()) {
-            let drafts = rule::of(&Arc::new(Method::new(view, &method, &[])));
+            let drafts = rule::of(&Arc::new(Method::new(&registration, &method, &[])));
             let bound: Vec<_> =
                 drafts.into_iter().flatten().flat_map(|rule| rule.variables).collect();
-            let served = Arc::new(Method::new(view, &method, &bound));
+            let served = Arc::new(Method::new(&registration, &method, &bound));
             for rule in rule::of(&served) {
                 match rule {
                     Ok(rule) => rules.push(Arc::new(rule)),
@@ -207,8 +227,8 @@ impl Service {
             methods.insert(method.name().to_owned(), served);
         }
         for fault in &rule_errors {
-            tracing::warn!(system = ?view.system, "{fault}");
+            tracing::warn!(system = ?registration.view.system, "{fault}");
         }
-        Self { view: Arc::clone(view), descriptor, methods, rules, rule_errors }
+        Self { registration, descriptor, methods, rules, rule_errors }
     }
 }

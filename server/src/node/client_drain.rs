@@ -14,7 +14,7 @@ use std::{
 };
 
 use callboard_types::Tick;
-use http::{HeaderValue, Response, Version, header::CONNECTION};
+use http::{HeaderValue, Response, StatusCode, Version, header::CONNECTION};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 
@@ -109,6 +109,8 @@ impl RequestTracker {
         let (tracker, busy_until) = (&pending.0, Tick::now().plus_millis(BUSY_MS));
         if version >= Version::HTTP_2 {
             tracker.http2_busy_until.store(busy_until.0, Relaxed);
+        } else if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            // No further HTTP request follows on a WebSocket.
         } else if tracker.is_stopping.load(Relaxed) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         } else {

@@ -43,6 +43,13 @@ impl Path {
         self
     }
 
+    /// Appends `:verb` to the last segment.
+    pub(super) fn verb(mut self, verb: &str) -> Self {
+        let verb = utf8_percent_encode(verb.trim_start_matches(':'), ENCODED);
+        self.shape = format!("{}:{verb}", self.shape);
+        self
+    }
+
     pub(super) fn variable(mut self, name: &str, mut schema: Value) -> Self {
         // Require a non-empty value, because a URL with an empty segment would match a different path.
         if schema["type"] == "string" {

@@ -19,10 +19,10 @@ use tonic::body::Body;
 use super::{
     HttpResult,
     accept::Accept,
-    fields, no_such_path, not_allowed,
+    fields, no_such_path, not_allowed, queries,
     request::RestRequest,
     response::{Content, EVENTS, LINES},
-    stream::{self, Framing},
+    stream::{self, Framing, Source},
 };
 use crate::{
     error::{HttpError, invalid},
@@ -52,6 +52,9 @@ pub(super) async fn serve(
         key: key.to_owned(),
     };
     let Some(action) = action else { return state(req, actor).await };
+    if action == queries::LOG && !view.definition.actions.contains_key(action) {
+        return queries::log(req, actor).await;
+    }
     let lookup = |system: &System| system.types.get(&view.name)?.methods.get(action).cloned();
     let typed = match view.definition.service.as_str() {
         "" => None,
@@ -88,7 +91,7 @@ pub(super) async fn serve(
             ..headers::call(req.head.headers())?
         })
     };
-    match call_result(req, call()?, None).await {
+    match call_result(req, call()?, None, Source::Action).await {
         // The action turned out to be streaming, and was not run. Without a proto, only the node that owns the actor
         // knows whether the action streams.
         Err(HttpError { mut error, .. }) if is_unread_stream(&error) => {
@@ -98,7 +101,7 @@ pub(super) async fn serve(
                 );
                 return Err(error.into());
             };
-            Ok(stream::respond(req, call()?, None, framing).await?)
+            Ok(stream::respond(req, call()?, None, framing, Source::Action).await?)
         }
         answer => answer,
     }
@@ -126,20 +129,24 @@ pub(super) async fn call_typed(
     let message = fields::request(req, &rule, &bound, body)?;
     let call = method.call(req.head.headers(), key, message.encode_to_vec().into())?;
     drop(message);
-    let answer = call_result(req, call, Some(rule)).await;
+    let source = if method.is_query { Source::Query } else { Source::Action };
+    let answer = call_result(req, call, Some(rule), source).await;
     Ok(answer.unwrap_or_else(|failure| failure.response(Some(method.input.parent_pool()))))
 }
 
-async fn call_result(
+/// Makes a call, and responds in the format that the request asks for.
+pub(super) async fn call_result(
     req: &RestRequest,
     mut call: InvokeRequest,
     rule: Option<Arc<Rule>>,
+    source: Source,
 ) -> HttpResult {
     let api = &req.api;
-    if req
-        .header("prefer")
-        .split(',')
-        .any(|preference| transcode::has_content_type(preference, "respond-async"))
+    if source == Source::Action
+        && req
+            .header("prefer")
+            .split(',')
+            .any(|preference| transcode::has_content_type(preference, "respond-async"))
     {
         call.set_mode(InvokeMode::Async);
         let accepted = api.gateway.call(&req.auth, call).await?;
@@ -150,7 +157,7 @@ async fn call_result(
         return Ok(response);
     }
     let mut response = match negotiate(req, rule.as_deref())? {
-        Some(framing) => stream::respond(req, call, rule, framing).await?,
+        Some(framing) => stream::respond(req, call, rule, framing, source).await?,
         None => {
             let reply = api.gateway.call(&req.auth, call).await?;
             let headers = ReplyMetadata::from_reply(&reply).into_headers();
@@ -190,7 +197,7 @@ fn negotiate(req: &RestRequest, rule: Option<&Rule>) -> Result<Option<Framing>, 
     })
 }
 
-pub(super) fn content(rule: Option<&Rule>, reply: InvokeResponse) -> Result<Content, CallError> {
+pub(crate) fn content(rule: Option<&Rule>, reply: InvokeResponse) -> Result<Content, CallError> {
     if let Some(rule) = rule {
         return fields::response(rule, reply);
     }

@@ -142,13 +142,7 @@ async fn to_event(subscriber: &Subscriber, received: SubscribeResponse) -> Vec<u
             event("missed", "", Content::of(&json!({ "messages": lost.messages })))
         }
         Some(Item::Message(message)) => {
-            let mut content = match message.body {
-                Some(channel_message::Body::JsonText(text)) => Content::Json(text.into()),
-                Some(channel_message::Body::Payload(payload)) => {
-                    payload_content(api, system, payload).await
-                }
-                Some(channel_message::Body::Json(_)) | None => Content::of(&json!(null)),
-            };
+            let mut content = content(api, system, message.body).await;
             if *names_channel {
                 let start = format!(r#"{{"channel":{},"message":"#, json!(message.channel));
                 content = Content::Json([start.as_bytes(), &content.line(), b"}"].concat());
@@ -159,6 +153,21 @@ async fn to_event(subscriber: &Subscriber, received: SubscribeResponse) -> Vec<u
             event("", &format!("{}/{id}", message.resume_token), content)
         }
         None => Vec::new(),
+    }
+}
+
+/// Returns the content of a channel message.
+pub(crate) async fn content(
+    api: &Api,
+    system: &str,
+    body: Option<channel_message::Body>,
+) -> Content {
+    match body {
+        Some(channel_message::Body::JsonText(text)) => Content::Json(text.into()),
+        Some(channel_message::Body::Payload(payload)) => {
+            payload_content(api, system, payload).await
+        }
+        Some(channel_message::Body::Json(_)) | None => Content::of(&json!(null)),
     }
 }
 

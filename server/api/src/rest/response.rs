@@ -27,7 +27,7 @@ pub(super) const COMMENT: &[u8] = b":\n\n";
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The content of a reply, an actor's state or a channel message.
-pub(super) enum Content {
+pub(crate) enum Content {
     Json(Vec<u8>),
     /// Raw bytes and their content type.
     Bytes(String, Bytes),
@@ -59,7 +59,7 @@ impl Content {
 
     /// Returns the content as one line of JSON. Line breaks in JSON are only white space and are removed. Raw bytes
     /// become a base64 string.
-    pub(super) fn line(self) -> Vec<u8> {
+    pub(crate) fn line(self) -> Vec<u8> {
         match self {
             Self::Json(mut text) => {
                 text.retain(|byte| !matches!(byte, b'\n' | b'\r'));

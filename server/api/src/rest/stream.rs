@@ -1,4 +1,4 @@
-//! Sends the messages of a streaming action as server-sent events, JSON lines or raw bytes.
+//! Sends the messages of a streaming action, a live query or a log as server-sent events, JSON lines or raw bytes.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,6 +13,7 @@ use tonic::body::Body;
 
 use super::{
     actors::content,
+    channels, queries,
     request::RestRequest,
     response::{self, Content, EVENTS, LAST_EVENT_ID, LINES, event, with_keep_alive},
 };
@@ -35,9 +36,21 @@ pub(super) enum Framing {
     Bytes,
 }
 
+/// The origin of a stream's messages, which determines what happens when `EventSource` reconnects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// The action is not run again.
+    Action,
+    /// The stream starts again with the current result.
+    Query,
+    /// The stream resumes after the last position.
+    Log,
+}
+
 /// Turns the messages of one call into the frames of its response.
 struct Frames {
     framing: Framing,
+    source: Source,
     rule: Option<Arc<Rule>>,
     messages: Items<InvokeResponse>,
     /// Reply metadata that arrived after the headers were sent. It is sent with the next frame.
@@ -50,9 +63,10 @@ pub(super) async fn respond(
     call: InvokeRequest,
     rule: Option<Arc<Rule>>,
     framing: Framing,
+    source: Source,
 ) -> Result<Response<Body>, CallError> {
     // This is an automatic reconnect after the end of the stream. Status 204 makes `EventSource` stop reconnecting.
-    if req.header(LAST_EVENT_ID) == ACTION_EVENT_ID {
+    if source == Source::Action && req.header(LAST_EVENT_ID) == ACTION_EVENT_ID {
         let mut response = Response::default();
         *response.status_mut() = StatusCode::NO_CONTENT;
         return Ok(response);
@@ -65,14 +79,20 @@ pub(super) async fn respond(
         Framing::Bytes => Some((&mut opening).await),
         _ => tokio::time::timeout(FIRST_MESSAGE_WAIT, &mut opening).await.ok(),
     };
+    let opened = match opened.transpose() {
+        Err(error) if source != Source::Action && framing == Framing::Events => {
+            return channels::refuse(&req.api, error).map_err(|failure| failure.error);
+        }
+        opened => opened?,
+    };
     let mut content_type = if framing == Framing::Events { EVENTS } else { LINES }.to_owned();
-    let (headers, frames) = match opened.transpose()? {
+    let (headers, frames) = match opened {
         Some((head, messages)) => {
             let headers = ReplyMetadata::from_reply(&head).into_headers();
             if framing == Framing::Bytes {
                 content(rule.as_deref(), head)?.content_type().clone_into(&mut content_type);
             }
-            (headers, Frames { framing, rule, messages, metadata: None }.into_stream())
+            (headers, Frames { framing, source, rule, messages, metadata: None }.into_stream())
         }
         None => {
             let frames = opening.map(move |opened| {
@@ -80,7 +100,7 @@ pub(super) async fn respond(
                     Ok((head, messages)) => (late_metadata(&head), messages),
                     Err(error) => (None, stream::iter([Err(error)]).boxed()),
                 };
-                Frames { framing, rule, messages, metadata }.into_stream()
+                Frames { framing, source, rule, messages, metadata }.into_stream()
             });
             // Start with a keep-alive, because proxies hold back the headers until the body starts.
             let first = stream::iter(framing.keep_alive().map(|frame| Ok(frame.to_vec())));
@@ -152,11 +172,14 @@ impl Frames {
         let metadata = self.metadata.take();
         match (self.framing, content) {
             (Framing::Events, content) => {
-                let frame = event(name, ACTION_EVENT_ID, content);
+                let id = match self.source {
+                    Source::Action => ACTION_EVENT_ID.to_owned(),
+                    Source::Query => String::new(),
+                    Source::Log => queries::last_position(&content).unwrap_or_default(),
+                };
+                let frame = event(name, &id, content);
                 match metadata {
-                    Some(metadata) => {
-                        [event("metadata", ACTION_EVENT_ID, metadata), frame].concat()
-                    }
+                    Some(metadata) => [event("metadata", &id, metadata), frame].concat(),
                     None => frame,
                 }
             }

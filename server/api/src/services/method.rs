@@ -18,7 +18,10 @@ use prost_reflect::{
     prost_types::method_options::IdempotencyLevel,
 };
 
-use super::rule::{FieldPath, dotted};
+use super::{
+    Registration,
+    rule::{FieldPath, dotted},
+};
 use crate::{error::invalid, headers};
 use callboard_schema::key_field::is_key;
 
@@ -31,6 +34,8 @@ pub(crate) struct Method {
     /// The request field that contains the actor's key.
     pub(crate) key: Option<FieldPath>,
     pub(crate) read_only: bool,
+    /// True if the method is a declared query, which addresses the whole type instead of one actor.
+    pub(crate) is_query: bool,
 }
 
 impl Method {
@@ -39,17 +44,18 @@ impl Method {
     /// A nested field counts as the actor's key only if it is in `bound`. Otherwise it might be the key of another
     /// actor that the request merely mentions.
     pub(super) fn new(
-        view: &Arc<TypeView>,
+        Registration { view, queries }: &Registration,
         descriptor: &MethodDescriptor,
         bound: &[FieldPath],
     ) -> Self {
         let (input, output) = (descriptor.input(), descriptor.output());
         let own = input.fields().map(|field| vec![field]);
         let key = own.chain(bound.iter().cloned()).find(|path| path.last().is_some_and(is_key));
-        let key = key.filter(|_| view.definition.kind == Kind::Unnamed);
+        let is_query = queries.queries.contains_key(descriptor.name());
+        let key = key.filter(|_| view.definition.kind == Kind::Unnamed && !is_query);
         let options = descriptor.method_descriptor_proto().options.as_ref();
-        let read_only =
-            options.is_some_and(|it| it.idempotency_level() == IdempotencyLevel::NoSideEffects);
+        let read_only = is_query
+            || options.is_some_and(|it| it.idempotency_level() == IdempotencyLevel::NoSideEffects);
         Self {
             view: Arc::clone(view),
             descriptor: descriptor.clone(),
@@ -57,6 +63,7 @@ impl Method {
             output,
             key,
             read_only,
+            is_query,
         }
     }
 
@@ -69,6 +76,7 @@ impl Method {
     ) -> Result<InvokeRequest, CallError> {
         let key = match key {
             Some(key) => key.to_owned(),
+            None if self.is_query => String::new(),
             None => self.key_in(headers, &data)?,
         };
         let call = headers::call(headers)?;

@@ -9,9 +9,11 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
+    sync::oneshot,
     time::Sleep,
 };
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -33,19 +35,27 @@ pub struct Connection {
     wire: Wire,
     remote_address: SocketAddr,
     local_address: SocketAddr,
-    secured: Arc<OnceLock<TlsInfo>>,
+    shared: Arc<Shared>,
     /// The progress of the HTTP/2 preface check. It becomes `None` once the whole preface has arrived.
     waiting: Option<PrefaceCheck>,
     refusals: Arc<Refusals>,
-    _permit: Permit,
+    permit: Option<Permit>,
 }
 
 /// Information about the connection that a request arrived on. Services find it in the request's extensions.
 #[derive(Clone, Debug)]
 pub struct ConnectInfo {
     tcp: TcpConnectInfo,
+    shared: Arc<Shared>,
+}
+
+/// The state that a connection shares with its requests.
+#[derive(Debug, Default)]
+struct Shared {
     /// The result of the TLS handshake, which completes before the first request.
-    secured: Arc<OnceLock<TlsInfo>>,
+    secured: OnceLock<TlsInfo>,
+    /// The connection's next owner; see [`ConnectInfo::upgrade`].
+    upgrade: Mutex<Option<oneshot::Sender<Connection>>>,
 }
 
 #[derive(Debug)]
@@ -62,7 +72,7 @@ impl ConnectInfo {
     #[must_use]
     pub fn new(tcp: TcpConnectInfo, certificate: Option<PeerCertificate>) -> Self {
         let secured = TlsInfo { binding: Binding::default(), certificate };
-        Self { tcp, secured: Arc::new(OnceLock::from(secured)) }
+        Self { tcp, shared: Arc::new(Shared { secured: secured.into(), ..Shared::default() }) }
     }
 
     /// Returns the local and remote addresses.
@@ -74,14 +84,26 @@ impl ConnectInfo {
     /// Returns the client's verified certificate, if it presented one.
     #[must_use]
     pub fn certificate(&self) -> Option<&PeerCertificate> {
-        self.secured.get()?.certificate.as_ref()
+        self.shared.secured.get()?.certificate.as_ref()
     }
 
     /// Returns the TLS channel binding, which authentication proofs on this connection must cover. `None` for plain
     /// text.
     #[must_use]
     pub fn binding(&self) -> Option<&Binding> {
-        self.secured.get().map(|secured| &secured.binding)
+        self.shared.secured.get().map(|secured| &secured.binding)
+    }
+
+    /// Returns a receiver that gets the connection when the HTTP server has finished with it. The caller must respond
+    /// with `101 Switching Protocols`. The connection still counts against the connection limits.
+    ///
+    /// tonic's server does not support HTTP upgrades. After a 101 response, it drops the connection without shutting it
+    /// down. Any bytes that the client sent before it received that response may be lost.
+    #[must_use]
+    pub fn upgrade(&self) -> oneshot::Receiver<Connection> {
+        let (sender, receiver) = oneshot::channel();
+        *self.shared.upgrade.lock() = Some(sender);
+        receiver
     }
 }
 
@@ -93,14 +115,14 @@ impl Connection {
             wire: Wire::new(TcpStream::from_std(accepted.stream)?, incoming.tls.as_ref()),
             remote_address: accepted.remote_address,
             local_address: accepted.local_address,
-            secured: Arc::default(),
+            shared: Arc::default(),
             waiting: Some(PrefaceCheck {
                 seen: 0,
                 deadline: Box::pin(tokio::time::sleep(incoming.preface_timeout)),
                 http1: incoming.http1,
             }),
             refusals: Arc::clone(&incoming.refusals),
-            _permit: accepted.permit,
+            permit: Some(accepted.permit),
         })
     }
 
@@ -119,7 +141,7 @@ impl Connection {
         if self.wire.is_opening() {
             self.check_deadline(cx)?;
             match ready!(self.wire.poll_open(cx)) {
-                Ok(Some(secured)) => drop(self.secured.set(secured)),
+                Ok(Some(secured)) => drop(self.shared.secured.set(secured)),
                 Ok(None) => {}
                 Err(refusal) => return Poll::Ready(Err(self.refuse(&refusal))),
             }
@@ -137,6 +159,21 @@ impl Connection {
     }
 }
 
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let Some(next_owner) = self.shared.upgrade.lock().take() else { return };
+        let _closed_if_unwanted = next_owner.send(Self {
+            wire: std::mem::replace(&mut self.wire, Wire::Closed),
+            remote_address: self.remote_address,
+            local_address: self.local_address,
+            shared: Arc::clone(&self.shared),
+            waiting: None,
+            refusals: Arc::clone(&self.refusals),
+            permit: self.permit.take(),
+        });
+    }
+}
+
 impl Connected for Connection {
     type ConnectInfo = ConnectInfo;
 
@@ -145,7 +182,7 @@ impl Connected for Connection {
             local_addr: Some(self.local_address),
             remote_addr: Some(self.remote_address),
         };
-        ConnectInfo { tcp, secured: Arc::clone(&self.secured) }
+        ConnectInfo { tcp, shared: Arc::clone(&self.shared) }
     }
 }
 
