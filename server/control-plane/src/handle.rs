@@ -12,7 +12,7 @@ use std::{fmt, future::Future, sync::Arc};
 use callboard_transport::auth::AccessRules;
 use callboard_types::{
     CallError, Cipher, ClusterView, Epoch, Lease, NodeId, ShardId, TypeDefinition,
-    annotations::Annotations,
+    annotations::Annotations, queries::TypeQueries,
 };
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
@@ -26,8 +26,8 @@ use crate::{
     machine::{
         Command,
         command::{
-            ANNOTATIONS_VERSION, CreateSystem, DescriptorSet, RegisterTypes, TypesAnnotated,
-            TypesEvolved, TypesOffered, TypesOfferedWith,
+            ANNOTATIONS_VERSION, CreateSystem, DescriptorSet, RegisterTypes, SetQueries,
+            TypesAnnotated, TypesEvolved, TypesOffered, TypesOfferedWith,
         },
     },
     propose::Proposer,
@@ -139,6 +139,18 @@ impl Handle {
             bytes: set.to_vec(),
         });
         RegisterTypes { system: system.to_owned(), node: self.node, types, descriptor_set }
+    }
+
+    /// Replaces the indexes, declared queries, projection and log settings of a type. Returns a view version that
+    /// contains the change.
+    ///
+    /// # Errors
+    /// Fails with `DescriptorChanged` if `queries` was built from an outdated view, and with `InvalidQuery` if projections
+    /// would form a cycle. Can also fail with `StoreUnavailable`; see [`Handle::register_types`].
+    pub async fn set_queries(&self, type_id: u32, queries: TypeQueries) -> Result<u64, CallError> {
+        let command = Command::SetQueries(SetQueries { type_id, queries: Arc::new(queries) });
+        self.proposer.check_admitted(&command)?;
+        self.proposer.propose(&command).await
     }
 
     /// Creates a system unless it exists. Returns a view version that contains it.

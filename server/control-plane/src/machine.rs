@@ -16,7 +16,7 @@ use std::{
 };
 
 use callboard_types::{
-    Access, CallError, ErrorKind, NodeId, Quotas, TypeView, evolution::Evolutions,
+    Access, CallError, ErrorKind, NodeId, Quotas, TypeView, evolution::Evolutions, queries::Queries,
 };
 pub use command::Command;
 pub use member::Member;
@@ -25,7 +25,7 @@ use member::Members;
 use schedules::{ChangeResult, Schedules};
 
 /// The lowest and highest command version that this release can apply. See [`Command::needs_version`].
-pub const COMMAND_VERSIONS: (u32, u32) = (1, 12);
+pub const COMMAND_VERSIONS: (u32, u32) = (1, 13);
 
 /// The maximum number of nodes. Every node keeps all of them in memory, with a connection to each.
 pub const NODES_MAX: usize = 1_000;
@@ -76,6 +76,8 @@ pub struct Machine {
     quotas: Arc<Quotas>,
     /// Schemas, compatibility policies and rollouts of the types. Shared with views until they change.
     evolutions: Arc<Evolutions>,
+    /// Indexes, declared queries, projections and log settings of the types. Shared with views until they change.
+    queries: Arc<Queries>,
 }
 
 /// One registered type.
@@ -237,6 +239,12 @@ impl Machine {
     #[must_use]
     pub fn evolutions(&self) -> &Arc<Evolutions> {
         &self.evolutions
+    }
+
+    /// Returns the indexes, declared queries, projections and log settings of the types.
+    #[must_use]
+    pub fn queries(&self) -> &Arc<Queries> {
+        &self.queries
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
     identity::Identity,
     machine::{
         COMMAND_VERSIONS, Command, Machine,
-        command::{AllocateNode, EpochRaise, NodesDown, RaiseEpochs, RemoveNode},
+        command::{AllocateNode, EpochRaise, NodesDown, RaiseEpochs, RemoveNode, SetQueries},
     },
     raft::{
         codec,
@@ -183,6 +183,7 @@ fn rebuild(
         Some(EpochRaise { type_id: found.id, shard: shard.number, above: above.next() })
     });
     commands.push(Command::RaiseEpochs(RaiseEpochs { shards: raised.collect() }));
+    commands.extend(SetQueries::after_restore(&machine).map(Command::SetQueries));
     for command in commands {
         machine.apply(command).outcome.map_err(|error| Error::Backup(error.message))?;
     }

@@ -13,7 +13,7 @@ use callboard_types::{ClusterView, NodeId, NodeView};
 use tokio::sync::watch;
 
 use crate::{
-    machine::command::{ANNOTATIONS_VERSION, EVOLUTION_VERSION},
+    machine::command::{ANNOTATIONS_VERSION, EVOLUTION_VERSION, QUERIES_VERSION},
     metrics,
     raft::state_machine::State,
 };
@@ -131,6 +131,8 @@ fn build(state: &State, before: &ClusterView) -> ClusterView {
         supports_schema_history: state.machine.admits_version(EVOLUTION_VERSION),
         fingerprints_arguments: !state.machine.admits_version(ACTION_FINGERPRINT_VERSION),
         before_version_12: !state.machine.admits_version(ANNOTATIONS_VERSION),
+        queries: Arc::clone(state.machine.queries()),
+        before_version_13: !state.machine.admits_version(QUERIES_VERSION),
         ..ClusterView::default()
     };
     let types: Vec<_> = state.machine.types().cloned().collect();

@@ -27,7 +27,8 @@ pub struct TypeQueries {
     pub secret: Secret,
     /// The indexes, oldest first. While an index is being replaced, two have the same name.
     pub indexes: Vec<Index>,
-    /// The ids of removed indexes whose entries are still in the store.
+    /// The ids of removed indexes whose entries are still in the store. Such an index first stays in `indexes` too, so
+    /// that commits keep it correct until every node has stopped querying it.
     pub dropped: Vec<u64>,
     /// The declared queries by name.
     pub queries: BTreeMap<String, DeclaredQuery>,
@@ -138,6 +139,36 @@ pub struct LogSettings {
     pub max_age_ms: u64,
     /// True if the caller role is not enough to read the log.
     pub internal: bool,
+}
+
+impl TypeQueries {
+    /// Iterates over the indexes that have not been removed.
+    pub fn current_indexes(&self) -> impl Iterator<Item = &Index> {
+        self.indexes.iter().filter(|index| !self.dropped.contains(&index.id))
+    }
+}
+
+impl Projection {
+    /// Returns the progress of the first unfinished step of a build or a rebuild.
+    #[must_use]
+    pub fn build(&self) -> Option<&Build> {
+        self.clearing.as_ref().or_else(|| self.feeds.iter().find_map(|feed| feed.build.as_ref()))
+    }
+
+    /// Returns true if the hosts declare other sources than those in effect.
+    #[must_use]
+    pub fn needs_rebuild(&self) -> bool {
+        self.feeds.len() != self.declared.len()
+            || !self.feeds.iter().all(|feed| self.declared.contains(&feed.source))
+    }
+}
+
+impl Feed {
+    /// Creates a feed. One that receives the turns of certain actions has no build, because past turns are not stored.
+    #[must_use]
+    pub fn new(id: u64, source: Source) -> Self {
+        Self { id, build: source.source_actions.is_empty().then(Build::default), source }
+    }
 }
 
 impl fmt::Debug for Secret {

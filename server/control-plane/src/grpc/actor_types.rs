@@ -182,7 +182,8 @@ pub fn encode_definition(definition: &TypeDefinition) -> ActorTypeDefinition {
         history_age_ms: definition.settings.history.age_ms,
         state_version: 0,
         outcomes_ms: if is_durable { definition.outcomes_ms().unsigned_abs() } else { 0 },
-        comments: Default::default(),
+        // `QueriesService` lists the indexes, queries and sources.
+        ..ActorTypeDefinition::default()
     }
 }
 

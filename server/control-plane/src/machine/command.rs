@@ -27,6 +27,7 @@ mod remove_node;
 mod remove_type;
 mod set_cluster_version;
 mod set_node_state;
+mod set_queries;
 mod types_annotated;
 mod types_evolved;
 mod types_offered;
@@ -55,6 +56,7 @@ pub use remove_node::RemoveNode;
 pub use remove_type::RemoveType;
 pub use set_cluster_version::SetClusterVersion;
 pub use set_node_state::SetNodeState;
+pub use set_queries::SetQueries;
 pub use types_annotated::TypesAnnotated;
 pub use types_evolved::TypesEvolved;
 pub use types_offered::TypesOffered;
@@ -74,6 +76,8 @@ pub(super) const QUOTAS_VERSION: u32 = 10;
 pub(crate) const EVOLUTION_VERSION: u32 = 11;
 /// The command version that adds annotations of types, placeholders in rules, and the roles for channels and schedules.
 pub(crate) const ANNOTATIONS_VERSION: u32 = 12;
+/// The command version that adds indexes, declared queries, projections and logs.
+pub(crate) const QUERIES_VERSION: u32 = 13;
 
 /// A change to the cluster metadata, replicated through the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +150,10 @@ pub enum Command {
     // The following variants need command version 12.
     /// Registers a host's actor types together with their internal actions and JSON schemas.
     TypesAnnotated(TypesAnnotated),
+
+    // The following variants need command version 13.
+    /// Replaces the indexes, declared queries, projection and log settings of a type.
+    SetQueries(SetQueries),
 }
 
 impl Command {
@@ -175,6 +183,7 @@ impl Command {
             Self::TypesEvolved(command) => command.run(machine),
             Self::ChangeEvolution(command) => command.run(machine),
             Self::TypesAnnotated(command) => command.run(machine),
+            Self::SetQueries(command) => command.run(machine),
         }
     }
 
@@ -209,6 +218,7 @@ impl Command {
             Self::ChangeQuota(_) => QUOTAS_VERSION,
             Self::TypesEvolved(_) | Self::ChangeEvolution(_) => EVOLUTION_VERSION,
             Self::TypesAnnotated(_) => ANNOTATIONS_VERSION,
+            Self::SetQueries(_) => QUERIES_VERSION,
         }
     }
 
@@ -243,6 +253,7 @@ impl Command {
             Self::TypesEvolved(_) => "types_evolved",
             Self::ChangeEvolution(_) => "change_evolution",
             Self::TypesAnnotated(_) => "types_annotated",
+            Self::SetQueries(_) => "set_queries",
         }
     }
 }

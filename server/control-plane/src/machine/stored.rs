@@ -7,6 +7,7 @@ use callboard_types::{
     access::{ApiKey, Rule},
     annotations::Annotations,
     evolution::Evolutions,
+    queries::Queries,
 };
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,7 @@ pub struct Stored {
     pub(crate) evolutions: Evolutions,
     /// The annotations of the types that have any, by type id.
     pub(crate) annotations: Vec<(u32, Annotations)>,
+    pub(crate) queries: Queries,
 }
 
 /// The members, systems, types and shards.
@@ -89,6 +91,7 @@ impl From<&Machine> for Stored {
             rules: machine.access.rules().map(|rule| Rule::clone(rule)).collect(),
             quotas: quotas.map(|(system, limits)| (system.to_string(), *limits)).collect(),
             evolutions: Evolutions::clone(&machine.evolutions),
+            queries: Queries::clone(&machine.queries),
             annotations: annotated.map(|it| (it.id, it.definition.annotations.clone())).collect(),
         }
     }
@@ -190,6 +193,7 @@ impl From<Stored> for Machine {
             next_type_id: core.next_type_id,
             schedules,
             evolutions: Arc::new(evolutions),
+            queries: Arc::new(stored.queries),
             access: Arc::new(Access::new(keys, rules)),
             quotas: Arc::new(
                 quotas.into_iter().map(|(name, limits)| (name.into(), limits)).collect(),

@@ -14,6 +14,7 @@ use callboard_types::{
     access::{ApiKey, Rule},
     annotations::Annotations,
     evolution::Evolutions,
+    queries::Queries,
 };
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,7 @@ enum Section {
     Quotas(Vec<(String, Amounts)>),
     Evolutions(Evolutions),
     Annotations(Vec<(u32, Annotations)>),
+    Queries(Queries),
 }
 
 /// Encodes a snapshot, with a checksum. If the cluster may still have a node of an earlier release, the snapshot uses
@@ -83,6 +85,7 @@ fn into_sections(machine: Stored) -> Vec<Section> {
         quotas,
         evolutions,
         annotations,
+        queries,
     } = machine;
     let sections = [
         Some(Section::Core(core)),
@@ -94,6 +97,7 @@ fn into_sections(machine: Stored) -> Vec<Section> {
         unless_empty(quotas, Section::Quotas),
         unless_empty(evolutions, Section::Evolutions),
         unless_empty(annotations, Section::Annotations),
+        unless_empty(queries, Section::Queries),
     ];
     sections.into_iter().flatten().collect()
 }
@@ -111,6 +115,7 @@ fn from_sections(sections: Vec<Section>) -> Stored {
             Section::Quotas(part) => machine.quotas = part,
             Section::Evolutions(part) => machine.evolutions = part,
             Section::Annotations(part) => machine.annotations = part,
+            Section::Queries(part) => machine.queries = part,
         }
     }
     machine

@@ -39,6 +39,7 @@ impl RemoveType {
             return Err(error.with("address", address.unwrap_or_default()));
         }
         Arc::make_mut(&mut machine.evolutions).remove(&record.view.id);
+        Arc::make_mut(&mut machine.queries).remove(&record.view.id);
         types.remove(name.as_str());
         machine.drop_unused_descriptors();
         Ok(true)

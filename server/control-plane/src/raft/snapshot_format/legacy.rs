@@ -28,8 +28,10 @@ pub(super) fn encode(state: &StoredState) -> Option<Vec<u8>> {
         quotas,
         evolutions,
         annotations,
+        queries,
     } = &state.machine;
-    let fits_7 = annotations.is_empty() && !rules.iter().any(Rule::is_extended);
+    let fits_7 =
+        annotations.is_empty() && queries.is_empty() && !rules.iter().any(Rule::is_extended);
     if core.cluster_version >= ANNOTATIONS_VERSION || !fits_7 {
         return None;
     }
@@ -61,6 +63,7 @@ pub(super) fn decode(format: u8, body: &[u8]) -> Result<StoredState, CodecError>
             quotas: reader.since(6)?,
             evolutions: reader.since(7)?,
             annotations: reader.since(8)?,
+            ..Stored::default()
         },
     };
     codec::decode_body::<()>(reader.rest).map(|()| state)

@@ -289,7 +289,10 @@ fn the_sections_of_format_9_are_frozen_and_an_unknown_one_is_rejected() {
         (0..).zip(parts).flat_map(|(tag, part)| [&[tag], part].concat()).collect();
     check_frozen(&state, &with_checksum(&[&[9, 7, 9, 9], &sections]), 9);
 
-    let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[9, 0]]);
+    let with_queries = with_checksum(&[&[9, 7, 9, 10], &sections, &[9, 1, 1, 5], &[0; 43]]);
+    assert_eq!(read(&with_queries).expect("readable").machine.queries[&1].revision, 5);
+
+    let newer = with_checksum(&[&[9, 7, 9, 10], &sections, &[10, 0]]);
     assert!(matches!(read(&newer), Err(CodecError::Malformed(_))));
 }
 
